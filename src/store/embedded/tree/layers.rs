@@ -90,7 +90,7 @@ impl View for TreeView {
         if let Some(value) = self.layers.recent.get(key, self.sequence) {
             return Ok(value);
         }
-        self.layers.stored.get_before(self.layers.recent.first_table(), key)
+        self.layers.stored.get(key)
     }
 
     fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError> {

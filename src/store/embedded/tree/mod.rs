@@ -270,15 +270,14 @@ impl Tree {
         let rows = rows.inspect(|(key, value)| {
             stretch.note(key.len() + value.as_ref().map_or(0, Bytes::len), &rest_times);
         });
-        let first_table = self.0.tables.flush(merged(rows, metadata))?;
+        self.0.tables.flush(merged(rows, metadata))?;
         if let Some(error) = failure {
             tracing::warn!(%error, "a row that was deleted could not be looked up in the tables");
         }
         let mut gone = Vec::new();
         self.publish(|layers| {
             layers.frozen = None;
-            let first_table = first_table.unwrap_or(u64::MAX);
-            let (recent, oldest) = layers.recent.with(frozen, first_table, self.0.recent_size_bytes_max);
+            let (recent, oldest) = layers.recent.with(frozen, self.0.recent_size_bytes_max);
             layers.recent = Arc::new(recent);
             gone = oldest;
         });
@@ -403,4 +402,23 @@ fn merged(
         };
         if is_due { metadata.pop_first().map(|(key, value)| (key, Some(value))) } else { rows.next() }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::changes::ChangedRows;
+    use super::view::View;
+    use super::*;
+
+    #[test]
+    fn an_old_table_is_searched_although_it_shares_a_run_with_that_of_a_recent_memtable() {
+        let dir = tempfile::tempdir().unwrap();
+        let tree = Tree::new(Tables::open(dir.path(), 1).unwrap(), usize::MAX, tempfile::tempfile().unwrap());
+        tree.put_in_tables([("z".into(), "old".into())].into()).unwrap();
+        let mut active = tree.active();
+        tree.write(&active, ChangedRows::from([("a".into(), Some("new".into()))]), LogPosition(1));
+        tree.flush(&tree.freeze(&mut active), BTreeMap::new(), || 0.0).unwrap();
+        assert_eq!(tree.new_runs(), 1);
+        assert_eq!(tree.view().get(b"z").unwrap().unwrap(), "old");
+    }
 }

@@ -13,50 +13,30 @@ const MEMTABLES_MAX: usize = 8;
 
 /// Flushed memtables, the newest first. There is no other memtable between them and the frozen one.
 #[derive(Default)]
-pub(crate) struct Recent(Vec<Taken>);
-
-/// A flushed memtable.
-#[derive(Clone)]
-struct Taken {
-    memtable: Arc<Memtable>,
-    /// The number of the first table with its rows.
-    first_table: u64,
-}
+pub(crate) struct Recent(Vec<Arc<Memtable>>);
 
 impl Recent {
     /// Adds a memtable that was just flushed. If all memtables together are larger than `size_bytes_max`, the oldest
     /// ones are removed, and returned too.
-    pub(crate) fn with(
-        &self,
-        memtable: &Arc<Memtable>,
-        first_table: u64,
-        size_bytes_max: usize,
-    ) -> (Self, Vec<Arc<Memtable>>) {
-        let newest = Taken { memtable: memtable.clone(), first_table };
-        let mut kept: Vec<_> = [&newest].into_iter().chain(&self.0).cloned().collect();
+    pub(crate) fn with(&self, memtable: &Arc<Memtable>, size_bytes_max: usize) -> (Self, Vec<Arc<Memtable>>) {
+        let mut kept: Vec<_> = [memtable].into_iter().chain(&self.0).cloned().collect();
         let mut bytes = 0;
-        let fitting = kept.iter().take(MEMTABLES_MAX).take_while(|taken| {
-            bytes += taken.memtable.size_bytes();
+        let fitting = kept.iter().take(MEMTABLES_MAX).take_while(|memtable| {
+            bytes += memtable.size_bytes();
             bytes <= size_bytes_max
         });
         let gone = kept.split_off(fitting.count());
-        (Self(kept), gone.into_iter().map(|taken| taken.memtable).collect())
+        (Self(kept), gone)
     }
 
     /// The value of a row in these memtables. The inner `None` means that the row is deleted.
     pub(crate) fn get(&self, key: &[u8], sequence: SequenceNumber) -> Option<Option<Bytes>> {
-        self.0.iter().find_map(|taken| taken.memtable.get(key, sequence)).map(|version| version.value)
-    }
-
-    /// The number of the first table whose rows are all in these memtables, apart from metadata. This is true for all
-    /// later tables too.
-    pub(crate) fn first_table(&self) -> u64 {
-        self.0.last().map_or(u64::MAX, |oldest| oldest.first_table)
+        self.0.iter().find_map(|memtable| memtable.get(key, sequence)).map(|version| version.value)
     }
 
     /// The memory of the memtables, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
-        self.0.iter().map(|taken| taken.memtable.size_bytes()).sum()
+        self.0.iter().map(|memtable| memtable.size_bytes()).sum()
     }
 }
 
@@ -79,13 +59,12 @@ mod tests {
     fn the_newest_overlay_that_has_a_row_says_what_it_is() {
         let older = memtable(&[("a", Some("1")), ("b", Some("1"))]);
         let newer = memtable(&[("b", None)]);
-        let (recent, _) = Recent::default().with(&older, 3, usize::MAX);
-        let (recent, gone) = recent.with(&newer, 5, usize::MAX);
+        let (recent, _) = Recent::default().with(&older, usize::MAX);
+        let (recent, gone) = recent.with(&newer, usize::MAX);
         assert!(gone.is_empty());
         assert_eq!(recent.get(b"a", SequenceNumber(9)), Some(Some(Bytes::from_static(b"1"))));
         assert_eq!(recent.get(b"b", SequenceNumber(9)), Some(None));
         assert_eq!(recent.get(b"c", SequenceNumber(9)), None);
-        assert_eq!(recent.first_table(), 3);
     }
 
     #[test]
@@ -94,21 +73,21 @@ mod tests {
         let for_two = one.size_bytes() * 5 / 2;
         let mut recent = Recent::default();
         for table in 1..=3 {
-            let (next, gone) = recent.with(&one, table, for_two);
+            let (next, gone) = recent.with(&one, for_two);
             assert_eq!(gone.len(), usize::from(table == 3));
             recent = next;
         }
-        assert_eq!(recent.first_table(), 2);
+        assert_eq!(recent.0.len(), 2);
         assert!(recent.size_bytes() <= for_two);
-        let (none, gone) = recent.with(&one, 4, 0);
-        assert_eq!((gone.len(), none.first_table(), none.size_bytes()), (3, u64::MAX, 0));
+        let (none, gone) = recent.with(&one, 0);
+        assert_eq!((gone.len(), none.size_bytes()), (3, 0));
     }
 
     #[test]
     fn small_overlays_do_not_become_many() {
         let mut recent = Recent::default();
-        for table in 0..100 {
-            recent = recent.with(&memtable(&[]), table, usize::MAX).0;
+        for _ in 0..100 {
+            recent = recent.with(&memtable(&[]), usize::MAX).0;
         }
         assert_eq!(recent.0.len(), MEMTABLES_MAX);
     }

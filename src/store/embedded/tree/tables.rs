@@ -175,11 +175,9 @@ impl Tables {
     /// rows are durable when this returns. After a crash, either all of them exist or none. Readers see them through
     /// the next call of [`current`](Self::current).
     ///
-    /// Returns the number of the first new table, if there were any rows.
-    ///
     /// # Errors
     /// When the rows may not be durable. Nothing more may be written to these tables then.
-    pub(crate) fn flush(&self, rows: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<Option<u64>, StoreError> {
+    pub(crate) fn flush(&self, rows: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
         *last_written += 1;
         let number = *last_written;
@@ -191,11 +189,11 @@ impl Tables {
                 None => InternalValue::new_tombstone(key, number),
             })
         });
-        let Some((tables, _)) = self.tree.flush_to_tables(versions).map_err(tables_error)? else { return Ok(None) };
+        let Some((tables, _)) = self.tree.flush_to_tables(versions).map_err(tables_error)? else { return Ok(()) };
         self.tree.register_tables(&tables, None, None, &[], ALL_OLD_VERSIONS).map_err(tables_error)?;
         let size_bytes: u64 = tables.iter().map(|table| table.metadata.file_size).sum();
         self.flushed_bytes.fetch_add(size_bytes, Ordering::Relaxed);
-        Ok(tables.iter().map(|table| table.metadata.id).min())
+        Ok(())
     }
 
     /// Merges some tables, if it is worth the work. Returns whether it did.
@@ -405,19 +403,9 @@ impl TableSet {
     /// # Errors
     /// When a table cannot be read.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.get_before(u64::MAX, key)
-    }
-
-    /// The value of a row. This does not search new tables from the number `first_left_out` on.
-    ///
-    /// # Errors
-    /// When a table cannot be read.
-    pub(crate) fn get_before(&self, first_left_out: u64, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let (new, below) = self.runs.split_at(self.new_runs);
-        let is_left_out = |run: &&Run| run.tables.first().is_some_and(|table| table.metadata.id >= first_left_out);
         let hash = Filter::get_hash(key);
         self.disk_waits.measure(|| {
-            for table in new.iter().skip_while(is_left_out).chain(below).filter_map(|run| run.table_of(key)) {
+            for table in self.runs.iter().filter_map(|run| run.table_of(key)) {
                 if let Some(version) = table.get(key, LAST_VERSION, hash).map_err(tables_error)? {
                     return Ok((!version.is_tombstone()).then(|| version.value.into()));
                 }
