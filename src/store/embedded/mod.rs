@@ -9,6 +9,7 @@
 
 // The interface for the engine.
 mod memory;
+mod open_files;
 mod options;
 mod store;
 
@@ -48,6 +49,7 @@ pub use self::idleness::Idleness;
 pub use self::log::LogError;
 pub use self::log::disk::{Disk, SystemDisk};
 pub use self::memory::MemoryShares;
+pub(crate) use self::open_files::open_files_max;
 pub use self::options::{Durability, EmbeddedOptions, RowLimits};
 pub use self::store::EmbeddedStore;
 pub use self::tree::counts::RowCounts;

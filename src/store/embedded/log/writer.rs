@@ -11,6 +11,7 @@ use super::disk::Aligned;
 use super::files::{self, LogFile, LogFiles, LogOptions};
 use super::frame::FrameBuilder;
 use crate::receipt::watermark::LogPosition;
+use crate::store::embedded::open_files::LOG_FILES_KEPT_MAX;
 
 /// The number of files that are kept for reuse. Further ones are deleted. After a flush, about this many are free: the
 /// files from before the flush, and those that were written during it.
@@ -21,7 +22,7 @@ pub(crate) struct Log {
     files: LogFiles,
     current: LogFile,
     /// Files that are full, the oldest first.
-    full: VecDeque<LogFile>,
+    full: VecDeque<FullFile>,
     /// Files for reuse.
     spare: Vec<LogFile>,
     /// A file that another thread makes in advance, for the case that no spare file is left. A new file takes the disk
@@ -34,6 +35,14 @@ pub(crate) struct Log {
     /// Whether a write or a sync has failed. After that, it is unknown what is on disk, and nothing more is written.
     has_failed: bool,
     aligned: Aligned,
+}
+
+/// A file with entries that the tables may lack.
+struct FullFile {
+    number: u64,
+    last: LogPosition,
+    /// The open file, if it may be used again.
+    kept: Option<LogFile>,
 }
 
 impl Log {
@@ -137,7 +146,9 @@ impl Log {
                 options.disk.sync(&self.current.file)?;
             }
             let next = self.next_file()?;
-            self.full.push_back(std::mem::replace(&mut self.current, next));
+            let full = std::mem::replace(&mut self.current, next);
+            let is_kept = self.kept_files() < LOG_FILES_KEPT_MAX && full.end <= size_bytes;
+            self.full.push_back(FullFile { number: full.number, last: full.last, kept: is_kept.then_some(full) });
         }
         self.files.options.disk.write_at(&self.current.file, self.aligned.copy(blocks), self.current.end)?;
         self.current.end += taken_bytes;
@@ -146,6 +157,11 @@ impl Log {
             self.make_ahead();
         }
         Ok(taken_bytes)
+    }
+
+    /// The number of files that are open to be used again.
+    fn kept_files(&self) -> usize {
+        self.spare.len() + self.full.iter().filter(|file| file.kept.is_some()).count()
     }
 
     fn sync_current(&mut self) -> io::Result<()> {
@@ -176,10 +192,9 @@ impl Log {
     fn release_files(&mut self, held: LogPosition) -> io::Result<()> {
         let mut removed = Vec::new();
         while let Some(file) = self.full.pop_front_if(|file| file.last <= held) {
-            if self.spare.len() < SPARE_FILES_MAX && file.end <= self.files.options.size_bytes {
-                self.spare.push(LogFile { end: self.files.block_bytes as u64, ..file });
-            } else {
-                removed.push(file.number);
+            match file.kept.filter(|_| self.spare.len() < SPARE_FILES_MAX) {
+                Some(kept) => self.spare.push(LogFile { end: self.files.block_bytes as u64, ..kept }),
+                None => removed.push(file.number),
             }
         }
         if removed.is_empty() { Ok(()) } else { self.files.remove(&removed) }
@@ -276,6 +291,16 @@ mod tests {
 
     fn listed(dir: &Path) -> Vec<u64> {
         FileList::read(dir).unwrap().unwrap().numbers.into_iter().collect()
+    }
+
+    #[test]
+    fn a_long_log_keeps_few_files_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = log(dir.path(), 0, Arc::new(SystemDisk));
+        (1..=50).for_each(|position| write(&mut log, position).unwrap());
+        assert_eq!((log.full.len(), log.kept_files()), (49, LOG_FILES_KEPT_MAX));
+        log.release(LogPosition(50)).unwrap();
+        assert_eq!((log.full.len(), log.kept_files()), (0, SPARE_FILES_MAX));
     }
 
     #[test]

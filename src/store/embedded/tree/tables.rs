@@ -33,6 +33,7 @@ use super::rest::{Stretch, rest_after};
 use super::view::Range;
 use super::writeback::Writeback;
 use crate::receipt::{FailureKind, StoreError};
+use crate::store::embedded::open_files::cached_tables_max;
 
 /// The size of a block of rows before it is compressed, in bytes. A look-up reads one block.
 const BLOCK_SIZE_BYTES: u32 = 4096;
@@ -43,8 +44,6 @@ const TABLE_SIZE_BYTES: u64 = 64 * 1024 * 1024;
 const FILTER_BITS_PER_ROW: f32 = 10.0;
 /// The same for new tables. A look-up may search dozens of them, so each one must be wrong less often.
 const NEW_FILTER_BITS_PER_ROW: f32 = 15.0;
-/// The greatest number of open files.
-const OPEN_FILES_MAX: usize = 1024;
 /// The number of new runs at which they are merged. Older tables are written again in the same merge. So with a larger
 /// number, merges write less, but a look-up reads the filter of each run.
 pub(crate) const NEW_RUNS_MERGED: usize = 12;
@@ -120,7 +119,7 @@ impl Tables {
         // The crate counts its changes too, but nobody uses these numbers.
         let config = Config::new(dir, SequenceNumberCounter::default(), SequenceNumberCounter::default())
             .use_cache(cache.clone())
-            .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES_MAX))))
+            .use_descriptor_table(Some(Arc::new(DescriptorTable::new(cached_tables_max() as usize))))
             .data_block_size_policy(BlockSizePolicy::all(BLOCK_SIZE_BYTES))
             .data_block_restart_interval_policy(RestartIntervalPolicy::new([10, 16]))
             .data_block_compression_policy(CompressionPolicy::new([CompressionType::None, CompressionType::Lz4]))
