@@ -23,7 +23,7 @@
 //!
 //! - [`server`]: starts and stops all rooms
 //! - [`control`]: serves the control socket for the commands of administrators
-//! - `client`: sends requests of Riak's protocol
+//! - [`client`]: sends requests of Riak's protocol
 //! - [`cli`]: has a file for each command
 //! - [`config`]: reads the configuration from a file, from the environment, and from flags
 //! - [`telemetry`]: reports the state of the running server
@@ -34,7 +34,7 @@
 #![forbid(unsafe_code)]
 
 pub mod cli;
-mod client;
+pub mod client;
 pub mod config;
 pub mod control;
 pub mod domain;

@@ -74,7 +74,7 @@ impl ServerArgs {
 
 impl Server {
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
-        Client::connect(&self.address, &self.entry).await
+        Client::connect_with(&self.address, &self.entry).await
     }
 }
 

@@ -3,10 +3,10 @@
 use clap::Args;
 use serde_json::{Map, Value as Json, json};
 
-use super::json::{base64, datatype_name, value};
+use super::json::{Value, base64, datatype_name, value};
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome};
-use crate::client::{Datatype, DtFetchReq, Value};
+use crate::client::{Datatype, DtFetchReq};
 use crate::config::Config;
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(super) async fn run(args: &FetchArgs, config: &Config) -> Result<Outcome, Cl
         include_context: Some(!args.no_context),
         ..DtFetchReq::default()
     };
-    let fetched = client.fetch(request).await?;
+    let fetched = client.fetch_as(request).await?;
     match &fetched.value {
         None => Err(CliError::NotFound),
         Some(value) => Ok(Outcome::json(&datatype(fetched.datatype, value, fetched.context.as_deref()))),

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use serde_json::{Value as Json, json};
 
-use super::json::{base64, bytes, field_value, map_value, parse_field};
+use super::json::{FieldValue, base64, bytes, field_value, map_value, parse_field};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
-use crate::client::{Field, FieldKind, FieldValue};
+use crate::client::{Field, FieldKind};
 use crate::control::{
     self, ControlReply, ControlRequest, Inspected, InspectedDot, InspectedField, InspectedKind, InspectedPart,
     InspectedState, Inspection, Question, WireBytes,

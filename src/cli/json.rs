@@ -11,9 +11,11 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value as Json, json};
 
-use crate::client::{
-    Datatype, Field, FieldKind, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Value,
-};
+use crate::client::{Datatype, Field, FieldKind, FieldOperation, MapOperation, Operation, SetOperation};
+
+/// A register without a value is printed as `null`.
+pub(super) type Value = crate::client::Value<Option<Vec<u8>>>;
+pub(super) type FieldValue = crate::client::FieldValue<Option<Vec<u8>>>;
 
 /// The prefix of a field name in base64. It is used for names that are not text, and for names that begin with this
 /// prefix.

@@ -87,7 +87,7 @@ pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
         return_body: Some(args.return_body),
         ..DtUpdateReq::default()
     };
-    let updated = client.update(request, &operation).await?;
+    let updated = client.update_as(request, &operation).await?;
     Ok(match &updated.value {
         None => Outcome::default(),
         Some(value) => Outcome::json(&datatype(datatype_known, value, updated.context.as_deref())),

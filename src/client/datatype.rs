@@ -18,29 +18,39 @@ use crate::message::{Reply, Request};
 
 /// The result of a fetch.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Fetched {
+pub struct Fetched<Register = Vec<u8>> {
     /// The data type of the bucket type. The server sends it even if nothing was found.
     pub datatype: Datatype,
     /// The value, if there is one.
-    pub value: Option<Value>,
+    pub value: Option<Value<Register>>,
     /// The context that later removes must send.
     pub context: Option<Bytes>,
 }
 
 /// The result of an update. The value and the context are there only if the request asked for them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Updated {
+pub struct Updated<Register = Vec<u8>> {
     /// The key, if the server has generated it.
     pub key: Option<Bytes>,
     /// The value after the update.
-    pub value: Option<Value>,
+    pub value: Option<Value<Register>>,
     /// The context after the update.
     pub context: Option<Bytes>,
 }
 
+/// A type for the values of registers. Only `Option` tells a register without a value from an empty one.
+pub(crate) trait RegisterValue: From<Vec<u8>> + Default {}
+
+impl RegisterValue for Vec<u8> {}
+impl RegisterValue for Option<Vec<u8>> {}
+
 impl Client {
     /// Reads a data type.
-    pub(crate) async fn fetch(&mut self, request: DtFetchReq) -> Result<Fetched, ClientError> {
+    pub async fn fetch(&mut self, request: DtFetchReq) -> Result<Fetched, ClientError> {
+        self.fetch_as(request).await
+    }
+
+    pub(crate) async fn fetch_as<R: RegisterValue>(&mut self, request: DtFetchReq) -> Result<Fetched<R>, ClientError> {
         let reply = match self.call(&Request::DtFetch(request)).await? {
             Reply::DtFetch(reply) => reply,
             reply => return Err(unexpected(reply)),
@@ -58,7 +68,15 @@ impl Client {
     }
 
     /// Updates a data type. `operation` replaces the one in the request.
-    pub(crate) async fn update(&mut self, request: DtUpdateReq, operation: &Operation) -> Result<Updated, ClientError> {
+    pub async fn update(&mut self, request: DtUpdateReq, operation: &Operation) -> Result<Updated, ClientError> {
+        self.update_as(request, operation).await
+    }
+
+    pub(crate) async fn update_as<R: RegisterValue>(
+        &mut self,
+        request: DtUpdateReq,
+        operation: &Operation,
+    ) -> Result<Updated<R>, ClientError> {
         let return_body = request.return_body();
         let reply = match self.call(&update_request(request, operation)).await? {
             Reply::DtUpdate(reply) => reply,
@@ -72,7 +90,7 @@ impl Client {
 }
 
 /// Builds the request for an update. `operation` replaces the one in `request`.
-pub(crate) fn update_request(request: DtUpdateReq, operation: &Operation) -> Request {
+pub fn update_request(request: DtUpdateReq, operation: &Operation) -> Request {
     Request::DtUpdate(Box::new(DtUpdateReq { op: Some(op_of(operation)), ..request }))
 }
 
@@ -137,7 +155,7 @@ fn all_bytes(members: &[Vec<u8>]) -> Vec<Bytes> {
 }
 
 /// Reads the field of the message that belongs to the data type.
-fn value_of(datatype: Datatype, value: DtValue) -> Result<Value, ClientError> {
+fn value_of<R: RegisterValue>(datatype: Datatype, value: DtValue) -> Result<Value<R>, ClientError> {
     Ok(match datatype {
         Datatype::Counter => Value::Counter(value.counter_value()),
         Datatype::Set => Value::Set(all_vecs(&value.set_value)),
@@ -148,18 +166,19 @@ fn value_of(datatype: Datatype, value: DtValue) -> Result<Value, ClientError> {
 }
 
 /// This recurses as deep as the maps are nested. The decoder has limited that.
-fn fields_of(entries: Vec<MapEntry>) -> Result<Vec<(Field, FieldValue)>, ClientError> {
+fn fields_of<R: RegisterValue>(entries: Vec<MapEntry>) -> Result<Vec<(Field, FieldValue<R>)>, ClientError> {
     entries.into_iter().map(field_of).collect()
 }
 
-fn field_of(entry: MapEntry) -> Result<(Field, FieldValue), ClientError> {
+fn field_of<R: RegisterValue>(entry: MapEntry) -> Result<(Field, FieldValue<R>), ClientError> {
     let number = entry.field.r#type.unwrap_or_default();
     let (kind, value) = match MapFieldType::try_from(number) {
         Ok(MapFieldType::Counter) => (FieldKind::Counter, FieldValue::Counter(entry.counter_value())),
         Ok(MapFieldType::Set) => (FieldKind::Set, FieldValue::Set(all_vecs(&entry.set_value))),
-        Ok(MapFieldType::Register) => {
-            (FieldKind::Register, FieldValue::Register(entry.register_value.map(|value| value.to_vec())))
-        }
+        Ok(MapFieldType::Register) => (
+            FieldKind::Register,
+            FieldValue::Register(entry.register_value.map_or_else(R::default, |value| value.to_vec().into())),
+        ),
         Ok(MapFieldType::Flag) => (FieldKind::Flag, FieldValue::Flag(entry.flag_value())),
         Ok(MapFieldType::Map) => (FieldKind::Map, FieldValue::Map(fields_of(entry.map_value)?)),
         Err(_) => return Err(ClientError::UnknownNumber { what: "field type", number }),

@@ -6,6 +6,7 @@
 mod datatype;
 mod operation;
 mod pipeline;
+mod stream;
 #[cfg(test)]
 pub(crate) mod test_server;
 
@@ -24,15 +25,16 @@ use crate::message::generated::RpbAuthReq;
 use crate::message::{MessageError, Reply};
 use crate::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
-pub(crate) use crate::message::Request;
-pub(crate) use crate::message::generated::{
+pub use crate::message::Request;
+pub use crate::message::generated::{
     DtFetchReq, DtUpdateReq, RpbContent, RpbDelReq, RpbGetReq, RpbGetResp, RpbLink, RpbPair, RpbPutReq, RpbPutResp,
 };
-pub(crate) use datatype::update_request;
-pub(crate) use operation::{
+pub use datatype::{Fetched, Updated, update_request};
+pub use operation::{
     Datatype, Field, FieldKind, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Value,
 };
-pub(crate) use pipeline::{Pipeline, Received};
+pub use pipeline::{Pipeline, Received};
+pub use stream::ReplyStream;
 
 /// The largest length of a frame in the protocol. Memory grows only with the bytes that have arrived.
 const FRAME_SIZE_BYTES_MAX: usize = 0x7FFF_FFFB;
@@ -54,7 +56,7 @@ pub(crate) struct Entry {
 /// A user's name and password.
 #[derive(Clone)]
 pub(crate) struct Login {
-    pub(crate) user: String,
+    pub user: String,
     pub(crate) password: Zeroizing<String>,
 }
 
@@ -66,7 +68,7 @@ impl std::fmt::Debug for Login {
 
 /// A connection to a server.
 #[derive(Debug)]
-pub(crate) struct Client {
+pub struct Client {
     address: String,
     stream: Either<TcpStream, TlsStream<TcpStream>>,
     codec: FrameCodec,
@@ -142,8 +144,8 @@ pub enum ClientError {
 
 impl Client {
     /// Connects to HOST:PORT, and logs in.
-    pub(crate) async fn connect(address: &str, entry: &Entry) -> Result<Self, ClientError> {
-        let mut client = Self::connect_plain(address).await?;
+    pub(crate) async fn connect_with(address: &str, entry: &Entry) -> Result<Self, ClientError> {
+        let mut client = Self::connect(address).await?;
         if let Some(tls) = &entry.tls {
             if entry.asks_for_tls {
                 client.call(&Request::StartTls).await?;
@@ -170,7 +172,8 @@ impl Client {
         }
     }
 
-    async fn connect_plain(address: &str) -> Result<Self, ClientError> {
+    /// Connects to HOST:PORT, without TLS.
+    pub async fn connect(address: &str) -> Result<Self, ClientError> {
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
         let stream = match connected.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(stream) => stream,
@@ -193,13 +196,13 @@ impl Client {
     }
 
     /// Sends a request and waits for its only reply. An error reply becomes [`ClientError::Refused`].
-    pub(crate) async fn call(&mut self, request: &Request) -> Result<Reply, ClientError> {
+    pub async fn call(&mut self, request: &Request) -> Result<Reply, ClientError> {
         self.send(request).await?;
         self.receive().await
     }
 
     /// Reads an object. If it does not exist, the reply has neither content nor vclock.
-    pub(crate) async fn get(&mut self, request: RpbGetReq) -> Result<RpbGetResp, ClientError> {
+    pub async fn get(&mut self, request: RpbGetReq) -> Result<RpbGetResp, ClientError> {
         match self.call(&Request::Get(request)).await? {
             Reply::Get(reply) => Ok(reply),
             reply => Err(unexpected(reply)),
@@ -207,7 +210,7 @@ impl Client {
     }
 
     /// Stores an object.
-    pub(crate) async fn put(&mut self, request: RpbPutReq) -> Result<RpbPutResp, ClientError> {
+    pub async fn put(&mut self, request: RpbPutReq) -> Result<RpbPutResp, ClientError> {
         match self.call(&Request::Put(Box::new(request))).await? {
             Reply::Put(reply) => Ok(reply),
             reply => Err(unexpected(reply)),
@@ -215,7 +218,7 @@ impl Client {
     }
 
     /// Deletes an object. It is no error if it does not exist.
-    pub(crate) async fn delete(&mut self, request: RpbDelReq) -> Result<(), ClientError> {
+    pub async fn delete(&mut self, request: RpbDelReq) -> Result<(), ClientError> {
         match self.call(&Request::Delete(request)).await? {
             Reply::Delete => Ok(()),
             reply => Err(unexpected(reply)),
@@ -262,7 +265,7 @@ impl Client {
 ///
 /// # Errors
 /// When the request is too long for a frame.
-pub(crate) fn encode_request(request: &Request) -> Result<BytesMut, ClientError> {
+pub fn encode_request(request: &Request) -> Result<BytesMut, ClientError> {
     let frame = Frame { code: request.code().number(), payload: request.encode() };
     let mut bytes = BytesMut::new();
     FrameCodec::new(FRAME_SIZE_BYTES_MAX).encode(frame, &mut bytes).map_err(ClientError::Frame)?;
@@ -277,12 +280,12 @@ fn unexpected(reply: Reply) -> ClientError {
 mod tests {
     use super::test_server::{frames, serve};
     use super::*;
-    use crate::message::generated::RpbErrorResp;
+    use crate::message::generated::{RpbErrorResp, RpbListKeysReq, RpbListKeysResp};
     use tokio::net::TcpListener;
 
     async fn call(answer: Vec<u8>) -> Result<Reply, ClientError> {
         let (address, served) = serve(vec![answer]).await;
-        let mut client = Client::connect(&address, &Entry::default()).await.unwrap();
+        let mut client = Client::connect(&address).await.unwrap();
         let reply = client.call(&Request::Ping).await;
         assert_eq!(served.await.unwrap(), [Request::Ping]);
         reply.map_err(|error| match error {
@@ -313,9 +316,28 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
-        let line = Client::connect(&address, &Entry::default()).await.unwrap_err().to_string();
+        let line = Client::connect(&address).await.unwrap_err().to_string();
         assert!(line.contains(&address) && line.contains("`ombak serve`"), "{line}");
-        let error = Client::connect("nowhere", &Entry::default()).await.unwrap_err();
+        let error = Client::connect("nowhere").await.unwrap_err();
         assert!(matches!(error, ClientError::Connect { .. }), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_stream_ends_with_its_last_part() {
+        let part = |keys: &[&'static str], done| {
+            let keys = keys.iter().map(|key| key.as_bytes().into()).collect();
+            Reply::ListKeys(RpbListKeysResp { keys, done })
+        };
+        let parts = [part(&["a", "b"], None), part(&["c"], None), part(&[], Some(true)), Reply::Ping];
+        let (address, _served) = serve(vec![frames(&parts)]).await;
+        let mut client = Client::connect(&address).await.unwrap();
+        let request = Request::ListKeys(RpbListKeysReq { bucket: Some("b".into()), ..Default::default() });
+        let mut stream = client.call_stream(&request).await.unwrap();
+        let mut taken = Vec::new();
+        while let Some(reply) = stream.next().await.unwrap() {
+            taken.push(reply);
+        }
+        assert_eq!(taken, parts[..3]);
+        assert_eq!(stream.next().await.unwrap(), None);
     }
 }

@@ -2,7 +2,7 @@
 
 /// The data type of a bucket type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Datatype {
+pub enum Datatype {
     /// A number.
     Counter,
     /// A set.
@@ -17,7 +17,7 @@ pub(crate) enum Datatype {
 
 /// An operation on a data type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub enum Operation {
     /// Adds an amount to a counter, which may be negative.
     Counter(i64),
     /// Changes a set.
@@ -32,7 +32,7 @@ pub(crate) enum Operation {
 
 /// An operation on a set. Adds come before removes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct SetOperation {
+pub struct SetOperation {
     /// Members to add.
     pub adds: Vec<Vec<u8>>,
     /// Members to remove.
@@ -41,7 +41,7 @@ pub(crate) struct SetOperation {
 
 /// An operation on a map. Removes come before updates.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct MapOperation {
+pub struct MapOperation {
     /// Fields to remove.
     pub removes: Vec<Field>,
     /// Operations on fields. They create fields that do not exist.
@@ -50,7 +50,7 @@ pub(crate) struct MapOperation {
 
 /// An operation on a map field.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum FieldOperation {
+pub enum FieldOperation {
     /// Adds to a counter.
     Counter(i64),
     /// Changes a set.
@@ -65,7 +65,7 @@ pub(crate) enum FieldOperation {
 
 /// The name and kind of a map field. Two fields may have the same name if their kinds differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Field {
+pub struct Field {
     /// The name, which may be any bytes.
     pub name: Vec<u8>,
     /// The data type of the field.
@@ -74,7 +74,7 @@ pub(crate) struct Field {
 
 /// The data type of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FieldKind {
+pub enum FieldKind {
     /// A number.
     Counter,
     /// A set.
@@ -89,7 +89,7 @@ pub(crate) enum FieldKind {
 
 /// The value of a data type.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Value {
+pub enum Value<Register = Vec<u8>> {
     /// The number.
     Counter(i64),
     /// The members.
@@ -99,20 +99,20 @@ pub(crate) enum Value {
     /// The estimate.
     Hll(u64),
     /// The fields.
-    Map(Vec<(Field, FieldValue)>),
+    Map(Vec<(Field, FieldValue<Register>)>),
 }
 
-/// The value of a field.
+/// The value of a field. `Register` is the type for the values of registers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum FieldValue {
+pub enum FieldValue<Register = Vec<u8>> {
     /// The number.
     Counter(i64),
     /// The members.
     Set(Vec<Vec<u8>>),
-    /// The value, if there is one.
-    Register(Option<Vec<u8>>),
+    /// The value. A register without one is empty.
+    Register(Register),
     /// The state.
     Flag(bool),
     /// The fields.
-    Map(Vec<(Field, FieldValue)>),
+    Map(Vec<(Field, FieldValue<Register>)>),
 }
