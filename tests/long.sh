@@ -7,11 +7,13 @@
 #   set        kill -9 under 64 connections that add members to one set, 10 rounds of 30 s
 #   grpc       kill -9 under 8 writers, 4 incrementers and 2 readers of maps, with a standby, 10 rounds of 30 s
 #              (of both: OMBAK_CRASH_ROUNDS, OMBAK_CRASH_SECONDS)
+#   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
+#              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(power mixed starts set grpc cassandra)
+parts=(power mixed starts set grpc soak cassandra)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -30,6 +32,15 @@ mixed() { run crash --exact mixed::everything_is_whole_after_a_kill_at_any_time;
 starts() { run crash starts:: mixed::everything_is_whole_after_kills_while_the_log_is_replayed; }
 set_of_members() { run crash --exact no_acknowledged_member_of_one_set_is_lost; }
 grpc() { run grpc --exact crash::the_invariants_hold_over_crashes_and_a_standby_is_equal; }
+soak() {
+    # shellcheck source=tests/clients/python_env.sh
+    . tests/clients/python_env.sh
+    local memory
+    for memory in 0 1073741824; do
+        OMBAK_SOAK_SECONDS=${OMBAK_SOAK_SECONDS:-600} OMBAK_SOAK_BYTES=${OMBAK_SOAK_BYTES:-5000000000} \
+            OMBAK_SOAK_MEMORY_BYTES=$memory OMBAK_SOAK_PYTHON=$CLIENT_PYTHON run grpc soak::
+    done
+}
 cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
         cargo test --locked --release --test cassandra -- --nocapture disasters::

@@ -4,6 +4,9 @@ mod client;
 mod crash;
 mod inside;
 mod process;
+#[path = "../support/requests.rs"]
+mod requests;
+mod soak;
 mod standby;
 mod streams;
 #[path = "../support/mod.rs"]

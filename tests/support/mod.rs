@@ -13,16 +13,17 @@ use ombak::message::{Reply, Request};
 use tempfile::TempDir;
 
 /// After this time, a server that does not answer fails the test.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The module that warns about small clusters.
 const SMALL_CLUSTER: &str = "ombak::store::cassandra::setup";
 
 pub type Env<'a> = &'a [(&'a str, &'a str)];
 
-/// The command `ombak`, without configuration from the environment.
+/// The command `ombak`, without configuration from the environment. `OMBAK_TEST_PROGRAM` can name another build of it.
 pub fn ombak() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ombak"));
+    let program = std::env::var_os("OMBAK_TEST_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_ombak").into());
+    let mut command = Command::new(std::path::absolute(program).unwrap());
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("OMBAK_") {
             command.env_remove(name);
@@ -81,18 +82,9 @@ impl Server {
 
     /// Does the same, but with another place for the log.
     pub fn start_on_small_disk_logging_to(data_dir: &Path, file_size_bytes_max: u64, log: Stdio) -> Server {
-        let server = serve(data_dir);
-        let mut command = Command::new("sh");
         // The limit is in units of 512 bytes. The signal is ignored, so that writes return an error.
-        let limit = format!("trap '' XFSZ; ulimit -f {}; exec \"$0\" \"$@\"", file_size_bytes_max / 512);
-        command.args(["-c", &limit]).arg(server.get_program()).args(server.get_args());
-        for (name, value) in server.get_envs() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        command.current_dir("/");
+        let limit = format!("trap '' XFSZ; ulimit -f {}", file_size_bytes_max / 512);
+        let command = after_shell(&limit, &serve(data_dir));
         let mut server = Server::spawn(command, data_dir, log);
         server.warns = true;
         server
@@ -236,6 +228,20 @@ impl Drop for Server {
             assert!(warnings.is_empty(), "the server warned:\n{}", warnings.join("\n"));
         }
     }
+}
+
+/// The same command, which runs after a script has set up its process.
+pub fn after_shell(script: &str, program: &Command) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("{script}; exec \"$0\" \"$@\"")]).arg(program.get_program()).args(program.get_args());
+    for (name, value) in program.get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    command.current_dir("/");
+    command
 }
 
 /// The log file of the servers on a data directory.
