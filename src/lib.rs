@@ -35,6 +35,7 @@
 
 pub mod cli;
 pub mod client;
+mod compat;
 pub mod config;
 pub mod control;
 pub mod domain;

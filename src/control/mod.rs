@@ -29,3 +29,6 @@ pub use self::message::{ControlReply, ControlRequest};
 pub use self::security::administer_all;
 pub use self::server::ControlServer;
 pub use crate::riak::PropsProblem;
+
+#[doc(hidden)]
+pub use self::{message::LINE_SIZE_BYTES_MAX, socket::SOCKET_NAME};

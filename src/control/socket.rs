@@ -14,7 +14,7 @@ use super::error::ControlError;
 use super::message::LINE_SIZE_BYTES_MAX;
 
 /// The name of the socket in the data directory.
-pub(super) const SOCKET_NAME: &str = "control.sock";
+pub const SOCKET_NAME: &str = "control.sock";
 
 /// Binds the socket of a directory. This replaces the socket of a crashed server: the lock on the directory guarantees
 /// that nobody uses it any more.

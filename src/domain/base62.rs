@@ -7,7 +7,7 @@ const FIVE_DIGITS: u64 = 62_u64.pow(5);
 
 /// Writes a number in base 62, without leading zeros. The number comes in bytes, the most significant first. Zero gives
 /// the empty text.
-pub(crate) fn encode<const BYTES: usize>(number: [u8; BYTES]) -> String {
+pub fn encode<const BYTES: usize>(number: [u8; BYTES]) -> String {
     let word = |bytes: &[u8]| bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte));
     let mut words: Vec<u32> = number.rchunks(4).rev().map(word).collect();
     // The last digit comes first.

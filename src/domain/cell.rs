@@ -8,6 +8,9 @@ use super::content::Content;
 use super::dot::{Dot, Time};
 use super::hll::Registers;
 
+#[doc(hidden)]
+pub use crate::compat::domain_cell::*;
+
 /// The kind of a map's field. Riak returns fields of one name in this order (`riak-behaviour.md#values`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FieldKind {

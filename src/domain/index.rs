@@ -9,6 +9,9 @@ use thiserror::Error;
 
 use super::latin_1;
 
+#[doc(hidden)]
+pub use crate::compat::domain_index::*;
+
 /// The longest integer in an index, in decimal digits. Riak has no such limit. Here there is one, because a
 /// continuation holds integers in binary, and the time to convert them grows with the square of their length.
 pub const INTEGER_DIGITS_MAX: usize = 1024;

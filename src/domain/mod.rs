@@ -3,7 +3,8 @@
 //! Must not know: I/O, clocks, randomness, async, generated types, stores.
 
 pub mod atomix;
-pub(crate) mod base62;
+#[doc(hidden)]
+pub mod base62;
 pub mod cell;
 pub mod content;
 pub mod context;
@@ -17,9 +18,14 @@ pub mod key;
 pub(crate) mod latin_1;
 pub mod object;
 pub(crate) mod object_size;
-pub(crate) mod pattern;
+#[doc(hidden)]
+pub mod pattern;
 pub mod props;
 pub mod quorum;
 pub mod replica;
-pub(crate) mod ring;
+#[doc(hidden)]
+pub mod ring;
 pub mod selection;
+
+#[doc(hidden)]
+pub use crate::compat::domain::*;

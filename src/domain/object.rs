@@ -7,7 +7,6 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::cell::{Cell, CellKey, Element, Path, Payload};
-use super::content::Content;
 use super::context::CausalContext;
 use super::delta::Delta;
 use super::dot::Dot;
@@ -15,6 +14,11 @@ use super::floor::{Floor, FloorTarget};
 use super::object_size;
 use super::props::BucketProps;
 use super::selection::LiveCells;
+
+#[doc(hidden)]
+pub use super::content::Content;
+#[doc(hidden)]
+pub use crate::compat::domain_object::*;
 
 /// The conditions of a put. A request can have both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -4,7 +4,8 @@
 //! Must not know: messages, connections, any front end, any particular store.
 
 pub mod atomix;
-mod buckets;
+#[doc(hidden)]
+pub mod buckets;
 mod clock;
 mod datatypes;
 mod error;
@@ -34,10 +35,10 @@ use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::Receipt;
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, Store};
-use crate::telemetry::measure::{DurableCounts, Measure};
+use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
 
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
@@ -50,6 +51,11 @@ pub use self::listing::Listing;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
 pub use self::options::{DeleteMode, EngineOptions};
 pub use self::replicas::{ReadOptions, WriteOptions};
+
+#[doc(hidden)]
+pub use crate::compat::engine::*;
+#[doc(hidden)]
+pub use crate::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// Runs operations on one store. Cloning gives another handle to the same engine.
 ///
@@ -83,8 +89,7 @@ impl Engine {
     /// When the store's records cannot be read, or the first bucket types cannot be written.
     pub async fn start(store: Arc<dyn Store>, options: EngineOptions) -> Result<Self, EngineError> {
         let clock = HybridClock::new(store.clone())?;
-        let default_props = BucketProps::of_default_type(options.n_val_default);
-        let default_props = default_props.changed(options.bucket_defaults.clone(), true)?;
+        let default_props = options.default_props()?;
         let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
         let buckets = buckets.await?;
         if options.create_default_types {

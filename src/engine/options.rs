@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::domain::datatype::limits::UpdateLimits;
 use crate::domain::object::ObjectLimits;
-use crate::domain::props::PropsChange;
+use crate::domain::props::{BucketProps, PropsChange, PropsError};
 
 /// How long the tombstones of an object stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,5 +64,12 @@ impl Default for EngineOptions {
             create_default_types: false,
             request_timeout_default: Duration::from_secs(60),
         }
+    }
+}
+
+impl EngineOptions {
+    /// The properties of the default type, unless they break a rule.
+    pub(crate) fn default_props(&self) -> Result<BucketProps, PropsError> {
+        BucketProps::of_default_type(self.n_val_default).changed(self.bucket_defaults.clone(), true)
     }
 }

@@ -74,7 +74,8 @@ fn head(bytes: &[u8], length_max: usize) -> &[u8] {
 }
 
 /// Prints a float. It always has a fraction, and an exponent if that makes it shorter.
-pub(crate) fn float(float: f64) -> String {
+#[doc(hidden)]
+pub fn float(float: f64) -> String {
     let whole = |digits: &str| if digits.contains('.') { "" } else { ".0" };
     let plain = format!("{float}");
     let plain = format!("{plain}{}", whole(&plain));
@@ -92,7 +93,8 @@ fn is_printable(byte: &u8) -> bool {
 
 /// Prints a binary: as text if Riak does so, and otherwise as a list of bytes. Clients decode error texts as UTF-8, so
 /// other binaries are never printed as text.
-pub(crate) fn binary(bytes: &[u8]) -> String {
+#[doc(hidden)]
+pub fn binary(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok("") => "<<>>".into(),
         Ok(text) if bytes.iter().all(is_printable) => format!("<<\"{}\">>", escaped(text)),
@@ -134,7 +136,8 @@ const WORDS: [&str; 27] = [
 ];
 
 /// Prints an atom. It is quoted if Erlang needs the quotes to read it.
-pub(crate) fn atom(name: &[u8]) -> String {
+#[doc(hidden)]
+pub fn atom(name: &[u8]) -> String {
     let text = String::from_utf8_lossy(name);
     let is_bare = text.starts_with(|first: char| first.is_ascii_lowercase())
         && !WORDS.contains(&&text[..])

@@ -33,6 +33,9 @@ pub use self::output::{PhaseResults, Sent};
 pub use self::run::start;
 use crate::erlang::external::TermLimits;
 
+#[doc(hidden)]
+pub use crate::compat::mapreduce::*;
+
 /// Limits on each job. The default values are given below.
 #[derive(Clone, Debug)]
 pub struct MapReduceOptions {

@@ -24,3 +24,6 @@ pub use self::answer::{Answer, frame_too_large, request_info, settled};
 pub use self::state::{ClientState, Service};
 pub use self::stream::Replies;
 pub use crate::riak::ServiceOptions;
+
+#[doc(hidden)]
+pub use crate::compat::service::*;

@@ -3,8 +3,13 @@
 use bytes::Bytes;
 
 use super::{StoreBase, StoreFuture};
-use crate::domain::atomix::{Change, Digest, KeyPage, MapEntry, MapKey, Numbers, PageLimits, Partition, Partitions};
+use crate::domain::atomix::{Digest, MapEntry, MapKey, Numbers, Partition, Partitions};
 use crate::receipt::Receipt;
+
+#[doc(hidden)]
+pub use crate::compat::store_maps::*;
+#[doc(hidden)]
+pub use crate::domain::atomix::{Change, KeyPage, PageLimits};
 
 /// A store that keeps Atomix maps.
 ///

@@ -70,11 +70,16 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::Receipt;
 use crate::store::write_budget::WriteBudget;
-use crate::telemetry::measure::{DurableCounts, Measure};
+use crate::telemetry::measure::Measure;
 
 pub use self::grant::Grant;
+
+#[doc(hidden)]
+pub use crate::compat::store::*;
+#[doc(hidden)]
+pub use crate::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// The result of the asynchronous methods of a store.
 pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;

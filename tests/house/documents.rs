@@ -22,7 +22,7 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 
 /// All documents. The keys are their paths from the top of the repository, as in links.
 fn documents() -> BTreeMap<String, String> {
-    let top = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(PathBuf::from);
+    let top = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "CHANGELOG.md"].map(PathBuf::from);
     let paths = top.into_iter().chain(files(Path::new("docs"), "md"));
     paths.map(|path| (path.to_str().unwrap().to_owned(), read(&path))).collect()
 }

@@ -3,6 +3,7 @@
 
 mod circles;
 mod documents;
+mod released_paths;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -56,7 +56,7 @@ pub fn library() -> BTreeMap<Vec<String>, Module> {
     let mut files = Vec::new();
     collect(Path::new("src"), &mut files);
     let is_read =
-        |file: &PathBuf| *file != Path::new("src/lib.rs") && !PROGRAM.iter().any(|own| *file == Path::new(own));
+        |file: &PathBuf| !["src/lib.rs", "src/compat.rs"].iter().chain(&PROGRAM).any(|own| *file == Path::new(own));
     let is_source = |file: &PathBuf| !file.ends_with("tests.rs") && !file.ends_with("test_server.rs");
     files
         .into_iter()
@@ -85,7 +85,10 @@ pub fn module(file: impl Into<PathBuf>) -> Module {
     let mut place: Vec<String> = place.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
     place.pop_if(|last| last == "mod");
     let tokens = without_tests(tokens(&read(&file)));
-    let mentions = mentions(&tokens);
+    let mut mentions = mentions(&tokens);
+    // A module may hand on its own old paths. Any other use of `compat` counts as an import.
+    let old_paths = ["crate", "compat", &place.join("_"), "*"];
+    mentions.retain(|mention| mention.kind != Kind::ReExport || mention.path != old_paths);
     Module { file, place, tokens, mentions }
 }
 

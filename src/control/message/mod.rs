@@ -16,7 +16,7 @@ use crate::riak::PropsProblem;
 
 /// The longest line in either direction, in bytes. Requests and replies are small. A peer that sends more does not use
 /// this protocol.
-pub(super) const LINE_SIZE_BYTES_MAX: usize = 1024 * 1024;
+pub const LINE_SIZE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The version of the protocol. It rises when a message changes its meaning, so that a server and a command of
 /// different releases refuse each other.

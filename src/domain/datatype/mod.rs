@@ -14,6 +14,9 @@ use super::selection::Selection;
 pub use update::UpdateError;
 pub use value::{FieldValue, Value};
 
+#[doc(hidden)]
+pub use crate::compat::domain_datatype::*;
+
 /// The data type of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DataType {

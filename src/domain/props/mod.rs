@@ -20,7 +20,8 @@ pub use self::property::{Hook, ModFun, Property, ReplicationMode, SyncOnWrite};
 pub use self::rules::PropsChange;
 
 /// The precision of HyperLogLogs in types that name none.
-const HLL_PRECISION_DEFAULT: u32 = 14;
+#[doc(hidden)]
+pub const HLL_PRECISION_DEFAULT: u32 = 14;
 
 /// Riak's own hooks that Ombak can skip, because they only feed Riak's search. Each is a module and a function.
 const HOOKS_WITHOUT_EFFECT: [(&[u8], &[u8]); 1] = [(b"riak_search_kv_hook", b"precommit")];

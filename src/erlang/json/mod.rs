@@ -22,11 +22,12 @@ pub enum RenderError {
 
 /// A parsed JSON object. If a name repeats, the first one counts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Object<'a>(&'a [Term]);
+#[doc(hidden)]
+pub struct Object<'a>(&'a [Term]);
 
 impl<'a> Object<'a> {
     /// Returns the term as an object, if it is one.
-    pub(crate) fn of(term: &'a Term) -> Option<Self> {
+    pub fn of(term: &'a Term) -> Option<Self> {
         match term.as_pair()? {
             (kind, Term::List(pairs)) if kind.is_atom("struct") => Some(Self(pairs)),
             _ => None,
@@ -34,12 +35,12 @@ impl<'a> Object<'a> {
     }
 
     /// The value under a name.
-    pub(crate) fn get(self, name: &str) -> Option<&'a Term> {
+    pub fn get(self, name: &str) -> Option<&'a Term> {
         self.members().find(|(member, _)| *member == name.as_bytes()).map(|(_, value)| value)
     }
 
     /// The only member, if there is exactly one.
-    pub(crate) fn only(self) -> Option<(&'a [u8], &'a Term)> {
+    pub fn only(self) -> Option<(&'a [u8], &'a Term)> {
         if self.0.len() == 1 { self.members().next() } else { None }
     }
 
@@ -66,7 +67,8 @@ pub fn render(term: &Term) -> Result<String, RenderError> {
 ///
 /// # Errors
 /// When one of them has no JSON form.
-pub(crate) fn render_list(terms: &[Term]) -> Result<String, RenderError> {
+#[doc(hidden)]
+pub fn render_list(terms: &[Term]) -> Result<String, RenderError> {
     let mut out = String::new();
     write_list(terms, &mut out)?;
     Ok(out)
