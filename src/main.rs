@@ -39,7 +39,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let current_dir = std::env::current_dir().context("cannot tell the current directory")?;
     let effective = ombak::config::load(&cli.sources(current_dir, std::env::vars_os().collect()))?;
     match &cli.command {
-        Command::Serve(_) => serve(effective.config),
+        Command::Serve(_) => serve(&effective),
         Command::Cassandra(command) => {
             print(&cassandra(command, &effective.config)?)?;
             Ok(ExitCode::SUCCESS)
@@ -48,17 +48,18 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     }
 }
 
-fn serve(config: Config) -> anyhow::Result<ExitCode> {
+fn serve(effective: &Effective) -> anyhow::Result<ExitCode> {
+    let config = &effective.config;
     // The process also needs memory for requests, and the allocator cannot use every byte.
-    memory::keep_freed(store_memory_bytes(&config) / 4 * 5);
+    memory::keep_freed(store_memory_bytes(config) / 4 * 5);
     let threads = match config.worker_threads {
         0 => std::thread::available_parallelism().map_or(1, usize::from),
         threads => threads,
     };
     let idleness = Arc::new(Idleness::new(threads));
     serving_runtime(threads, &idleness)?.block_on(async {
-        let traces = logging::set_up(&config)?;
-        let served = ombak::server::run(config, idleness).await;
+        let traces = logging::set_up(config)?;
+        let served = ombak::server::serve(effective, idleness).await;
         traces.end().await;
         Ok(served.map(|()| ExitCode::SUCCESS)?)
     })

@@ -13,6 +13,8 @@ pub enum ConfigCommand {
 
 pub(super) fn run(command: &ConfigCommand, effective: &Effective) -> Outcome {
     match command {
-        ConfigCommand::Show => Outcome::done(effective.to_toml()),
+        ConfigCommand::Show => {
+            Outcome { warning: effective.deprecation_warning(), ..Outcome::done(effective.to_toml()) }
+        }
     }
 }

@@ -15,7 +15,7 @@ use figment::Figment;
 
 use self::check::check;
 use self::keys::{KEY_DOCS, SECTION};
-use self::layers::{Layer, env_layer, file_layer, flag_layer};
+use self::layers::{Layer, env_layer, file_layer, flag_layer, to_dict};
 
 pub use self::error::{ConfigError, Origin};
 pub use self::keys::{Config, key_docs};
@@ -25,12 +25,15 @@ pub use self::values::{
     WritingDatacenters, keyspace_by_n_val,
 };
 
+/// Keys of earlier releases, with their successors. They are accepted, and have no effect.
+const DEPRECATED_KEYS: [(&str, &str); 1] = [("unapplied_size_bytes_max", "store_memory_bytes_max")];
+
 /// The checked configuration, with the layer that set each value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Effective {
     /// The values.
     pub config: Config,
-    /// The layer of each key, in the order of [`key_docs`].
+    /// The layer of each key, in the order of [`key_docs`]. Deprecated keys follow, if they are set.
     pub origins: Vec<(&'static str, Origin)>,
 }
 
@@ -43,7 +46,12 @@ pub fn load(sources: &Sources) -> Result<Effective, ConfigError> {
     let layers = [file_layer(sources)?, env_layer(sources, &defaults)?, flag_layer(&sources.flags)?];
     let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
     let mut figment = Figment::from(defaults);
-    for layer in layers {
+    for mut layer in layers {
+        for (key, _) in DEPRECATED_KEYS {
+            if layer.values.remove(key).is_some() {
+                origins.push((key, layer.source.origin(key)));
+            }
+        }
         for key in layer.values.keys() {
             let origin = layer.source.origin(key);
             match origins.iter_mut().find(|(known, _)| known == key) {
@@ -72,6 +80,28 @@ pub fn load(sources: &Sources) -> Result<Effective, ConfigError> {
 }
 
 impl Effective {
+    /// A configuration that a program has made. Values other than the defaults count as flags.
+    pub(crate) fn of(config: Config) -> Self {
+        let (values, defaults) = (to_dict(&config).unwrap_or_default(), Layer::defaults().values);
+        let origin = |key: &str| if values.get(key) == defaults.get(key) { Origin::Default } else { Origin::Flag };
+        Self { config, origins: KEY_DOCS.iter().map(|(key, _)| (*key, origin(key))).collect() }
+    }
+
+    /// The layer that has set a key.
+    pub(crate) fn origin(&self, key: &str) -> Origin {
+        origin_of(&self.origins, key)
+    }
+
+    /// One line about the deprecated keys that are set, if there are any.
+    pub(crate) fn deprecation_warning(&self) -> Option<String> {
+        let warning = |(key, origin): &(&str, Origin)| {
+            let (_, successor) = DEPRECATED_KEYS.iter().find(|(deprecated, _)| deprecated == key)?;
+            Some(format!("key `{key}` ({origin}) is deprecated and has no effect: `{successor}` replaces it"))
+        };
+        let warnings: Vec<_> = self.origins.iter().filter_map(warning).collect();
+        (!warnings.is_empty()).then(|| warnings.join("; "))
+    }
+
     /// The configuration as a TOML file with the same values. Comments give the meaning and the layer of each.
     pub fn to_toml(&self) -> String {
         let values = toml::Table::try_from(&self.config).unwrap_or_default();

@@ -36,6 +36,13 @@ fn defaults_stand_alone() {
 }
 
 #[test]
+fn without_layers_a_key_is_set_unless_it_has_its_default() {
+    let mut origins = Effective::of(Config { http_listen: "localhost:1".into(), ..Config::default() }).origins;
+    origins.retain(|(_, origin)| *origin != Origin::Default);
+    assert_eq!(origins, [("http_listen", Origin::Flag)]);
+}
+
+#[test]
 fn every_key_is_documented_and_nothing_else_is() {
     let serialized = toml::Table::try_from(Config::default()).unwrap();
     let mut documented: Vec<_> = key_docs().iter().map(|(key, _)| *key).collect();

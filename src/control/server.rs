@@ -17,11 +17,8 @@ use super::error::ControlError;
 use super::message::map::StandbyRequest;
 use super::message::{ControlReply, ControlRequest, LINE_SIZE_BYTES_MAX, decode, encode};
 use super::security::{Printed, administer};
-use super::socket::{Line, SOCKET_NAME, bind, read_line};
+use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_line};
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
-
-/// The largest number of connections. Administrators are few; further connections wait.
-const CONNECTIONS_MAX: usize = 32;
 
 /// How long a client may take to send a line or to read a reply.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,6 +28,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct ControlServer {
     socket: Socket,
     path: PathBuf,
+    pub(crate) connections_max: usize,
 }
 
 #[derive(Debug)]
@@ -50,19 +48,31 @@ impl Accept for Socket {
 }
 
 impl ControlServer {
+    /// The largest number of connections. Administrators are few; further connections wait.
+    pub(crate) const CONNECTIONS_MAX: usize = 32;
+
+    /// Whether a server listens on the socket of a data directory.
+    ///
+    /// # Errors
+    /// When another file is in the place of the socket.
+    pub(crate) async fn is_served(data_dir: &Path) -> Result<bool, ControlError> {
+        Ok(exists(data_dir)? && connect(data_dir).await.is_ok())
+    }
+
     /// Binds the socket in a data directory. The caller must hold the lock of the directory.
     ///
     /// # Errors
     /// When the socket cannot be created.
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
-        Ok(Self { socket, path: data_dir.join(SOCKET_NAME) })
+        Ok(Self { socket, path: data_dir.join(SOCKET_NAME), connections_max: Self::CONNECTIONS_MAX })
     }
 
     /// Answers requests until `shutdown` is cancelled. Then it finishes the requests in progress and removes the
     /// socket.
     pub async fn serve(self, admin: Arc<Admin>, shutdown: CancellationToken) {
-        let accepting = Accepting { permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)), drain_timeout: IDLE_TIMEOUT };
+        let accepting =
+            Accepting { permits: Arc::new(Semaphore::new(self.connections_max)), drain_timeout: IDLE_TIMEOUT };
         let stopping = shutdown.clone();
         let serve = |Accepted { stream, permit, .. }| {
             let (admin, shutdown) = (admin.clone(), shutdown.clone());

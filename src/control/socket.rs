@@ -21,18 +21,22 @@ pub const SOCKET_NAME: &str = "control.sock";
 pub(super) fn bind(data_dir: &Path) -> Result<UnixListener, ControlError> {
     let path = data_dir.join(SOCKET_NAME);
     let error = |cause| ControlError::Bind { data_dir: data_dir.to_owned(), cause };
-    match fs::symlink_metadata(&path) {
-        Ok(metadata) if metadata.file_type().is_socket() => {
-            fs::remove_file(&path).map_err(error)?;
-        }
-        Ok(_) => return Err(ControlError::NotASocket { path }),
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => {}
-        Err(cause) => return Err(error(cause)),
+    if exists(data_dir)? {
+        fs::remove_file(&path).map_err(error)?;
     }
     let directory = File::open(data_dir).map_err(error)?;
     let listener = UnixListener::bind(short_path(&directory, data_dir)).map_err(error)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).map_err(error)?;
     Ok(listener)
+}
+
+/// Whether a directory shows a socket. Any other file with its name is an error.
+pub(super) fn exists(data_dir: &Path) -> Result<bool, ControlError> {
+    let path = data_dir.join(SOCKET_NAME);
+    match fs::symlink_metadata(&path) {
+        Ok(metadata) if !metadata.file_type().is_socket() => Err(ControlError::NotASocket { path }),
+        found => Ok(found.is_ok()),
+    }
 }
 
 /// Connects to the server of a directory.

@@ -28,10 +28,29 @@ impl Listener {
     /// # Errors
     /// When the name does not resolve, or none of its addresses can be bound.
     pub async fn bind(door: Door, address: &str, keepalive: Option<Duration>) -> io::Result<Self> {
+        BoundSocket::bind(door, address, keepalive).await?.listen()
+    }
+
+    /// The address that was bound.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+/// A socket that holds its address, and does not listen yet. So a client that waits for the port does not come too early.
+pub(crate) struct BoundSocket {
+    door: Door,
+    socket: TcpSocket,
+    pub(crate) address: SocketAddr,
+}
+
+impl BoundSocket {
+    /// The first half of [`Listener::bind`].
+    pub(crate) async fn bind(door: Door, address: &str, keepalive: Option<Duration>) -> io::Result<Self> {
         let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for address in lookup_host(address).await? {
             match Self::bind_one(door, address, keepalive) {
-                Ok(listener) => return Ok(listener),
+                Ok(socket) => return Ok(socket),
                 Err(error) => last_error = error,
             }
         }
@@ -40,22 +59,27 @@ impl Listener {
 
     fn bind_one(door: Door, address: SocketAddr, keepalive: Option<Duration>) -> io::Result<Self> {
         let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        // A restarted server can then bind the same port at once.
-        socket.set_reuseaddr(true)?;
         if let Some(keepalive) = keepalive {
             // Accepted connections inherit this option.
             let keepalive = TcpKeepalive::new().with_time(keepalive).with_interval(keepalive);
             SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
         }
-        socket.bind(address)?;
-        let socket = socket.listen(BACKLOG)?;
+        // Sockets with `SO_REUSEADDR` can share an address until one of them listens. So the option is only on while it
+        // is needed: connections of the last server may linger on the port.
+        if socket.bind(address).is_err() {
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            socket.set_reuseaddr(false)?;
+        }
         let address = socket.local_addr()?;
         Ok(Self { door, socket, address })
     }
 
-    /// The address that was bound.
-    pub fn address(&self) -> SocketAddr {
-        self.address
+    pub(crate) fn listen(self) -> io::Result<Listener> {
+        let Self { door, socket, address } = self;
+        // A restarted server can then bind the same port at once.
+        socket.set_reuseaddr(true)?;
+        Ok(Listener { door, socket: socket.listen(BACKLOG)?, address })
     }
 }
 
@@ -71,5 +95,26 @@ impl Accept for Listener {
         // Replies are small, and clients wait for them.
         stream.set_nodelay(true)?;
         Ok((stream, Caller { door: self.door, peer: Some(peer) }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_bound_address_is_held_and_refuses_clients_also_after_a_restart() {
+        // No other test uses this host.
+        let mut address = "127.0.0.3:0".to_owned();
+        let mut lingering = Vec::new();
+        for _ in 0..2 {
+            let socket = BoundSocket::bind(Door::Pbc, &address, None).await.unwrap();
+            address = socket.address.to_string();
+            assert_eq!(TcpListener::bind(&address).await.unwrap_err().kind(), io::ErrorKind::AddrInUse);
+            assert_eq!(TcpStream::connect(&address).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+            let listener = socket.listen().unwrap();
+            lingering.push(TcpStream::connect(&address).await.unwrap());
+            listener.accept().await.unwrap();
+        }
     }
 }

@@ -12,5 +12,6 @@ mod stream;
 pub use accept::{Accept, Accepted, Accepting, ConnectionPermit, accept};
 pub use budget::{Budget, SMALL_BYTES_MAX, Share};
 pub use caller::{Caller, Door};
+pub(crate) use listener::BoundSocket;
 pub use listener::Listener;
 pub use stream::{SharedSocket, Stream};

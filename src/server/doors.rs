@@ -1,5 +1,4 @@
-//! The front ends of the server. All addresses are bound before any is served. So if one of them is not available, the
-//! server serves nobody.
+//! The front ends of the server, on sockets that are bound already.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -11,27 +10,26 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::descriptors::ConnectionLimits;
 use super::error::ServerError;
 use super::guard::{Guard, named};
 use super::options::{grpc_options, http_options, service_options, session_options};
 use super::report::Parts;
+use super::sockets::Sockets;
 use super::standbys::{Feeds, Standbys};
-use crate::config::{self, Config};
+use crate::config::Config;
 use crate::control::{Admin, ControlServer, MapAdmin};
-use crate::door::{Accepting, Budget, Door, Listener};
+use crate::door::{Accepting, BoundSocket, Budget, Listener};
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
-use crate::grpc::GrpcServer;
-use crate::http::{HttpServer, HttpService, MetricsToken};
+use crate::grpc::{GrpcOptions, GrpcServer};
+use crate::http::{HttpServer, HttpService};
 use crate::service::Service;
 use crate::session::{self, SessionOptions};
 use crate::telemetry::health::Health;
 use crate::telemetry::report::Report;
 use crate::telemetry::tally;
 use crate::telemetry::task::Tasks;
-
-/// The greatest number of connections to the listener for health and metrics.
-const REPORT_CONNECTIONS_MAX: usize = 64;
 
 /// All front ends, with bound addresses.
 pub(super) struct Doors {
@@ -40,6 +38,7 @@ pub(super) struct Doors {
     control: ControlServer,
     admin: Admin,
     guard: Guard,
+    limits: ConnectionLimits,
     data_dir: PathBuf,
 }
 
@@ -56,8 +55,10 @@ struct RiakDoor {
 }
 
 impl Doors {
-    pub(super) async fn bind(
+    pub(super) fn open(
         config: &Config,
+        mut sockets: Sockets,
+        limits: ConnectionLimits,
         engine: Engine,
         maps: Option<Maps>,
         guard: Guard,
@@ -67,12 +68,16 @@ impl Doors {
         let (tls, feeds_shown) = (guard.entrance.tls.clone(), feeds.clone());
         let parts =
             Parts { engine: engine.clone(), maps: maps.clone(), tls, budget: budget.clone(), feeds: feeds_shown };
-        let report = parts.into_report(config);
-        let riak = RiakDoor::bind(config, &engine, &guard, budget, &report).await?;
-        let grpc = match &maps {
-            Some(maps) => bind_grpc(config, maps, &guard, report.health.clone()).await?,
-            None => None,
-        };
+        let report = parts.into_report(config, limits);
+        // This comes first, so that commands work as soon as a port takes connections.
+        let mut control = ControlServer::bind(&config.data_dir)?;
+        control.connections_max = limits.control;
+        let grpc = sockets.grpc.take().map(listen).transpose()?.zip(maps.clone()).map(|(listener, maps)| {
+            GrpcServer::new(listener, maps, GrpcOptions { connections_max: limits.grpc, ..grpc_options(config) })
+                .guarded_by(guard.entrance.clone(), guard.logins.clone())
+                .with_health(report.health.clone())
+        });
+        let riak = RiakDoor::open(config, sockets, limits.riak, &engine, &guard, budget, &report)?;
         let ca_file = named(&config.tls_ca_file);
         let maps = maps.map(|maps| {
             let standbys = Box::new(Standbys { maps: maps.clone(), ca_file, feeds });
@@ -88,8 +93,7 @@ impl Doors {
         doors.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
         let (node_name, security) = (config.node_name.clone().into(), guard.security.clone());
         let admin = Admin { engine, maps, security, node_name, started: Instant::now(), doors, report };
-        let control = ControlServer::bind(&config.data_dir)?;
-        Ok(Self { riak, grpc, control, admin, guard, data_dir: config.data_dir.clone() })
+        Ok(Self { riak, grpc, control, admin, guard, limits, data_dir: config.data_dir.clone() })
     }
 
     /// Prints the served protocols and their addresses. The program that has started the server may wait for these
@@ -125,7 +129,7 @@ impl Doors {
         }
         if let Some(report) = report {
             // Clients cannot use up these connections, so operators can always connect.
-            let permits = Arc::new(Semaphore::new(REPORT_CONNECTIONS_MAX));
+            let permits = Arc::new(Semaphore::new(self.limits.metrics));
             let accepting = Accepting { permits, ..accepting };
             serving.spawn("the listener for metrics", report.serve(accepting, stopping.clone()));
         }
@@ -143,44 +147,33 @@ impl Doors {
 }
 
 impl RiakDoor {
-    async fn bind(
+    fn open(
         config: &Config,
+        sockets: Sockets,
+        connections_max: usize,
         engine: &Engine,
         guard: &Guard,
         budget: Budget,
         report: &Report,
     ) -> Result<Self, ServerError> {
-        let keepalive = keepalive(config);
-        let mut listeners = Vec::new();
-        for address in &config.pbc_listen {
-            listeners.push(listen(Door::Pbc, address, keepalive).await?);
-        }
+        let listeners = sockets.pbc.into_iter().map(listen).collect::<Result<_, _>>()?;
         let service_options = service_options(config);
-        let token = match named(&config.metrics_token_file) {
-            Some(path) => {
-                let token = MetricsToken::new(path.clone());
-                Some(token.map_err(|cause| ServerError::MetricsToken { path, cause })?)
-            }
-            None => None,
-        };
         let service = |address| {
             HttpService::new(engine.clone(), service_options.clone(), http_options(config), budget.clone(), address)
-                .reporting(report.clone(), token.clone())
+                .reporting(report.clone(), guard.metrics_token.clone())
         };
         let mut http = Vec::new();
-        for (address, is_secure) in [(&config.http_listen, false), (&config.https_listen, true)] {
-            if is_secure || !config.tls_required {
-                http.extend(bind_http(config, guard, address, is_secure, &service).await?);
-            }
+        for (socket, is_secure) in [(sockets.http, false), (sockets.https, true)] {
+            http.extend(open_http(socket, guard, is_secure, service)?);
         }
         let for_report = |address| service(address).for_report_only();
-        let report = bind_http(config, guard, &config.metrics_listen, config.tls_required, for_report).await?;
+        let report = open_http(sockets.metrics, guard, config.tls_required, for_report)?;
         Ok(Self {
             listeners,
             http,
             report,
             accepting: Accepting {
-                permits: Arc::new(Semaphore::new(config.connections_max)),
+                permits: Arc::new(Semaphore::new(connections_max)),
                 drain_timeout: Duration::from_millis(config.drain_timeout_ms),
             },
             service: Service::new(engine.clone(), service_options).guarded_by(guard.logins.clone()),
@@ -190,46 +183,23 @@ impl RiakDoor {
     }
 }
 
-/// The time after which a client is gone, if its system does not answer.
-fn keepalive(config: &Config) -> Option<Duration> {
-    (config.keepalive_ms > 0).then(|| Duration::from_millis(config.keepalive_ms.into()))
-}
-
-/// Binds an HTTP front end, unless its address is `off`.
-async fn bind_http(
-    config: &Config,
+/// Opens an HTTP front end, unless it is off.
+fn open_http(
+    socket: Option<BoundSocket>,
     guard: &Guard,
-    address: &str,
     is_secure: bool,
     service: impl Fn(SocketAddr) -> HttpService,
 ) -> Result<Option<HttpServer>, ServerError> {
-    if address == config::OFF {
-        return Ok(None);
-    }
-    let listener = listen(Door::Http, address, keepalive(config)).await?;
+    let Some(socket) = socket else { return Ok(None) };
+    let listener = listen(socket)?;
     let service = service(listener.address());
     let server = HttpServer::new(listener, service).guarded_by(guard.logins.clone());
     Ok(Some(if is_secure { server.over_tls(guard.entrance.clone()) } else { server }))
 }
 
-/// Binds the gRPC front end, unless the configuration disables it.
-async fn bind_grpc(
-    config: &Config,
-    maps: &Maps,
-    guard: &Guard,
-    health: Health,
-) -> Result<Option<GrpcServer>, ServerError> {
-    if config.grpc_listen == config::OFF {
-        return Ok(None);
-    }
-    let listener = listen(Door::Grpc, &config.grpc_listen, None).await?;
-    let server = GrpcServer::new(listener, maps.clone(), grpc_options(config));
-    Ok(Some(server.guarded_by(guard.entrance.clone(), guard.logins.clone()).with_health(health)))
-}
-
-async fn listen(door: Door, address: &str, keepalive: Option<Duration>) -> Result<Listener, ServerError> {
-    let listener = Listener::bind(door, address, keepalive).await;
-    listener.map_err(|cause| ServerError::Listen { address: address.to_owned(), cause })
+fn listen(socket: BoundSocket) -> Result<Listener, ServerError> {
+    let address = socket.address.to_string();
+    socket.listen().map_err(|cause| ServerError::Listen { address, cause })
 }
 
 /// Prints a line to standard output. If nobody reads it, the server still runs.

@@ -11,28 +11,64 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerError;
-use crate::config::{Config, PasswordHash};
+use crate::config::{Config, Effective, Origin, PasswordHash, StoreKind};
 use crate::control::administer_all;
+use crate::domain::dot::ActorId;
+use crate::http::MetricsToken;
 use crate::security::{Algorithm, LoginLimits, Logins, Security};
 use crate::store::StoreBase;
+use crate::store::memory::MemoryStore;
 use crate::tls::{Entrance, TlsFiles, TlsServer};
 
 /// The interval between checks whether the files for TLS have changed.
 const FILES_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The contents of the files that a [`Guard`] needs.
+pub(super) struct GuardFiles {
+    tls: Option<TlsServer>,
+    hangup: Option<Signal>,
+    metrics_token: Option<MetricsToken>,
+    /// The commands of `security_file`, if they were read. It may be a pipe, which can be read only once.
+    commands: Option<String>,
+}
+
+impl GuardFiles {
+    /// Reads the files, and tries the commands of `security_file` without storing their result.
+    pub(super) async fn read(config: &Config) -> Result<Self, ServerError> {
+        let tls = tls_files(config).map(|files| TlsServer::new(files, config.handshakes_max)).transpose()?;
+        let hangup = tls.is_some().then(|| signal(SignalKind::hangup())).transpose().map_err(ServerError::Signals)?;
+        let metrics_token = named(&config.metrics_token_file)
+            .map(|path| MetricsToken::new(path.clone()).map_err(|cause| ServerError::MetricsToken { path, cause }))
+            .transpose()?;
+        let mut commands = None;
+        if !may_have_users(config) {
+            let empty = load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?;
+            commands = run_security_file(config, &empty.draft(), None).await?;
+        }
+        Ok(Self { tls, hangup, metrics_token, commands })
+    }
+}
 
 /// The protection that all front ends share.
 pub(super) struct Guard {
     pub(super) entrance: Entrance,
     pub(super) security: Security,
     pub(super) logins: Logins,
+    pub(super) metrics_token: Option<MetricsToken>,
     /// SIGHUP, after which the server reads its certificates again. It is caught from the start, because it would end
     /// the server otherwise.
     hangup: Option<Signal>,
 }
 
 impl Guard {
-    pub(super) async fn new(config: &Config, store: Arc<dyn StoreBase>) -> Result<Self, ServerError> {
+    pub(super) async fn new(
+        config: &Config,
+        files: GuardFiles,
+        store: Arc<dyn StoreBase>,
+    ) -> Result<Self, ServerError> {
+        let GuardFiles { tls, hangup, metrics_token, commands } = files;
         let security = load_security(config, store).await?;
+        run_security_file(config, &security, commands).await?;
         let limits = LoginLimits {
             checks_max: match config.password_checks_max {
                 0 => std::thread::available_parallelism().map_or(1, |processors| processors.get() - 1).max(1),
@@ -41,14 +77,9 @@ impl Guard {
             failures_per_minute_max: config.auth_failures_per_minute_max,
         };
         let logins = Logins::new(security.clone(), limits).map_err(|cause| failed(config, cause))?;
-        let tls = match tls_files(config) {
-            Some(files) => Some(TlsServer::new(files, config.handshakes_max)?),
-            None => None,
-        };
-        let hangup = tls.is_some().then(|| signal(SignalKind::hangup())).transpose().map_err(ServerError::Signals)?;
         let login_timeout = Duration::from_millis(config.authentication_timeout_ms.into());
         let entrance = Entrance { tls, tls_required: config.tls_required, login_timeout };
-        Ok(Self { entrance, security, logins, hangup })
+        Ok(Self { entrance, security, logins, metrics_token, hangup })
     }
 
     /// Reads the certificates again whenever their files change, and after SIGHUP. It ends with `stopping`.
@@ -66,6 +97,17 @@ impl Guard {
                     Err(error) => tracing::error!(%error, "the certificates stay as they were"),
                 }
             }
+        }
+    }
+
+    /// Logs a warning if the operator may believe that the certificate alone keeps plain text away from gRPC.
+    pub(super) fn warn_of_plain_grpc(&self, effective: &Effective) {
+        let is_undecided = effective.origin("tls_required") == Origin::Default;
+        if self.entrance.tls.is_some() && is_undecided && !self.logins.are_asked_for() {
+            tracing::warn!(
+                "gRPC takes plain text as well as TLS: `tls_required = true` refuses plain text on all listeners, and \
+                 `tls_required = false` ends this warning"
+            );
         }
     }
 
@@ -104,19 +146,35 @@ fn failed(config: &Config, cause: crate::security::SecurityError) -> ServerError
     ServerError::Security { data_dir: config.data_dir.clone(), cause }
 }
 
-/// Reads users, groups, sources and grants from the store. If the store has none yet, they come from the configuration.
+/// Reads users, groups, sources and grants from the store.
 async fn load_security(config: &Config, store: Arc<dyn StoreBase>) -> Result<Security, ServerError> {
     let algorithm = match config.password_hash {
         PasswordHash::Pbkdf2 => Algorithm::PBKDF2,
         PasswordHash::Argon2id => Algorithm::ARGON2ID,
     };
-    let security = Security::load(store, algorithm).await.map_err(|cause| failed(config, cause))?;
-    if let Some(path) = named(&config.security_file).filter(|_| security.is_new()) {
-        let refused = |reason| ServerError::SecurityFile { path: path.clone(), reason };
-        let commands = std::fs::read_to_string(&path).map_err(|error| refused(error.to_string()))?;
-        administer_all(&security, &commands, "security_file").await.map_err(refused)?;
-    }
-    Ok(security)
+    Security::load(store, algorithm).await.map_err(|cause| failed(config, cause))
+}
+
+/// Whether the store may have users. Then `security_file` may be gone, since it has done its work.
+fn may_have_users(config: &Config) -> bool {
+    const FORMATS_WITHOUT_USERS: [&str; 2] = ["ombak 1\n", "ombak 2\n"];
+    config.store != StoreKind::Embedded
+        || std::fs::read_to_string(config.data_dir.join("FORMAT"))
+            .is_ok_and(|format| !FORMATS_WITHOUT_USERS.contains(&&*format))
+}
+
+/// Carries out `security_file` if the store has no users yet, and returns its commands. They are read unless given.
+async fn run_security_file(
+    config: &Config,
+    security: &Security,
+    commands: Option<String>,
+) -> Result<Option<String>, ServerError> {
+    let Some(path) = named(&config.security_file).filter(|_| security.is_new()) else { return Ok(None) };
+    let refused = |reason| ServerError::SecurityFile { path: path.clone(), reason };
+    let commands = commands.map_or_else(|| std::fs::read_to_string(&path), Ok);
+    let commands = commands.map_err(|error| refused(error.to_string()))?;
+    administer_all(security, &commands, "security_file").await.map_err(refused)?;
+    Ok(Some(commands))
 }
 
 fn tls_files(config: &Config) -> Option<TlsFiles> {

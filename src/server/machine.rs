@@ -1,21 +1,8 @@
-//! What the machine gives to this process: open files, memory and random numbers.
+//! What the machine gives to this process: memory and random numbers.
 
 use sysinfo::{ProcessesToUpdate, System};
 
 use super::error::ServerError;
-
-/// Files that the server opens besides connections. The store's tables take up to 900 of them.
-const FILES_BESIDE_CONNECTIONS: u64 = 1000;
-
-/// Raises the limit on open files, so that `connections_max` connections fit.
-pub(super) fn raise_file_limit(connections_max: usize) {
-    let wanted = (connections_max as u64).saturating_add(FILES_BESIDE_CONNECTIONS);
-    match rlimit::increase_nofile_limit(wanted) {
-        Ok(limit) if limit >= wanted => {}
-        Ok(limit) => tracing::warn!(limit, wanted, "the system allows fewer open files than connections_max needs"),
-        Err(error) => tracing::warn!(%error, "cannot tell how many files may be open"),
-    }
-}
 
 /// A random number.
 ///

@@ -3,13 +3,16 @@
 //! Must not know: what requests mean.
 
 mod cassandra;
+mod descriptors;
 mod doors;
 mod error;
 mod guard;
 mod machine;
 pub mod options;
+mod preflight;
 mod report;
 mod signals;
+mod sockets;
 mod standbys;
 mod stores;
 
@@ -21,11 +24,11 @@ use tokio_util::sync::CancellationToken;
 
 use self::doors::Doors;
 use self::guard::Guard;
-use self::machine::raise_file_limit;
 use self::options::{engine_options, map_options};
+use self::preflight::Preflight;
 use self::signals::Signals;
 use self::stores::OpenStore;
-use crate::config::Config;
+use crate::config::{Config, Effective};
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::store::maps::MapStore;
@@ -35,23 +38,38 @@ pub use self::error::ServerError;
 pub use crate::store::cassandra::schema::Release;
 pub use crate::store::embedded::Idleness;
 
+/// Does the same as [`serve`], with a configuration that has no layers. A key counts as set unless it has its default.
+///
+/// # Errors
+/// When the server cannot start.
+pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerError> {
+    serve(&Effective::of(config), idleness).await
+}
+
 /// Runs the server until a signal stops it.
 ///
 /// The threads of the runtime must tell `idleness` when they rest and when they go on.
 ///
 /// # Errors
 /// When the server cannot start.
-pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerError> {
+pub async fn serve(effective: &Effective, idleness: Arc<Idleness>) -> Result<(), ServerError> {
+    let config = &effective.config;
     let mut signals = Signals::listen().map_err(ServerError::Signals)?;
-    raise_file_limit(config.connections_max.saturating_add(config.grpc_connections_max));
     guard::hide_memory();
+    if let Some(warning) = effective.deprecation_warning() {
+        tracing::warn!("{warning}");
+    }
+    let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
-    let store = OpenStore::open(&config, idleness).await?;
-    let engine = Engine::start(store.objects(), engine_options(&config));
+    let store = OpenStore::open(config, idleness).await?;
+    let engine = Engine::start(store.objects(), engine_options(config));
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
-    let maps = start_maps(store.maps(), &config).await?;
-    let guard = Guard::new(&config, store.objects()).await?;
-    let doors = Doors::bind(&config, engine, maps.clone(), guard).await?;
+    let maps = start_maps(store.maps(), config).await?;
+    let guard = Guard::new(config, files, store.objects()).await?;
+    if sockets.grpc.is_some() {
+        guard.warn_of_plain_grpc(effective);
+    }
+    let doors = Doors::open(config, sockets, limits, engine, maps.clone(), guard)?;
     doors.announce();
 
     let stopping = CancellationToken::new();

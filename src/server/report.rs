@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::descriptors::ConnectionLimits;
 use super::standbys::Feeds;
 use crate::config::Config;
 use crate::door::{Budget, Door};
@@ -24,13 +25,11 @@ pub(super) struct Parts {
 
 impl Parts {
     /// The report on these parts.
-    pub(super) fn into_report(self, config: &Config) -> Report {
+    pub(super) fn into_report(self, config: &Config, limits: ConnectionLimits) -> Report {
         let engine = self.engine.clone();
         let health = Health::new(vec![("store", Box::new(move || engine.problem()))]);
         let data_dir = config.data_dir.clone();
-        let riak_max = config.connections_max;
-        let connections_max =
-            [(Door::Pbc, riak_max), (Door::Http, riak_max), (Door::Grpc, config.grpc_connections_max)];
+        let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
         Report::new(health, move || {
             let mut measures = self.measures();
             measures.extend(disk(&data_dir).into_iter().flatten());

@@ -218,7 +218,7 @@ async fn maps_are_served_over_tls_where_a_certificate_is_configured() {
     let path = |name: &str| dir.path().join(name).display().to_string();
     let (certificate, key, ca) = (path("cert.pem"), path("key.pem"), path("ca.pem"));
     let env = [("OMBAK_TLS_CERTIFICATE_FILE", certificate.as_str()), ("OMBAK_TLS_KEY_FILE", key.as_str())];
-    let server = Server::start_with(&env);
+    let mut server = Server::start_with(&env);
     let url = format!("https://localhost:{}", server.grpc.unwrap().port());
     let mut client = MapServiceClient::new(connect_tls(server.grpc.unwrap(), &dir.path().join("ca.pem")).await);
     assert_eq!(put(&mut client, "foo", "bar", 0).await.unwrap(), 1);
@@ -230,6 +230,8 @@ async fn maps_are_served_over_tls_where_a_certificate_is_configured() {
     primary.printed(&["map", "put", "other", "k", "v"]);
     primary.printed(&["map", "backup", "--to", &url, "--once"]);
     assert!(server.printed(&["map", "get", "other", "k"]).contains("\"v\""));
+    let warnings = server.warnings();
+    assert!(matches!(&warnings[..], [only] if only.contains("gRPC takes plain text")), "{warnings:?}");
 
     let output = serve(&dir.path().join("data"))
         .envs([("OMBAK_TLS_CERTIFICATE_FILE", &key), ("OMBAK_TLS_KEY_FILE", &key)])

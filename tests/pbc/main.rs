@@ -19,9 +19,11 @@ mod leave;
 mod listings;
 mod map_layouts;
 mod objects;
+mod open_files;
 mod pressure;
 mod process;
 mod refusals;
+mod releases;
 #[path = "../support/requests.rs"]
 mod requests;
 mod security;

@@ -72,7 +72,73 @@ fn a_data_directory_in_use() {
     let server = Server::start();
     let line = refused_start(&mut serve(&server.data_dir));
     assert!(line.contains("in use by another process") && line.contains(server.data_dir.to_str().unwrap()), "{line}");
+    let on_its_port = refused_start(serve(&server.data_dir).args(["--pbc", &server.address.to_string()]));
+    assert_eq!(on_its_port, line);
+    server.printed(&["status"]);
+    // The lock holds without the control socket too.
+    fs::remove_file(server.data_dir.join("control.sock")).unwrap();
+    assert_eq!(refused_start(&mut serve(&server.data_dir)), line);
     server.connect().expect_alive();
+}
+
+#[test]
+fn a_refused_start_does_not_convert_the_directory() {
+    let (dir, data) = dir();
+    let shell = |script: &str| {
+        let output =
+            Command::new("sh").args(["-ec", script, env!("CARGO_MANIFEST_DIR")]).current_dir(&dir).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stdout)
+    };
+    shell(
+        r#"mkdir data; tar -xzSf "$0/tests/store/fixtures/v2.tar.gz" -C data; rm -f data/control.sock; echo wrong >wrong
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout key -out certificate"#,
+    );
+    let expect_refusal = |settings: &[&str], named: &str| {
+        let files = || shell("ls -lR data; cat data/FORMAT");
+        let before = files();
+        let mut command = serve(&data);
+        command.current_dir(&dir).envs([("OMBAK_TLS_CERTIFICATE_FILE", "certificate"), ("OMBAK_TLS_KEY_FILE", "key")]);
+        for setting in settings {
+            match setting.split_once('=') {
+                Some((key, value)) => command.env(format!("OMBAK_{key}"), value),
+                None => command.arg(setting),
+            };
+        }
+        let line = refused_start(&mut command);
+        assert_eq!(files(), before, "{settings:?}");
+        assert!(line.contains(named), "{settings:?}: {line}");
+    };
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let busy = &other.local_addr().unwrap().to_string();
+    for flag in ["--pbc", "--http", "--grpc"] {
+        expect_refusal(&[flag, busy], flag);
+    }
+    for key in ["http_listen", "https_listen", "metrics_listen", "grpc_listen"] {
+        expect_refusal(&[&format!("{}={busy}", key.to_uppercase())], key);
+    }
+    let twice = &busy.replace("127.0.0.1", "127.0.0.2");
+    expect_refusal(&["--pbc", twice, "--http", twice], "--http");
+    for file in ["absent", "wrong"] {
+        for key in ["TLS_CERTIFICATE_FILE", "TLS_KEY_FILE", "TLS_CA_FILE", "SECURITY_FILE", "METRICS_TOKEN_FILE"] {
+            expect_refusal(&[&format!("{key}={file}")], file);
+        }
+        expect_refusal(&["TLS_CA_FILE=certificate", &format!("TLS_CRL_FILES={file}")], file);
+    }
+    expect_refusal(&["BUCKET_DEFAULTS_R=4294967291"], "not_valid_quorum");
+    shell("touch data/control.sock");
+    expect_refusal(&[], "control.sock");
+}
+
+#[test]
+fn the_security_file_may_be_gone_after_the_first_start() {
+    let (dir, data) = dir();
+    let file = dir.path().join("commands");
+    fs::write(&file, "add-user alice\n").unwrap();
+    let env = [("OMBAK_SECURITY_FILE", file.to_str().unwrap())];
+    drop(Server::start_on(&data, &env));
+    fs::remove_file(&file).unwrap();
+    assert!(Server::start_on(&data, &env).printed(&["security", "print-users"]).contains("alice"));
 }
 
 #[test]

@@ -35,7 +35,8 @@ start_server() {
         export OMBAK_CASSANDRA_KEYSPACE
         grpc=off
     fi
-    OMBAK_GRPC_LISTEN=${OMBAK_GRPC_LISTEN:-$grpc} OMBAK_HTTP_LISTEN=${OMBAK_HTTP_LISTEN:-127.0.0.1:0} \
+    # A server with a certificate warns unless tls_required is set.
+    OMBAK_TLS_REQUIRED=${OMBAK_TLS_REQUIRED:-false} OMBAK_GRPC_LISTEN=${OMBAK_GRPC_LISTEN:-$grpc} OMBAK_HTTP_LISTEN=${OMBAK_HTTP_LISTEN:-127.0.0.1:0} \
         "$OMBAK" --data-dir "$dir/data" serve --pbc "127.0.0.1:${PBC_PORT:-0}" "$@" >"$dir/out" 2>>"$dir/log" &
     SERVER_PID=$!
     # The server prints this line last, when all its listeners are ready.

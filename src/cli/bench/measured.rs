@@ -111,12 +111,15 @@ impl Measured {
 
     pub(super) fn to_json(&self, args: &BenchArgs) -> Json {
         let at = |quantile| self.latencies_us.value_at_quantile(quantile);
+        // Programs read the length of a run that ends by --seconds as an integer.
+        let elapsed = self.elapsed();
+        let seconds = if elapsed.subsec_nanos() == 0 { json!(elapsed.as_secs()) } else { json!(elapsed.as_secs_f64()) };
         json!({
             "workload": args.workload.name(),
             "connections": args.connections,
             "pipeline": args.pipeline,
             "rate": args.rate,
-            "seconds": self.elapsed().as_secs_f64(),
+            "seconds": seconds,
             "keys": args.keys,
             "each_once": args.each_once,
             "elements": args.elements,

@@ -1,0 +1,104 @@
+//! Binds the addresses of the configuration, before the store is opened.
+
+use std::io;
+use std::time::Duration;
+
+use super::error::ServerError;
+use crate::config::{Effective, OFF, Origin, StoreKind};
+use crate::door::{BoundSocket, Door};
+
+/// The sockets of all front ends. They do not listen yet. One that is off is `None`.
+pub(super) struct Sockets {
+    pub(super) pbc: Vec<BoundSocket>,
+    pub(super) http: Option<BoundSocket>,
+    pub(super) https: Option<BoundSocket>,
+    pub(super) metrics: Option<BoundSocket>,
+    pub(super) grpc: Option<BoundSocket>,
+}
+
+impl Sockets {
+    /// Binds all addresses. A front end that is on only by default stays off if its address is not available. Only that
+    /// for Riak's protocol is always needed.
+    pub(super) async fn bind(effective: &Effective) -> Result<Self, ServerError> {
+        let config = &effective.config;
+        let mut sockets = Self { pbc: Vec::new(), http: None, https: None, metrics: None, grpc: None };
+        for address in &config.pbc_listen {
+            sockets.pbc.push(bind(effective, Door::Pbc, "pbc_listen", address).await?);
+        }
+        let http = if config.tls_required { OFF } else { &config.http_listen };
+        let grpc = if config.store == StoreKind::Embedded { &config.grpc_listen } else { OFF };
+        let mut others = [
+            ("http_listen", http, Door::Http, &mut sockets.http),
+            ("https_listen", &config.https_listen, Door::Http, &mut sockets.https),
+            ("metrics_listen", &config.metrics_listen, Door::Http, &mut sockets.metrics),
+            ("grpc_listen", grpc, Door::Grpc, &mut sockets.grpc),
+        ];
+        let is_default = |key| effective.origin(key) == Origin::Default;
+        // A default must not take an address that is set for another front end.
+        others.sort_by_key(|(key, ..)| is_default(*key));
+        for (key, address, door, socket) in others.into_iter().filter(|(_, address, ..)| *address != OFF) {
+            match bind(effective, door, key, address).await {
+                Ok(bound) => *socket = Some(bound),
+                Err(error) if is_default(key) => tracing::warn!("{error}; the server starts without this listener"),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(sockets)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.pbc.len() + [&self.http, &self.https, &self.metrics, &self.grpc].into_iter().flatten().count()
+    }
+}
+
+async fn bind(effective: &Effective, door: Door, key: &str, address: &str) -> Result<BoundSocket, ServerError> {
+    let keepalive_ms = effective.config.keepalive_ms;
+    // gRPC has pings of its own.
+    let keepalive = (keepalive_ms > 0 && door != Door::Grpc).then(|| Duration::from_millis(keepalive_ms.into()));
+    BoundSocket::bind(door, address, keepalive).await.map_err(|cause| {
+        let flag = match key {
+            "pbc_listen" => " or flag --pbc",
+            "http_listen" => " or flag --http",
+            "grpc_listen" => " or flag --grpc",
+            _ => "",
+        };
+        let text = format!("{cause}; key `{key}`{flag} sets the address ({})", effective.origin(key));
+        ServerError::Listen { address: address.to_owned(), cause: io::Error::new(cause.kind(), text) }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::config::Config;
+
+    const FREE: &str = "127.0.0.1:0";
+
+    /// The addresses count as defaults, except those of the keys in `set`.
+    async fn bound([pbc, http, grpc]: [&str; 3], set: &[&'static str]) -> Result<Sockets, ServerError> {
+        let (pbc_listen, http_listen, grpc_listen) = (vec![pbc.into()], http.into(), grpc.into());
+        let config = Config { pbc_listen, http_listen, grpc_listen, ..Config::default() };
+        Sockets::bind(&Effective { config, origins: set.iter().map(|key| (*key, Origin::Flag)).collect() }).await
+    }
+
+    #[tokio::test]
+    async fn a_busy_address_that_nobody_has_asked_for_is_left_out() {
+        let other = TcpListener::bind(FREE).unwrap();
+        let busy = &other.local_addr().unwrap().to_string();
+        assert_eq!(bound([FREE, FREE, FREE], &[]).await.unwrap().count(), 3);
+        assert_eq!(bound([FREE, busy, busy], &[]).await.unwrap().count(), 1);
+        assert!(bound([FREE, busy, FREE], &["http_listen"]).await.is_err());
+        assert!(bound([busy, FREE, FREE], &[]).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_default_gives_way_to_an_address_that_is_set() {
+        // No other test gets this port, on any address.
+        let held = TcpListener::bind(FREE).unwrap();
+        let address = &format!("127.0.0.2:{}", held.local_addr().unwrap().port());
+        let sockets = bound([FREE, address, address], &["grpc_listen"]).await.unwrap();
+        assert!(sockets.http.is_none() && sockets.grpc.is_some());
+    }
+}
