@@ -259,7 +259,7 @@ mod tests {
             ])
         );
         let unknown = MapEntry { field: MapField { name: None, r#type: None }, ..MapEntry::default() };
-        let error = fields_of(vec![unknown]).unwrap_err();
+        let error = fields_of::<Vec<u8>>(vec![unknown]).unwrap_err();
         assert!(matches!(error, ClientError::UnknownNumber { number: 0, .. }), "{error}");
     }
 }
