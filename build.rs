@@ -5,6 +5,8 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use prost::Message;
+use protox::prost_reflect::prost_types::field_descriptor_proto::Label;
+use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 const RIAK: [&str; 5] = ["riak.proto", "riak_kv.proto", "riak_dt.proto", "riak_search.proto", "riak_yokozuna.proto"];
 
@@ -17,17 +19,38 @@ const GRPC: [&str; 4] = [
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
+    let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
+    let descriptors = protox::compile(RIAK, ["proto"])?;
+    std::fs::write(out_dir.join("schema.rs"), schema(&descriptors))?;
     prost_build::Config::new()
         // Fields of bytes are slices of the received frame, so that values are not copied.
         .bytes(["."])
         // This message has two layouts, so it is declared by hand.
         .extern_path(".MapOp", "crate::message::map_op::MapOp")
-        .compile_fds(protox::compile(RIAK, ["proto"])?)?;
+        .compile_fds(descriptors)?;
 
     let descriptors = protox::compile(GRPC, ["proto"])?;
-    let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
     // The reflection service sends these descriptors.
     std::fs::write(out_dir.join("grpc_descriptors.bin"), descriptors.encode_to_vec())?;
     tonic_prost_build::configure().bytes(".").include_file("grpc.rs").compile_fds(descriptors)?;
     Ok(())
+}
+
+/// The value of `SCHEMA` in `src/message/generated.rs`.
+fn schema(descriptors: &FileDescriptorSet) -> String {
+    let messages: Vec<_> = descriptors.file.iter().flat_map(|file| &file.message_type).collect();
+    let field = |field: &FieldDescriptorProto| {
+        let nested = messages.iter().position(|message| field.type_name().strip_prefix('.') == Some(message.name()));
+        let is_repeated = field.label() == Label::Repeated;
+        (is_repeated || nested.is_some()).then_some((field.number(), is_repeated, nested))
+    };
+    let message = |message: &&DescriptorProto| {
+        let mut fields: Vec<_> = message.field.iter().filter_map(field).collect();
+        if let ("MapOp", &[_, (_, _, update)]) = (message.name(), &fields[..]) {
+            // The preview layout has its updates under this number.
+            fields.push((3, true, update));
+        }
+        format!("({:?}, &{fields:?}),\n", message.name())
+    };
+    format!("&[{}]", messages.iter().map(message).collect::<String>())
 }

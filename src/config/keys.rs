@@ -210,13 +210,13 @@ config_keys! {
     key_size_bytes_max: usize = 65_536,
         "Longest key that an object may be stored under, and longest name of a bucket that may be written to.";
     update_elements_max: usize = 200_000,
-        "Members and fields that one update of a data type may name, including those of nested maps.";
+        "Members and fields that one update of a data type may name, including those of nested maps. A plain object may have as many links, metadata and index entries, and at least 250000.";
     member_size_bytes_max: usize = 1024 * 1024,
         "Longest member that may be added to a set, gset or hll.";
     field_name_size_bytes_max: usize = 65_536,
         "Longest name that a field of a map may have.";
     update_names_bytes_max: usize = 64 * 1024 * 1024,
-        "Bytes that the names of the fields around an update's members and fields may take. They count once for each member and field.";
+        "Bytes that the names of the fields around an update's members and fields may take. They count once for each member and field. The same limit holds for the names of type, bucket, key and index of a plain object, counted for each index entry.";
     context_actors_max: usize = 4096,
         "Actors that the causal context of a request may name. An object has one for each data directory that has written to it.";
     object_size_bytes_max: usize = 50 * 1024 * 1024,

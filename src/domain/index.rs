@@ -209,7 +209,9 @@ pub fn normalize(entries: Vec<(Bytes, Option<Bytes>)>) -> Result<Vec<(Bytes, Byt
     let mut kept: Vec<IndexEntry> = Vec::with_capacity(entries.len());
     let mut failures = Vec::new();
     for (name, value) in entries {
-        match IndexEntry::parse(lower_case(&name), value) {
+        // Over HTTP, all entries of a header share one name. A copy for each would multiply it.
+        let is_lower = name.iter().all(|&byte| latin_1::lower_case(byte) == byte);
+        match IndexEntry::parse(if is_lower { name } else { lower_case(&name) }, value) {
             Ok(entry) => kept.push(entry),
             Err(failure) => failures.push(failure),
         }

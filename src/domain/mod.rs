@@ -16,6 +16,7 @@ pub mod hll;
 pub mod index;
 pub mod key;
 pub(crate) mod latin_1;
+pub(crate) mod metadata;
 pub mod object;
 pub(crate) mod object_size;
 #[doc(hidden)]

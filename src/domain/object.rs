@@ -133,6 +133,15 @@ pub struct Written {
     pub entries_removed: usize,
 }
 
+impl Written {
+    /// The values that stay beside the new one.
+    pub(crate) fn kept<'a>(&'a self, seen: &'a LiveCells) -> impl Iterator<Item = &'a Content> {
+        let floor = self.delta.floors.iter().find(|floor| floor.target == FloorTarget::Siblings);
+        let kept = seen.siblings().filter(move |(dot, _)| floor.is_none_or(|floor| !floor.context.covers(*dot)));
+        kept.map(|(_, content)| content)
+    }
+}
+
 /// A write of one plain value.
 #[derive(Clone, Debug)]
 pub struct Put {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::large::LARGE_ELEMENTS_MIN;
+use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::replicas::nonzero;
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
 use crate::domain::cell::Path;
@@ -71,6 +71,11 @@ pub struct Update {
 }
 
 impl Engine {
+    /// The number of members and fields that one update may name.
+    pub(crate) fn update_elements_max(&self) -> usize {
+        self.inner.options.update_limits.elements_max
+    }
+
     /// Finds the bucket of a data type request. The front end makes the other checks one by one, because clients see in
     /// which order they fail (`riak-behaviour.md#update`).
     ///
@@ -152,7 +157,7 @@ impl Engine {
         options.check(&bucket.props)?;
         check_hooks(&bucket.props)?;
         inner.check_name(name)?;
-        let elements = inner.options.update_limits.check(&operation)?;
+        let (elements, names_bytes) = inner.options.update_limits.measure(&operation)?;
         // A context means nothing to data types without removes.
         let context = match context.filter(|bytes| data_type.has_context() && !bytes.is_empty()) {
             Some(bytes) => Some(inner.context(name, &bytes)?),
@@ -163,8 +168,9 @@ impl Engine {
         let demand = inner.demand(level, nonzero(options.timeout));
         let patience = demand.timeout;
 
-        let large = inner.large_writes.permit(elements > LARGE_ELEMENTS_MIN, patience).await?;
-        let permit = inner.permit(name, operation.size_bytes(), patience).await?;
+        let is_large = elements > LARGE_ELEMENTS_MIN || names_bytes > LARGE_BYTES_MIN;
+        let large = inner.large_writes.permit(is_large, patience).await?;
+        let permit = inner.permit(name, operation.size_bytes().saturating_add(names_bytes), patience).await?;
         let written = async {
             let mut selections = operation.plan(context.is_some());
             if !inner.store.has_eager_tombstones() {

@@ -15,6 +15,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::dot::Dot;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::{Level, Quorum};
@@ -84,6 +85,11 @@ pub struct DeleteRequest {
 }
 
 impl Engine {
+    /// The limits on the metadata of an object. A put beyond them fails with [`EngineError::UpdateLimit`].
+    pub(crate) fn metadata_limits(&self) -> MetadataLimits {
+        MetadataLimits::beside(self.inner.options.update_limits)
+    }
+
     /// Reads an object. If a sink is given, it gets the value of data type content.
     ///
     /// # Errors
@@ -166,16 +172,24 @@ impl Engine {
         let is_conditional = condition.if_none_match || condition.if_not_modified;
         let demand = Demand { is_conditional, ..inner.demand(options.level(&props), options.timeout) };
         let patience = demand.timeout;
-        let is_large = content.value.len() > LARGE_BYTES_MIN || content.indexes.len() > LARGE_ELEMENTS_MIN;
+        let metadata = MetadataSize::of(name, &content, &content.indexes);
+        let size_bytes = object_size::content_bytes(&content).saturating_add(metadata.names_bytes);
+        let is_large =
+            content.value.len().max(metadata.names_bytes) > LARGE_BYTES_MIN || metadata.elements > LARGE_ELEMENTS_MIN;
 
         let large = inner.large_writes.permit(is_large, patience).await?;
-        let permit = inner.permit(name, object_size::content_bytes(&content), patience).await?;
+        let permit = inner.permit(name, size_bytes, patience).await?;
         let deleted = content.deleted;
         let resolve = |seen: LiveCells| {
             let dot = inner.clock.draw()?;
             content.modified = wall_clock();
             let put = Put { content, context, condition };
             let written = put.resolve(&seen, dot, &props, inner.options.object_limits)?;
+            if metadata.elements > 0 && written.siblings > 1 {
+                // One read or delete handles the metadata of all siblings.
+                let kept = written.kept(&seen).map(|kept| MetadataSize::of(name, kept, &kept.indexes));
+                self.metadata_limits().check(kept.fold(metadata, |sum, size| sum + size))?;
+            }
             self.note_size(name, &written);
             count_entries(&written);
             Ok(Some(written.delta))
@@ -210,6 +224,7 @@ impl Engine {
         let n_val = options.n_val.filter(|_| !props.is_write_once());
         WriteOptions { n_val, ..options }.check(props)?;
         check_hooks(props)?;
+        self.metadata_limits().check(MetadataSize::of(name, content, &indexes))?;
         content.indexes_unchecked = props.is_write_once();
         content.indexes = if content.indexes_unchecked {
             // Riak stores the word for a missing value here, as it does in metadata.

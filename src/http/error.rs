@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::response::{self, Response, set};
 use crate::domain::datatype::DataType;
+use crate::domain::datatype::limits::LimitError;
 use crate::domain::index::IndexFailure;
 use crate::domain::object::ObjectError;
 use crate::domain::props::{PropsError, Reason};
@@ -18,7 +19,7 @@ use crate::erlang::Term;
 use crate::erlang::json;
 use crate::mapreduce::JobError;
 use crate::receipt::StoreError;
-use crate::riak::{Switch, job_error, update_error};
+use crate::riak::{Switch, job_error, metadata_limit, update_error};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -77,6 +78,9 @@ pub(super) enum Refusal {
     CounterWithoutSiblings,
     #[error("The body is larger than {bytes_max} bytes.\n")]
     BodyTooLarge { bytes_max: usize },
+    /// The metadata of a put exceeds a limit.
+    #[error("{}\n", metadata_limit(*.0))]
+    Metadata(LimitError),
     #[error("The body did not arrive in time.\n")]
     BodyTimeout,
     #[error("The body cannot be read: {0}.\n")]
@@ -110,6 +114,7 @@ impl Refusal {
     pub(super) fn of_object(error: EngineError, media_type: Option<&Bytes>) -> Self {
         match error {
             EngineError::Quorum(QuorumError::NVal(n_val)) => Self::Quorum { n_val, media_type: media_type.cloned() },
+            EngineError::UpdateLimit(limit) => Self::Metadata(limit),
             other => other.into(),
         }
     }
@@ -187,7 +192,7 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::Precondition => StatusCode::PRECONDITION_FAILED,
         Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
         Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
-        Refusal::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        Refusal::BodyTooLarge { .. } | Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
         Refusal::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
         Refusal::Props(_)
         | Refusal::Type(_)

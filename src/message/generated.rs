@@ -2,3 +2,9 @@
 #![allow(missing_docs, unreachable_pub, clippy::all)]
 
 include!(concat!(env!("OUT_DIR"), "/_.rs"));
+
+/// A field: its number, whether it is repeated, and the index in [`SCHEMA`] of its type if that is a message.
+pub(super) type Field = (u32, bool, Option<usize>);
+
+/// The name of each message, and those of its fields that are repeated or are messages.
+pub(super) static SCHEMA: &[(&str, &[Field])] = include!(concat!(env!("OUT_DIR"), "/schema.rs"));

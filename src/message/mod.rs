@@ -4,6 +4,7 @@
 #![deny(clippy::indexing_slicing)]
 
 pub mod code;
+mod elements;
 mod error;
 pub mod generated;
 pub mod map_op;
@@ -12,6 +13,7 @@ mod reply;
 mod request;
 pub mod value;
 
+pub(crate) use self::elements::has_more_elements;
 pub use self::error::{MalformedReason, MessageError};
 pub use self::reply::Reply;
 pub use self::request::{Place, Request};

@@ -8,6 +8,7 @@ pub mod continuation;
 mod index_failure;
 mod job_access;
 pub mod job_error;
+mod metadata_limit;
 mod options;
 mod props;
 mod sum;
@@ -17,6 +18,7 @@ mod value;
 
 pub use index_failure::index_failure;
 pub use job_access::{check_job, read_guard};
+pub(crate) use metadata_limit::metadata_limit;
 pub use options::ServiceOptions;
 pub use props::{PropsProblem, parse_props};
 pub use sum::Sum;

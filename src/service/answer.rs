@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 
+use super::decode::decode;
 use super::dispatch::dispatch;
 use super::outcome::Outcome;
 use super::raw_request::RawRequest;
@@ -12,7 +13,7 @@ use super::state::{ClientState, Service};
 use super::stream::Replies;
 use super::{error, login};
 use crate::engine::{EngineError, decode_aside};
-use crate::message::{Reply, Request};
+use crate::message::Reply;
 use crate::receipt::Receipt;
 use crate::telemetry::request::RequestInfo;
 use crate::telemetry::task::caught;
@@ -47,13 +48,13 @@ impl Service {
         let answered = if state.login.is_some() {
             Box::pin(login::answer(self, state, code, payload)).await
         } else {
-            match decode_aside(payload.len(), || Request::decode(code, payload.clone())) {
+            match decode_aside(payload.len(), || decode(&self.engine, code, payload)) {
                 Ok(request) => {
                     // The future is large. Pinned here, it is not moved.
                     let answering = pin!(dispatch(self, state, request, &mut receipt));
                     caught("a request", answering).await.unwrap_or_else(|panicked| Err(panicked.into()))
                 }
-                Err(error) => Err(error.into()),
+                Err(refusal) => Err(refusal),
             }
         };
         match answered {

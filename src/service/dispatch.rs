@@ -17,7 +17,7 @@ pub(super) async fn dispatch(
     let reply = match request {
         Request::Ping => admin::ping::ping(),
         Request::GetClientId => admin::client_id::get(state),
-        Request::SetClientId(request) => admin::client_id::set(state, request),
+        Request::SetClientId(request) => admin::client_id::set(state, request)?,
         Request::GetServerInfo => admin::server_info::server_info(service),
         // These belong to the login, which `login.rs` handles.
         Request::Auth(_) => return Err(MessageError::UnknownCode { code: Code::RpbAuthReq.number() }.into()),

@@ -7,6 +7,7 @@ mod admin;
 mod answer;
 mod bucket;
 mod datatype;
+mod decode;
 mod dispatch;
 mod error;
 mod fields;

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::refusal::Refusal;
+use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
 use crate::door::Caller;
 use crate::message::code::Code;
-use crate::message::{Place, Request};
+use crate::message::{Place, Request, has_more_elements};
 use crate::telemetry::request::{RequestInfo, TraceContext, log_refusal};
 
 /// A request before it is decoded.
@@ -20,7 +21,8 @@ impl RawRequest {
     /// Describes the request. This decodes it again, so the work is done only for requests that are logged or traced.
     pub(super) fn info(&self) -> RequestInfo {
         let Self { caller, code, payload } = self;
-        let request = Request::decode(*code, payload.clone());
+        let is_cheap = has_more_elements(*code, payload, ELEMENTS_MAX_DEFAULT) == Ok(false);
+        let request = is_cheap.then(|| Request::decode(*code, payload.clone()).ok()).flatten();
         let Place { bucket_type, bucket, .. } = request.as_ref().map(Request::place).unwrap_or_default();
         let text = |name: &Bytes| String::from_utf8_lossy(name).into_owned();
         RequestInfo {

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::domain::datatype::limits::LimitError;
 use crate::domain::index::IndexFailure;
 use crate::domain::pattern::PatternError;
 use crate::engine::{EngineError, TypeError};
 use crate::mapreduce::JobError;
 use crate::message::MessageError;
 use crate::message::map_op::MapOpError;
-use crate::riak::Switch;
+use crate::riak::{Switch, metadata_limit};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -23,6 +24,15 @@ pub(super) enum Refusal {
     /// The frame is too large, so it was not read.
     #[error("the frame is too large")]
     FrameTooLarge,
+    /// The repeated fields of the message have too many elements, so it was not decoded.
+    #[error("the repeated fields of a request may have {max} elements")]
+    TooManyElements { max: usize },
+    /// The metadata of a put exceeds a limit.
+    #[error("{}", metadata_limit(*.0))]
+    Metadata(LimitError),
+    /// The client id is too long.
+    #[error("a client id may have {bytes_max} bytes")]
+    ClientIdTooLarge { bytes_max: usize },
     /// The message lacks a part that the request needs.
     #[error(transparent)]
     Defect(#[from] Defect),

@@ -57,6 +57,11 @@ impl UpdateLimits {
     /// # Errors
     /// When it exceeds a limit.
     pub fn check(self, operation: &Operation) -> Result<usize, LimitError> {
+        self.measure(operation).map(|(elements, _)| elements)
+    }
+
+    /// Like [`check`](Self::check), but also returns the bytes of the names around the members and fields.
+    pub(crate) fn measure(self, operation: &Operation) -> Result<(usize, usize), LimitError> {
         let mut check = Check { limits: self, elements: 0, around_bytes: 0, names_bytes: 0 };
         match operation {
             Operation::Counter(_) => {}
@@ -64,7 +69,7 @@ impl UpdateLimits {
             Operation::GSet(adds) | Operation::Hll(adds) => check.members(adds)?,
             Operation::Map(operation) => check.map(operation)?,
         }
-        Ok(check.elements)
+        Ok((check.elements, check.names_bytes))
     }
 }
 

@@ -16,6 +16,7 @@ use crate::domain::content::{Content, Link};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::index;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::PutCondition;
 use crate::domain::props::SyncOnWrite;
 use crate::engine::{DeleteRequest, ObjectView, PutRequest, generate_key};
@@ -90,7 +91,7 @@ impl Object {
     }
 
     /// Reads the new content from the headers.
-    fn read_content(&mut self, head: &Head) -> Result<(), Refusal> {
+    fn read_content(&mut self, head: &Head, limits: MetadataLimits) -> Result<(), Refusal> {
         let Some(media_type) = head.text("content-type").filter(|media_type| !media_type.is_empty()) else {
             return Err(Refusal::malformed("Missing Content-Type request header\n"));
         };
@@ -103,6 +104,11 @@ impl Object {
             None => Vec::new(),
         };
         self.indexes = content::index_entries(head);
+        if !self.indexes.is_empty() {
+            // The work to normalize the entries grows with the size that this limits.
+            let name = self.name(&self.key.clone().unwrap_or_default());
+            limits.check(MetadataSize::of(&name, &Content::default(), &self.indexes)).map_err(Refusal::Metadata)?;
+        }
         if let Err(error) = index::normalize(self.indexes.clone()) {
             return Err(Refusal::malformed(index_entries(&error.0)));
         }
@@ -262,7 +268,7 @@ impl Resource for Object {
         reader.finish()?;
         (replicas.read.timeout, replicas.write.timeout) = (timeout, timeout);
         self.replicas = replicas;
-        if is_write { self.read_content(head) } else { Ok(()) }
+        if is_write { self.read_content(head, ask.door.engine.metadata_limits()) } else { Ok(()) }
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {

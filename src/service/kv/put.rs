@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::object::PutCondition;
-use crate::engine::{PutRequest, WriteOptions, generate_key};
+use crate::engine::{EngineError, PutRequest, WriteOptions, generate_key};
 use crate::message::Reply;
 use crate::message::generated::{RpbPutReq, RpbPutResp};
 use crate::receipt::Receipt;
@@ -53,7 +53,10 @@ pub(in crate::service) async fn put(
     };
     let mut typed_value = typed_value(service, &name)?;
     let sink = (!head).then_some(&mut typed_value as _);
-    let view = service.engine.put(&name, put, sink, receipt).await?;
+    let view = service.engine.put(&name, put, sink, receipt).await.map_err(|error| match error {
+        EngineError::UpdateLimit(limit) => Refusal::Metadata(limit),
+        other => other.into(),
+    })?;
     let Some(view) = view else { return Ok(Reply::Put(RpbPutResp { key: generated, ..RpbPutResp::default() })) };
     let written = view.siblings.iter().map(|(dot, _)| *dot).max_by_key(|dot| dot.time);
     let (mut content, vclock) = content::to_messages(&name, view, typed_value, head);

@@ -1,0 +1,56 @@
+//! Counts the elements of repeated fields before a payload is decoded. An element of two bytes on the wire takes up to
+//! a hundred in memory.
+
+use prost::DecodeError;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+
+use super::code::{Code, Direction};
+use super::error::MessageError;
+use super::generated::{Field, SCHEMA};
+
+/// An element has at least a tag and a length.
+const ELEMENT_BYTES_MIN: usize = 2;
+
+/// Whether all repeated fields of a request, nested ones included, have more than `max` elements together. A payload
+/// that is too short for that is not read.
+///
+/// # Errors
+/// [`MessageError::Malformed`]. Such a payload must not be decoded: the decoder builds a field before it notices that
+/// the field is longer than the message around it.
+pub(crate) fn has_more_elements(code: u8, payload: &[u8], max: usize) -> Result<bool, MessageError> {
+    if payload.len() / ELEMENT_BYTES_MIN <= max {
+        return Ok(false);
+    }
+    let request = Code::from_number(code).filter(|code| code.is_served() && code.direction() != Direction::Reply);
+    match request.and_then(|request| SCHEMA.iter().find(|(name, _)| *name == request.name())) {
+        Some((_, fields)) => {
+            exceeds(fields, payload, max).map_err(|error| MessageError::Malformed { code, reason: error.into() })
+        }
+        None => Ok(false),
+    }
+}
+
+fn exceeds(fields: &'static [Field], payload: &[u8], max: usize) -> Result<bool, DecodeError> {
+    let mut elements = 0;
+    // Messages contain themselves only through repeated fields, so `max` bounds this stack too.
+    let mut open = vec![(fields, payload)];
+    while let Some((fields, rest)) = open.last_mut() {
+        if fields.is_empty() || rest.is_empty() {
+            open.pop();
+            continue;
+        }
+        let (number, wire_type) = decode_key(rest)?;
+        let mut value = *rest;
+        skip_field(wire_type, number, rest, DecodeContext::default())?;
+        let Some(&(_, is_repeated, nested)) = fields.iter().find(|field| field.0 == number) else { continue };
+        elements += usize::from(is_repeated);
+        if elements > max {
+            return Ok(true);
+        }
+        if let (Some((_, fields)), WireType::LengthDelimited) = (nested.and_then(|at| SCHEMA.get(at)), wire_type) {
+            let length = decode_varint(&mut value)? as usize;
+            open.push((fields, value.get(..length).unwrap_or_default()));
+        }
+    }
+    Ok(false)
+}
