@@ -47,7 +47,27 @@ pub enum Property {
     Unfit(PropertyError),
 }
 
+/// The approximate memory for a property or a hook, without its texts, in bytes.
+const OVERHEAD_BYTES: usize = 64;
+
 impl Property {
+    /// Its approximate memory, in bytes.
+    pub(super) fn size_bytes(&self) -> usize {
+        let of_function = |function: &ModFun| function.module.len() + function.function.len();
+        let of_hook = |hook: &Hook| match hook {
+            Hook::ModFun(function) => OVERHEAD_BYTES + of_function(function),
+            Hook::Name(name) => OVERHEAD_BYTES + name.len(),
+        };
+        let value_bytes = match self {
+            Self::Precommit(hooks) | Self::Postcommit(hooks) => hooks.iter().map(of_hook).sum(),
+            Self::ChashKeyfun(function) | Self::Linkfun(function) => of_function(function),
+            Self::Backend(name) | Self::SearchIndex(name) | Self::Datatype(name) => name.len(),
+            Self::Other(name, value) => name.len() + value.len(),
+            _ => 0,
+        };
+        OVERHEAD_BYTES + value_bytes
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         match self {

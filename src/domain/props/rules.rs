@@ -7,6 +7,9 @@ use crate::domain::hll;
 use crate::domain::quorum::Quorum;
 use crate::erlang::print;
 
+/// The greatest size of a new value of a property, in bytes. The properties of all buckets stay in memory.
+const PROPERTY_BYTES_MAX: usize = 256 * 1024;
+
 /// A change of a bucket or bucket type. Properties that it does not name keep their values.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PropsChange {
@@ -168,6 +171,9 @@ impl BucketProps {
 fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
     let reason = match property {
         Property::Unfit(error) => return Some(error.clone()),
+        _ if property.size_bytes() > PROPERTY_BYTES_MAX => {
+            Reason::Text(format!("a property may have {PROPERTY_BYTES_MAX} bytes"))
+        }
         Property::NVal(0) | Property::OldVclock(0) | Property::BigVclock(0) | Property::SmallVclock(0) => {
             Reason::Atom("not_integer")
         }

@@ -18,6 +18,9 @@ use crate::http::negotiate::{Chosen, Offer};
 use crate::http::response::{self, JSON, Response};
 use crate::riak::parse_props;
 
+/// The largest text with properties, in bytes.
+const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
 /// The properties of a bucket. With the old form of the URL, they cannot be reset.
 pub(in crate::http) struct Props<const CAN_RESET: bool> {
     bucket: BucketName,
@@ -135,6 +138,9 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
         return Ok(Vec::new());
     }
     let body = ask.body_to_check().await?;
+    if body.len() > BODY_BYTES_MAX {
+        return Err(Refusal::BodyTooLarge { bytes_max: BODY_BYTES_MAX });
+    }
     let text = String::from_utf8_lossy(&body);
     parse_props(&text).map_err(|_| {
         let form = "{\"props\":{...bucket properties...}}";

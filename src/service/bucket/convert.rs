@@ -30,8 +30,8 @@ pub(super) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defec
     take((message.has_postcommit == Some(true)).then(|| Property::Postcommit(hooks(message.postcommit))));
     take(message.chash_keyfun.map(whole_mod_fun).transpose()?.map(Property::ChashKeyfun));
     take(message.linkfun.map(whole_mod_fun).transpose()?.map(Property::Linkfun));
-    take(message.backend.map(Property::Backend));
-    take(message.search_index.map(Property::SearchIndex));
+    take(message.backend.map(detached).map(Property::Backend));
+    take(message.search_index.map(detached).map(Property::SearchIndex));
     take(message.pr.map(Quorum).map(Property::Pr));
     take(message.r.map(Quorum).map(Property::R));
     take(message.w.map(Quorum).map(Property::W));
@@ -47,8 +47,13 @@ pub(super) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defec
             RpbReplMode::True => ReplicationMode::Both,
         })));
     }
-    take(message.datatype.map(Property::Datatype));
+    take(message.datatype.map(detached).map(Property::Datatype));
     Ok(PropsChange { properties })
+}
+
+/// A copy to be kept. A slice would keep the whole frame in memory for as long as the bucket has properties.
+pub(super) fn detached(bytes: Bytes) -> Bytes {
+    Bytes::copy_from_slice(&bytes)
 }
 
 /// The message with which clients see the properties (`riak-behaviour.md#bucket-properties`).
@@ -108,12 +113,12 @@ fn replication_message(mode: ReplicationMode) -> RpbReplMode {
 /// As in Riak, a hook without any name is dropped, and a function takes precedence over a name. A missing part of a
 /// function becomes `undefined`, and then writes fail.
 fn hooks(messages: Vec<RpbCommitHook>) -> Vec<Hook> {
-    let part = |part: Option<Bytes>| part.unwrap_or(Bytes::from_static(b"undefined"));
+    let part = |part: Option<Bytes>| part.map_or(Bytes::from_static(b"undefined"), detached);
     let hook = |hook: RpbCommitHook| match (hook.modfun, hook.name) {
         (Some(RpbModFun { module, function }), _) => {
             Some(Hook::ModFun(ModFun { module: part(module), function: part(function) }))
         }
-        (None, Some(name)) => Some(Hook::Name(name)),
+        (None, Some(name)) => Some(Hook::Name(detached(name))),
         (None, None) => None,
     };
     messages.into_iter().filter_map(hook).collect()
@@ -121,7 +126,9 @@ fn hooks(messages: Vec<RpbCommitHook>) -> Vec<Hook> {
 
 fn whole_mod_fun(message: RpbModFun) -> Result<ModFun, Defect> {
     match message {
-        RpbModFun { module: Some(module), function: Some(function) } => Ok(ModFun { module, function }),
+        RpbModFun { module: Some(module), function: Some(function) } => {
+            Ok(ModFun { module: detached(module), function: detached(function) })
+        }
         _ => Err(Defect::HalfFunction),
     }
 }

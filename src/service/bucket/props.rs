@@ -1,6 +1,6 @@
 //! RpbGetBucketReq and RpbSetBucketReq (`riak-behaviour.md#bucket-properties`).
 
-use super::convert;
+use super::convert::{self, detached};
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
 use crate::message::Reply;
@@ -19,7 +19,7 @@ pub(in crate::service) fn get(service: &Service, request: RpbGetBucketReq) -> Re
 }
 
 pub(in crate::service) async fn set(service: &Service, request: RpbSetBucketReq) -> Result<Reply, Refusal> {
-    let bucket = BucketName::new(request.r#type, required(request.bucket));
+    let bucket = BucketName::new(request.r#type.map(detached), detached(required(request.bucket)));
     let bucket_type = bucket.bucket_type.clone();
     let change = convert::from_message(request.props.unwrap_or_default())?;
     match service.engine.buckets().set_props(bucket, change).await {
