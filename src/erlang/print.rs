@@ -4,6 +4,26 @@ use std::fmt::Write;
 
 use super::Term;
 
+/// The number of bytes of a client's name or value that an error text or a log shows.
+pub(crate) const QUOTED_BYTES_MAX: usize = 64 * 1024;
+
+/// Prints bytes of a client. Of long ones, this prints the beginning and three dots.
+fn quote(bytes: &[u8], print: impl Fn(&[u8]) -> String) -> String {
+    let shown = head(bytes, QUOTED_BYTES_MAX);
+    print(shown) + if shown.len() < bytes.len() { "..." } else { "" }
+}
+
+/// Prints bytes as plain text. Long ones are cut off.
+pub(crate) fn text(bytes: &[u8]) -> String {
+    quote(bytes, |bytes| String::from_utf8_lossy(bytes).into_owned())
+}
+
+/// Prints a binary. A long one is cut off.
+#[doc(hidden)]
+pub fn binary(bytes: &[u8]) -> String {
+    quote(bytes, whole_binary)
+}
+
 /// Prints a term. The text is cut off after `length_max` bytes.
 pub fn term(term: &Term, length_max: usize) -> String {
     let mut out = String::new();
@@ -36,7 +56,7 @@ fn write(term: &Term, out: &mut String, length_max: usize) {
             write(end, out, length_max);
             out.push(']');
         }
-        Term::Binary(bytes) => out.push_str(&binary(head(bytes, length_max))),
+        Term::Binary(bytes) => out.push_str(&whole_binary(head(bytes, length_max))),
     }
 }
 
@@ -93,8 +113,7 @@ fn is_printable(byte: &u8) -> bool {
 
 /// Prints a binary: as text if Riak does so, and otherwise as a list of bytes. Clients decode error texts as UTF-8, so
 /// other binaries are never printed as text.
-#[doc(hidden)]
-pub fn binary(bytes: &[u8]) -> String {
+fn whole_binary(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok("") => "<<>>".into(),
         Ok(text) if bytes.iter().all(is_printable) => format!("<<\"{}\">>", escaped(text)),
@@ -138,12 +157,12 @@ const WORDS: [&str; 27] = [
 /// Prints an atom. It is quoted if Erlang needs the quotes to read it.
 #[doc(hidden)]
 pub fn atom(name: &[u8]) -> String {
-    let text = String::from_utf8_lossy(name);
+    let text = text(name);
     let is_bare = text.starts_with(|first: char| first.is_ascii_lowercase())
         && !WORDS.contains(&&text[..])
         && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '@');
     if is_bare {
-        return text.into_owned();
+        return text;
     }
     let mut out = String::from("'");
     for character in text.chars() {

@@ -19,7 +19,7 @@ use crate::erlang::Term;
 use crate::erlang::json;
 use crate::mapreduce::JobError;
 use crate::receipt::StoreError;
-use crate::riak::{Switch, job_error, metadata_limit, update_error};
+use crate::riak::{FAILURES_SHOWN_MAX, Switch, job_error, metadata_limit, update_error};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -264,7 +264,7 @@ pub(super) fn index_entries(failures: &[IndexFailure]) -> String {
             format!("Could not parse field '{}', value '{}'.\n", text(name), text(value))
         }
     };
-    failures.iter().map(line).collect()
+    failures.iter().take(FAILURES_SHOWN_MAX).map(line).collect()
 }
 
 /// The refused properties, each with its reason.

@@ -9,6 +9,7 @@ use super::input::MapInput;
 use super::job::LinkMatch;
 use crate::domain::content::Content;
 use crate::erlang::Term;
+use crate::erlang::print::QUOTED_BYTES_MAX;
 
 /// The name of Riak's module.
 pub(super) const MODULE: &str = "riak_kv_mapreduce";
@@ -314,7 +315,7 @@ fn string_to_integer(input: Term) -> Result<Term, Fault> {
     match text.as_ref().and_then(|text| parse_integer(text)) {
         Some(integer) => Ok(Term::Integer(integer)),
         None => {
-            let text = text.map_or(input, |text| Term::characters(&text));
+            let text = text.map_or(input, |text| Term::characters(text.get(..QUOTED_BYTES_MAX).unwrap_or(&text)));
             Err(Fault::error(Term::atom("badarg"), ("erlang", "list_to_integer"), vec![text]))
         }
     }

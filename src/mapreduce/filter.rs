@@ -69,7 +69,12 @@ impl KeyFilter {
     /// # Errors
     /// When a step is unknown, or has wrong arguments.
     pub(super) fn compile(steps: &[Term]) -> Result<Self, FilterError> {
-        steps.iter().map(compile_step).collect::<Result<_, _>>().map(Self)
+        Self::compile_part(steps, count_patterns(steps))
+    }
+
+    /// Checks some steps of a filter that has so many patterns in all.
+    fn compile_part(steps: &[Term], patterns: usize) -> Result<Self, FilterError> {
+        steps.iter().map(|step| compile_step(step, patterns)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Whether a key passes.
@@ -102,7 +107,17 @@ impl KeyFilter {
     }
 }
 
-fn compile_step(step: &Term) -> Result<(&'static str, Step), FilterError> {
+/// The number of steps with a pattern, nested ones included.
+fn count_patterns(terms: &[Term]) -> usize {
+    let count = |term: &Term| match term {
+        Term::List(parts) if parts.first().and_then(Term::as_binary).is_some_and(|name| name == "matches") => 1,
+        Term::List(parts) => count_patterns(parts),
+        _ => 0,
+    };
+    terms.iter().map(count).sum()
+}
+
+fn compile_step(step: &Term, patterns: usize) -> Result<(&'static str, Step), FilterError> {
     let Term::List(parts) = step else { return Err(FilterError::Unknown(step.clone())) };
     let Some((name, arguments)) = parts.split_first() else { return Err(FilterError::Unknown(step.clone())) };
     let (name, compile) = match name.as_binary().and_then(|name| find(name)) {
@@ -110,43 +125,45 @@ fn compile_step(step: &Term) -> Result<(&'static str, Step), FilterError> {
         Some((name, None)) => return Err(FilterError::Undefined(name)),
         None => return Err(FilterError::Unknown(name.clone())),
     };
-    match compile(arguments)? {
+    match compile(arguments, patterns)? {
         Some(step) => Ok((name, step)),
         None => Err(FilterError::Arguments(name)),
     }
 }
 
-/// Makes a step from its arguments, or returns `None` if they are wrong.
-type Compile = fn(&[Term]) -> Result<Option<Step>, FilterError>;
+/// Makes a step from its arguments, or returns `None` if they are wrong. The number is that of all patterns.
+type Compile = fn(&[Term], usize) -> Result<Option<Step>, FilterError>;
 
 /// All steps by name. One of them has no code.
 const FILTERS: [(&str, Option<Compile>); 24] = [
-    ("int_to_string", Some(|_| Ok(Some(Step::IntegerToString)))),
-    ("string_to_int", Some(|_| Ok(Some(Step::StringToInteger)))),
-    ("float_to_string", Some(|_| Ok(Some(Step::FloatToString)))),
-    ("string_to_float", Some(|_| Ok(Some(Step::StringToFloat)))),
-    ("to_upper", Some(|_| Ok(Some(Step::ToUpper)))),
-    ("to_lower", Some(|_| Ok(Some(Step::ToLower)))),
-    ("tokenize", Some(|arguments| Ok(tokenize(arguments)))),
-    ("urldecode", Some(|_| Ok(Some(Step::UrlDecode)))),
-    ("greater_than", Some(|arguments| Ok(compare(arguments, std::cmp::Ordering::is_gt)))),
-    ("less_than", Some(|arguments| Ok(compare(arguments, std::cmp::Ordering::is_lt)))),
-    ("greater_than_eq", Some(|arguments| Ok(compare(arguments, std::cmp::Ordering::is_ge)))),
-    ("less_than_eq", Some(|arguments| Ok(compare(arguments, std::cmp::Ordering::is_le)))),
-    ("between", Some(|arguments| Ok(between(arguments)))),
-    ("matches", Some(|arguments| Ok(matches(arguments)))),
-    ("eq", Some(|arguments| Ok(arguments.first().cloned().map(Step::Equal)))),
-    ("neq", Some(|arguments| Ok(arguments.first().cloned().map(Step::NotEqual)))),
-    ("set_member", Some(|arguments| Ok(Some(Step::SetMember(arguments.iter().map(text).collect()))))),
-    ("similar_to", Some(|arguments| Ok(similar_to(arguments)))),
+    ("int_to_string", Some(|_, _| Ok(Some(Step::IntegerToString)))),
+    ("string_to_int", Some(|_, _| Ok(Some(Step::StringToInteger)))),
+    ("float_to_string", Some(|_, _| Ok(Some(Step::FloatToString)))),
+    ("string_to_float", Some(|_, _| Ok(Some(Step::StringToFloat)))),
+    ("to_upper", Some(|_, _| Ok(Some(Step::ToUpper)))),
+    ("to_lower", Some(|_, _| Ok(Some(Step::ToLower)))),
+    ("tokenize", Some(|arguments, _| Ok(tokenize(arguments)))),
+    ("urldecode", Some(|_, _| Ok(Some(Step::UrlDecode)))),
+    ("greater_than", Some(|arguments, _| Ok(compare(arguments, std::cmp::Ordering::is_gt)))),
+    ("less_than", Some(|arguments, _| Ok(compare(arguments, std::cmp::Ordering::is_lt)))),
+    ("greater_than_eq", Some(|arguments, _| Ok(compare(arguments, std::cmp::Ordering::is_ge)))),
+    ("less_than_eq", Some(|arguments, _| Ok(compare(arguments, std::cmp::Ordering::is_le)))),
+    ("between", Some(|arguments, _| Ok(between(arguments)))),
+    ("matches", Some(|arguments, patterns| Ok(matches(arguments, patterns)))),
+    ("eq", Some(|arguments, _| Ok(arguments.first().cloned().map(Step::Equal)))),
+    ("neq", Some(|arguments, _| Ok(arguments.first().cloned().map(Step::NotEqual)))),
+    ("set_member", Some(|arguments, _| Ok(Some(Step::SetMember(arguments.iter().map(text).collect()))))),
+    ("similar_to", Some(|arguments, _| Ok(similar_to(arguments)))),
     ("sounds_like", None),
-    ("starts_with", Some(|arguments| Ok(arguments.first().map(text).map(Step::StartsWith)))),
-    ("ends_with", Some(|arguments| Ok(arguments.first().map(text).map(Step::EndsWith)))),
-    ("and", Some(|arguments| Ok(filters(arguments)?.map(Step::And)))),
-    ("or", Some(|arguments| Ok(filters(arguments)?.map(Step::Or)))),
+    ("starts_with", Some(|arguments, _| Ok(arguments.first().map(text).map(Step::StartsWith)))),
+    ("ends_with", Some(|arguments, _| Ok(arguments.first().map(text).map(Step::EndsWith)))),
+    ("and", Some(|arguments, patterns| Ok(filters(arguments, patterns)?.map(Step::And)))),
+    ("or", Some(|arguments, patterns| Ok(filters(arguments, patterns)?.map(Step::Or)))),
     (
         "not",
-        Some(|arguments| Ok(filters(arguments.get(..1).unwrap_or_default())?.and_then(|mut p| p.pop()).map(Step::Not))),
+        Some(|arguments, patterns| {
+            Ok(filters(arguments.get(..1).unwrap_or_default(), patterns)?.and_then(|mut p| p.pop()).map(Step::Not))
+        }),
     ),
 ];
 
@@ -177,8 +194,8 @@ fn between(arguments: &[Term]) -> Option<Step> {
     Some(Step::Between { low, high, inclusive })
 }
 
-fn matches(arguments: &[Term]) -> Option<Step> {
-    Pattern::compile(&text(arguments.first()?)).ok().map(Step::Matches)
+fn matches(arguments: &[Term], patterns: usize) -> Option<Step> {
+    Pattern::compile_one_of(patterns, &text(arguments.first()?)).ok().map(Step::Matches)
 }
 
 fn similar_to(arguments: &[Term]) -> Option<Step> {
@@ -193,11 +210,11 @@ fn similar_to(arguments: &[Term]) -> Option<Step> {
     (text.len() <= SIMILAR_TEXT_BYTES_MAX).then_some(Step::SimilarTo { text, distance_max })
 }
 
-fn filters(arguments: &[Term]) -> Result<Option<Vec<KeyFilter>>, FilterError> {
+fn filters(arguments: &[Term], patterns: usize) -> Result<Option<Vec<KeyFilter>>, FilterError> {
     let mut filters = Vec::with_capacity(arguments.len());
     for argument in arguments {
         let Term::List(steps) = argument else { return Ok(None) };
-        filters.push(KeyFilter::compile(steps)?);
+        filters.push(KeyFilter::compile_part(steps, patterns)?);
     }
     Ok(Some(filters))
 }

@@ -43,12 +43,14 @@ pub(super) struct Output {
     has_query: bool,
     /// The number of results that were sent, for each phase.
     sent: Vec<usize>,
+    /// The memory of the job, in bytes. JSON can take six times the memory of its results.
+    bytes_max: usize,
 }
 
 impl Output {
     /// The output of a job with this number of phases.
-    pub(super) fn new(sender: mpsc::Sender<Sent>, encoding: Encoding, phases: usize) -> Self {
-        Self { sender, encoding, has_query: phases > 0, sent: vec![0; phases.max(1)] }
+    pub(super) fn new(sender: mpsc::Sender<Sent>, encoding: Encoding, phases: usize, bytes_max: usize) -> Self {
+        Self { sender, encoding, has_query: phases > 0, sent: vec![0; phases.max(1)], bytes_max }
     }
 
     /// Sends the results of a phase. The first frame gets the receipt, and a new one takes its place.
@@ -86,7 +88,13 @@ impl Output {
     fn encode(&self, results: Vec<Term>) -> Result<Bytes, JobError> {
         let shown = if self.has_query { marker_as_object } else { as_list };
         Ok(match self.encoding {
-            Encoding::Json => json::render_list(&results.into_iter().map(shown).collect::<Vec<_>>())?.into(),
+            Encoding::Json => {
+                let text = json::excerpt(&Term::List(results.into_iter().map(shown).collect()), self.bytes_max)?;
+                if text.len() == self.bytes_max {
+                    return Err(JobError::TooMuchMemory { max: self.bytes_max });
+                }
+                text.into()
+            }
             Encoding::Term => external::encode_list(&results)?.into(),
         })
     }

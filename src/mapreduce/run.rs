@@ -50,7 +50,7 @@ pub fn start(
     let source = Source::open(&engine, job.inputs, patience + Duration::from_secs(1), options.inputs_max)?;
     let (sender, receiver) = mpsc::channel(FRAMES_AHEAD);
     let budget = Budget::new(options.intermediate_bytes_max);
-    let output = Output::new(sender.clone(), job.encoding, stages.len());
+    let output = Output::new(sender.clone(), job.encoding, stages.len(), options.intermediate_bytes_max);
     let tasks_max = options.map_tasks_max.max(1);
     let mut work = tally::begin_long(tally::Task::Job);
     task::spawn("a MapReduce job", async move {

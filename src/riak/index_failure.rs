@@ -3,6 +3,9 @@
 use crate::domain::index::IndexFailure;
 use crate::erlang::print::binary;
 
+/// The number of invalid index entries that an error lists.
+pub(crate) const FAILURES_SHOWN_MAX: usize = 100;
+
 /// The failure, printed as an Erlang term.
 pub fn index_failure(failure: &IndexFailure) -> String {
     match failure {

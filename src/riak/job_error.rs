@@ -84,7 +84,7 @@ fn plain(text: String) -> Explanation {
 
 /// A part of a JSON job. It is shown as it was written, if possible.
 fn part(part: &Term) -> String {
-    json::render(part).unwrap_or_else(|_| shown(part))
+    json::excerpt(part, JOB_SHOWN_BYTES_MAX).unwrap_or_else(|_| shown(part))
 }
 
 /// The error in the inputs of a job.

@@ -16,6 +16,7 @@ mod switch;
 mod update_error;
 mod value;
 
+pub(crate) use index_failure::FAILURES_SHOWN_MAX;
 pub use index_failure::index_failure;
 pub use job_access::{check_job, read_guard};
 pub(crate) use metadata_limit::metadata_limit;

@@ -7,13 +7,13 @@ use crate::domain::index::IndexFailure;
 use crate::domain::object::ObjectError;
 use crate::domain::props::Hook;
 use crate::engine::{EngineError, TypeError};
-use crate::erlang::print::{atom, binary, string};
+use crate::erlang::print::{self, atom, binary, string};
 use crate::mapreduce::{JobError, SendingError};
 use crate::message::generated::RpbErrorResp;
 use crate::message::map_op::MapOpError;
 use crate::message::{MessageError, Reply};
 use crate::receipt::StoreError;
-use crate::riak::{index_failure, job_error, update_error};
+use crate::riak::{FAILURES_SHOWN_MAX, index_failure, job_error, update_error};
 use crate::security::NoAccess;
 
 /// The reply for an error.
@@ -91,7 +91,7 @@ fn crashed(reason: &impl std::fmt::Display) -> String {
 fn no_bucket_type(bucket_type: Option<&Bytes>, asked_by: AskedBy) -> String {
     let bytes = bucket_type.map(|name| &name[..]).unwrap_or_default();
     match asked_by {
-        AskedBy::Bucket => format!("No bucket-type named '{}'", String::from_utf8_lossy(bytes)),
+        AskedBy::Bucket => format!("No bucket-type named '{}'", print::text(bytes)),
         AskedBy::Type => format!("Invalid bucket type: {}", binary(bytes)),
         AskedBy::DataType if bucket_type.is_none() => "Error no bucket type `undefined`".into(),
         AskedBy::DataType => format!("Error no bucket type `{}`", binary(bytes)),
@@ -133,7 +133,7 @@ fn engine(error: &EngineError) -> String {
                 "{precommit_fail,{hook_crashed,{riak_index,parse_object_hook,error,function_clause}}}".into()
             }
             failures => {
-                let failures: Vec<_> = failures.iter().map(index_failure).collect();
+                let failures: Vec<_> = failures.iter().take(FAILURES_SHOWN_MAX).map(index_failure).collect();
                 format!("{{precommit_fail,[{}]}}", failures.join(","))
             }
         },

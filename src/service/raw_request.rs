@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::refusal::Refusal;
 use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
 use crate::door::Caller;
+use crate::erlang::print;
 use crate::message::code::Code;
 use crate::message::{Place, Request, has_more_elements};
 use crate::telemetry::request::{RequestInfo, TraceContext, log_refusal};
@@ -24,7 +25,7 @@ impl RawRequest {
         let is_cheap = has_more_elements(*code, payload, ELEMENTS_MAX_DEFAULT) == Ok(false);
         let request = is_cheap.then(|| Request::decode(*code, payload.clone()).ok()).flatten();
         let Place { bucket_type, bucket, .. } = request.as_ref().map(Request::place).unwrap_or_default();
-        let text = |name: &Bytes| String::from_utf8_lossy(name).into_owned();
+        let text = |name: &Bytes| print::text(name);
         RequestInfo {
             request: Code::from_number(*code).map_or("unknown", Code::name).into(),
             door: caller.door.name(),

@@ -22,6 +22,10 @@ pub use self::error::PatternError;
 const COMPILED_SIZE_BYTES_MAX: usize = 1024 * 1024;
 /// The greatest memory for the cache of a search, in bytes.
 const SEARCH_CACHE_SIZE_BYTES_MAX: usize = 1024 * 1024;
+/// The greatest number of patterns in a request.
+const PATTERNS_MAX: usize = 2048;
+/// The greatest memory of all compiled patterns of a request, and of all their caches, in bytes.
+const SHARED_SIZE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The greatest depth of the expression for `regex`. `node` adds groups around those of the pattern.
 const NEST_LIMIT: u32 = 1024;
 
@@ -35,12 +39,21 @@ impl Pattern {
     /// # Errors
     /// When the pattern is malformed, not supported, or too large.
     pub fn compile(pattern: &[u8]) -> Result<Self, PatternError> {
+        Self::compile_one_of(1, pattern)
+    }
+
+    /// Compiles one of `count` patterns of a request, which share their memory.
+    pub(crate) fn compile_one_of(count: usize, pattern: &[u8]) -> Result<Self, PatternError> {
+        if count > PATTERNS_MAX {
+            return Err(PatternError::TooLarge);
+        }
+        let share_bytes = SHARED_SIZE_BYTES_MAX / count.max(1);
         if pattern.len() > PATTERN_BYTES_MAX {
             return Err(PatternError::TooLong);
         }
         let compiled = RegexBuilder::new(&parse::parse(pattern)?.to_regex()?)
-            .size_limit(COMPILED_SIZE_BYTES_MAX)
-            .dfa_size_limit(SEARCH_CACHE_SIZE_BYTES_MAX)
+            .size_limit(COMPILED_SIZE_BYTES_MAX.min(share_bytes))
+            .dfa_size_limit(SEARCH_CACHE_SIZE_BYTES_MAX.min(share_bytes))
             .nest_limit(NEST_LIMIT)
             .build();
         // The expression is well formed, so it can only be too large.

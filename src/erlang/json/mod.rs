@@ -58,8 +58,18 @@ impl<'a> Object<'a> {
 /// # Errors
 /// When the term has no JSON form.
 pub fn render(term: &Term) -> Result<String, RenderError> {
+    excerpt(term, usize::MAX)
+}
+
+/// Renders the first `length_max` bytes of a term's JSON.
+///
+/// # Errors
+/// When this part has no JSON form.
+pub(crate) fn excerpt(term: &Term, length_max: usize) -> Result<String, RenderError> {
     let mut out = String::new();
-    write(term, &mut out)?;
+    write(term, &mut out, length_max)?;
+    // The text is ASCII, so it can be cut anywhere.
+    out.truncate(length_max);
     Ok(out)
 }
 
@@ -70,23 +80,24 @@ pub fn render(term: &Term) -> Result<String, RenderError> {
 #[doc(hidden)]
 pub fn render_list(terms: &[Term]) -> Result<String, RenderError> {
     let mut out = String::new();
-    write_list(terms, &mut out)?;
+    write_list(terms, &mut out, usize::MAX)?;
     Ok(out)
 }
 
-fn write(term: &Term, out: &mut String) -> Result<(), RenderError> {
+/// Renders a term, or enough of it to fill `length_max` bytes.
+fn write(term: &Term, out: &mut String, length_max: usize) -> Result<(), RenderError> {
     match term {
         Term::Integer(integer) => out.push_str(&integer.to_string()),
         Term::Float(float) => out.push_str(&print::float(*float)),
         Term::Atom(name) => match &name[..] {
             b"true" | b"false" | b"null" => out.push_str(&String::from_utf8_lossy(name)),
-            _ => write_string(name, out)?,
+            _ => write_string(name, out, length_max)?,
         },
-        Term::Binary(bytes) => write_string(bytes, out)?,
-        Term::List(terms) => write_list(terms, out)?,
+        Term::Binary(bytes) => write_string(bytes, out, length_max)?,
+        Term::List(terms) => write_list(terms, out, length_max)?,
         Term::Tuple(parts) => match &parts[..] {
-            [kind, Term::List(pairs)] if kind.is_atom("struct") => write_object(pairs, out)?,
-            [kind, Term::List(terms)] if kind.is_atom("array") => write_array(terms, out)?,
+            [kind, Term::List(pairs)] if kind.is_atom("struct") => write_object(pairs, out, length_max)?,
+            [kind, Term::List(terms)] if kind.is_atom("array") => write_array(terms, out, length_max)?,
             _ => return Err(RenderError::NoForm(term.clone())),
         },
         Term::Record(_) | Term::Improper(..) => return Err(RenderError::NoForm(term.clone())),
@@ -94,8 +105,12 @@ fn write(term: &Term, out: &mut String) -> Result<(), RenderError> {
     Ok(())
 }
 
-fn write_list(terms: &[Term], out: &mut String) -> Result<(), RenderError> {
-    if terms.first().is_some_and(is_member) { write_object(terms, out) } else { write_array(terms, out) }
+fn write_list(terms: &[Term], out: &mut String, length_max: usize) -> Result<(), RenderError> {
+    if terms.first().is_some_and(is_member) {
+        write_object(terms, out, length_max)
+    } else {
+        write_array(terms, out, length_max)
+    }
 }
 
 /// Whether a term is a pair. In JSON, pairs can only be members of an object.
@@ -103,21 +118,27 @@ pub(crate) fn is_member(term: &Term) -> bool {
     term.as_pair().is_some_and(|(name, _)| !["struct", "array", "json"].iter().any(|kind| name.is_atom(kind)))
 }
 
-fn write_array(terms: &[Term], out: &mut String) -> Result<(), RenderError> {
+fn write_array(terms: &[Term], out: &mut String, length_max: usize) -> Result<(), RenderError> {
     out.push('[');
     for (index, term) in terms.iter().enumerate() {
+        if out.len() >= length_max {
+            break;
+        }
         if index > 0 {
             out.push(',');
         }
-        write(term, out)?;
+        write(term, out, length_max)?;
     }
     out.push(']');
     Ok(())
 }
 
-fn write_object(pairs: &[Term], out: &mut String) -> Result<(), RenderError> {
+fn write_object(pairs: &[Term], out: &mut String, length_max: usize) -> Result<(), RenderError> {
     out.push('{');
     for (index, pair) in pairs.iter().enumerate() {
+        if out.len() >= length_max {
+            break;
+        }
         if index > 0 {
             out.push(',');
         }
@@ -125,7 +146,7 @@ fn write_object(pairs: &[Term], out: &mut String) -> Result<(), RenderError> {
         let Term::Tuple(parts) = pair else { return Err(no_form()) };
         let [name, value] = &parts[..] else { return Err(no_form()) };
         match name {
-            Term::Atom(name) | Term::Binary(name) => write_string(name, out)?,
+            Term::Atom(name) | Term::Binary(name) => write_string(name, out, length_max)?,
             Term::Integer(integer) => {
                 out.push('"');
                 out.push_str(&integer.to_string());
@@ -134,17 +155,20 @@ fn write_object(pairs: &[Term], out: &mut String) -> Result<(), RenderError> {
             _ => return Err(no_form()),
         }
         out.push(':');
-        write(value, out)?;
+        write(value, out, length_max)?;
     }
     out.push('}');
     Ok(())
 }
 
-fn write_string(bytes: &Bytes, out: &mut String) -> Result<(), RenderError> {
+fn write_string(bytes: &Bytes, out: &mut String, length_max: usize) -> Result<(), RenderError> {
     let text = std::str::from_utf8(bytes).map_err(|_| RenderError::NotUtf8(bytes.clone()))?;
-    out.reserve(text.len() + 2);
+    out.reserve(text.len().min(length_max) + 2);
     out.push('"');
     for character in text.chars() {
+        if out.len() >= length_max {
+            break;
+        }
         match character {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),

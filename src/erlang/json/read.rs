@@ -109,6 +109,10 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<Term>, ParseError> {
         let mut elements = Vec::new();
         while !self.skip(end) {
+            if elements.is_empty() {
+                // A push would take room for four, which multiplies the memory of nested lists.
+                elements.reserve_exact(1);
+            }
             elements.push(element(self)?);
             if !self.skip(b',') {
                 return if self.skip(end) { Ok(elements) } else { Err(self.malformed()) };

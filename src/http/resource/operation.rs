@@ -11,12 +11,11 @@ use super::value::field;
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::erlang::Term;
-use crate::erlang::json::{Object, ParseError, parse as parse_json, render};
+use crate::erlang::json::{Object, ParseError, excerpt, parse as parse_json};
+use crate::erlang::print::{self, QUOTED_BYTES_MAX};
 
 /// The greatest number of values in an operation, including nested ones.
 const TERMS_MAX: usize = 2_000_000;
-/// The part of an invalid operation that an error shows, in bytes.
-const SHOWN_BYTES_MAX: usize = 64 * 1024;
 
 /// The reason why a body is not a valid operation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -36,10 +35,7 @@ pub(super) enum OperationError {
 }
 
 fn invalid(kind: &'static str, operation: &Term) -> OperationError {
-    let mut shown = render(operation).unwrap_or_default();
-    // The text is ASCII, so it can be cut anywhere.
-    shown.truncate(SHOWN_BYTES_MAX);
-    OperationError::Invalid { kind, shown }
+    OperationError::Invalid { kind, shown: excerpt(operation, QUOTED_BYTES_MAX).unwrap_or_default() }
 }
 
 /// Reads an operation, and its context if there is one.
@@ -176,7 +172,7 @@ fn map(operation: &Term, depth_left: usize, depth_max: usize) -> Result<MapOpera
 }
 
 fn field_name(name: &[u8]) -> Result<FieldName, OperationError> {
-    field(name).ok_or_else(|| OperationError::FieldName(String::from_utf8_lossy(name).into_owned()))
+    field(name).ok_or_else(|| OperationError::FieldName(print::text(name)))
 }
 
 fn field_operation(
