@@ -218,6 +218,9 @@ impl Inner {
             self.clock.give_up();
         }
         updated?;
+        if let Ok(true) = outcome {
+            receipt.note_applied();
+        }
         if waits_for_disk {
             self.store.hasten_sync();
         }

@@ -167,7 +167,7 @@ async fn attempt(
     let outcome = Outcome::of(answered.is_ok());
     let response = answered.unwrap_or_else(|refusal| {
         log_refusal(&refusal, refusal.severity(), || info(head, route));
-        error::response(&refusal)
+        if receipt.is_applied() { error::after_write(&refusal) } else { error::response(&refusal) }
     });
     Attempt { response, receipt, in_flight, outcome, work }
 }

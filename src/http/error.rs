@@ -19,7 +19,7 @@ use crate::erlang::Term;
 use crate::erlang::json;
 use crate::mapreduce::JobError;
 use crate::receipt::StoreError;
-use crate::riak::{FAILURES_SHOWN_MAX, Switch, job_error, metadata_limit, update_error};
+use crate::riak::{FAILURES_SHOWN_MAX, Switch, applied_but, job_error, metadata_limit, update_error};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -173,6 +173,12 @@ pub(super) fn response(refusal: &Refusal) -> Response {
         _ => {}
     }
     response
+}
+
+/// The answer for a request that has failed after its write.
+pub(super) fn after_write(refusal: &Refusal) -> Response {
+    let text = applied_but(refusal.to_string().trim_end());
+    response::text(StatusCode::INTERNAL_SERVER_ERROR, format!("Error:\n{text}\n"))
 }
 
 fn status(refusal: &Refusal) -> StatusCode {

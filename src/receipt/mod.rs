@@ -31,6 +31,8 @@ pub struct Receipt {
     latest: Option<(Arc<Watermarks>, LogPosition)>,
     /// Whether the write must be on disk. Some stores call writes durable before that.
     until_synced: bool,
+    /// Whether the request has changed an object.
+    is_applied: bool,
     /// Resolves with the latest write. It exists once the receipt was polled.
     told: Option<oneshot::Receiver<Result<(), StoreError>>>,
 }
@@ -63,9 +65,20 @@ impl Receipt {
     /// Makes this receipt wait for everything that the other one waits for.
     pub fn absorb(&mut self, other: Self) {
         self.until_synced |= other.until_synced;
+        self.is_applied |= other.is_applied;
         if let Some((log, position)) = other.latest {
             self.note(&log, position);
         }
+    }
+
+    /// Notes that the request has changed an object.
+    pub(crate) fn note_applied(&mut self) {
+        self.is_applied = true;
+    }
+
+    /// Whether the request has changed an object. If it fails all the same, the error must say so.
+    pub(crate) fn is_applied(&self) -> bool {
+        self.is_applied
     }
 
     /// Notes a write that was made or seen.
@@ -89,7 +102,7 @@ impl Receipt {
 /// The clone waits for the same writes.
 impl Clone for Receipt {
     fn clone(&self) -> Self {
-        Self { latest: self.latest.clone(), until_synced: self.until_synced, told: None }
+        Self { latest: self.latest.clone(), until_synced: self.until_synced, is_applied: self.is_applied, told: None }
     }
 }
 
@@ -98,7 +111,7 @@ impl Future for Receipt {
     type Output = Result<(), StoreError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self { latest, until_synced, told } = &mut *self;
+        let Self { latest, until_synced, told, .. } = &mut *self;
         let Some((log, position)) = latest else { return Poll::Ready(Ok(())) };
         let mark = if *until_synced { log.synced() } else { &log.durable };
         let teller = told.get_or_insert_with(|| mark.wait(*position));

@@ -24,5 +24,6 @@ pub use options::ServiceOptions;
 pub use props::{PropsProblem, parse_props};
 pub use sum::Sum;
 pub use switch::{IndexQueries, LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Listings, Switch};
+pub(crate) use update_error::applied_but;
 pub use update_error::update_error;
 pub use value::{ReplyValue, type_number};

@@ -21,3 +21,8 @@ pub fn update_error(error: &UpdateError) -> String {
         UpdateError::CounterOverflow => "counter_overflow".into(),
     }
 }
+
+/// The text for a request that fails after its write. Without it, a client might repeat the write.
+pub(crate) fn applied_but(reason: &str) -> String {
+    format!("the update was applied, but its result cannot be returned: {reason}")
+}

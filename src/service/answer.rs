@@ -62,6 +62,7 @@ impl Service {
             Ok(Outcome::Stream(stream)) => Answer::Stream(stream.begin(raw_request(caller))),
             Ok(Outcome::Handshake(reply)) => Answer::Handshake(reply),
             Err(refusal) => {
+                let refusal = if receipt.is_applied() { Refusal::Applied(Box::new(refusal)) } else { refusal };
                 raw_request(caller).log(&refusal);
                 let reply = error::reply(&refusal);
                 if error::closes(&refusal) { Answer::LastReply(reply, receipt) } else { Answer::Reply(reply, receipt) }

@@ -13,7 +13,7 @@ use crate::message::generated::RpbErrorResp;
 use crate::message::map_op::MapOpError;
 use crate::message::{MessageError, Reply};
 use crate::receipt::StoreError;
-use crate::riak::{FAILURES_SHOWN_MAX, index_failure, job_error, update_error};
+use crate::riak::{FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, update_error};
 use crate::security::NoAccess;
 
 /// The reply for an error.
@@ -73,6 +73,7 @@ pub(super) fn text(refusal: &Refusal) -> String {
         Refusal::Index(failure) => index_failure(failure),
         // In a single reply, a timeout has another text.
         Refusal::StreamTimeout => "{error,timeout}".into(),
+        Refusal::Applied(refusal) => applied_but(&text(refusal)),
         Refusal::Engine(error) => engine(error),
         Refusal::Job(JobError::Sending(SendingError::NoSuchType(bucket_type))) => {
             no_bucket_type(Some(bucket_type), AskedBy::Bucket)

@@ -104,6 +104,9 @@ pub(super) enum Refusal {
     /// The MapReduce job is invalid or has failed.
     #[error(transparent)]
     Job(#[from] JobError),
+    /// The request has failed after its write.
+    #[error(transparent)]
+    Applied(Box<Refusal>),
     /// The request has panicked.
     #[error(transparent)]
     Panicked(#[from] Panicked),
@@ -173,6 +176,7 @@ impl Refusal {
             // Without a certificate nobody can log in.
             Self::NoCertificate => Severity::Limit,
             Self::Panicked(_) | Self::Job(JobError::Interrupted) => Severity::Fault,
+            Self::Applied(refusal) => refusal.severity(),
             Self::Engine(error) => error.severity(),
             Self::Type(TypeError::Store(error)) => error.severity(),
             _ => Severity::None,
