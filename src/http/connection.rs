@@ -18,6 +18,7 @@ use super::ask::Door;
 use super::cached::Cached;
 use super::options::HttpOptions;
 use super::request::STREAMS_MAX;
+use super::response::HEADERS_MAX;
 use super::stranger::Guests;
 use super::token::MetricsToken;
 use super::wire::{Patience, Wire};
@@ -76,7 +77,7 @@ impl HttpService {
             // The stream below limits this time instead, because connections may be idle.
             .header_read_timeout(None)
             .title_case_headers(true)
-            .max_headers(options.headers_max)
+            .max_headers(options.headers_max.min(HEADERS_MAX))
             // The library needs at least 8 KiB.
             .max_buf_size(options.header_size_bytes_max.max(8192));
         builder

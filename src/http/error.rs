@@ -7,7 +7,7 @@ use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, StatusCode};
 use thiserror::Error;
 
-use super::response::{self, Response, set};
+use super::response::{self, HEADERS_MAX, Response, set};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::index::IndexFailure;
@@ -92,6 +92,8 @@ pub(super) enum Refusal {
     Type(#[from] TypeError),
     #[error("the answer is larger than one may be")]
     AnswerTooLarge,
+    #[error("The object has more than {HEADERS_MAX} names of metadata and indexes: read it with Protocol Buffers.\n")]
+    TooManyHeaders,
     /// The quorums of a request are impossible. For a write, the answer has the media type of the written object.
     #[error("Specified w/dw/pw/node_confirms values invalid for bucket n value of {n_val}\n")]
     Quorum { n_val: u32, media_type: Option<Bytes> },
@@ -203,6 +205,7 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::Props(_)
         | Refusal::Type(_)
         | Refusal::AnswerTooLarge
+        | Refusal::TooManyHeaders
         | Refusal::Engine(_)
         | Refusal::Job(_)
         | Refusal::Metrics(_)

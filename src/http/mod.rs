@@ -17,6 +17,7 @@ mod json;
 mod multipart;
 mod negotiate;
 mod options;
+mod oversize;
 mod parameter;
 mod receive;
 mod request;

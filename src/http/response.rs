@@ -9,6 +9,9 @@ use super::body::Body;
 /// An answer.
 pub(super) type Response = hyper::Response<Body>;
 
+/// The greatest number of headers for what clients choose. The library panics when a message has more than 24,576.
+pub(super) const HEADERS_MAX: usize = 24_000;
+
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
 pub(super) const HTML: &str = "text/html";

@@ -5,10 +5,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::framing::{Framing, SPOILER};
+use super::oversize::explained;
 use super::work::InWork;
 use crate::door::{Door, SharedSocket};
 
@@ -41,6 +43,10 @@ pub(super) struct Wire<S> {
     socket: Option<SharedSocket>,
     /// Whether the client has closed its side of the connection.
     has_ended: bool,
+    /// Whether all answers are written, so that the next write begins with a status line.
+    is_between_answers: bool,
+    /// The unwritten part of an answer that replaces one of the library.
+    replacement: Option<Bytes>,
     /// Resolves when the connection is broken.
     left: Option<Pin<Box<dyn Future<Output = io::Error> + Send>>>,
 }
@@ -51,6 +57,8 @@ impl<S> Wire<S> {
             stream,
             socket,
             has_ended: false,
+            is_between_answers: true,
+            replacement: None,
             left: None,
             patience,
             in_work,
@@ -173,9 +181,31 @@ impl<S: AsyncRead + Unpin> AsyncRead for Wire<S> {
     }
 }
 
+impl<S: AsyncWrite + Unpin> Wire<S> {
+    /// Writes another answer if these bytes are one that lacks its reason. Returns whether it has done so.
+    fn poll_replace(&mut self, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<bool>> {
+        if std::mem::take(&mut self.is_between_answers) {
+            self.replacement = explained(bytes);
+        }
+        while let Some(rest) = self.replacement.as_mut().filter(|rest| !rest.is_empty()) {
+            let written = Pin::new(&mut self.stream).poll_write(ctx, rest);
+            if let Poll::Ready(Ok(count)) = written {
+                rest.advance(count);
+            }
+            if ready!(self.wrote(written, ctx))? == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+        }
+        Poll::Ready(Ok(self.replacement.take().is_some()))
+    }
+}
+
 impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_write(self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let wire = self.get_mut();
+        if ready!(wire.poll_replace(ctx, bytes))? {
+            return Poll::Ready(Ok(bytes.len()));
+        }
         let written = Pin::new(&mut wire.stream).poll_write(ctx, bytes);
         wire.wrote(written, ctx)
     }
@@ -186,6 +216,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let wire = self.get_mut();
+        if let Some(first) = parts.first()
+            && ready!(wire.poll_replace(ctx, first))?
+        {
+            return Poll::Ready(Ok(first.len()));
+        }
         let written = Pin::new(&mut wire.stream).poll_write_vectored(ctx, parts);
         wire.wrote(written, ctx)
     }
@@ -196,6 +231,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
 
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let wire = self.get_mut();
+        // The library flushes only when it has written all that it holds.
+        wire.is_between_answers = wire.in_work.is_none();
         let flushed = Pin::new(&mut wire.stream).poll_flush(ctx);
         wire.is_taken(flushed, false, ctx)
     }

@@ -10,9 +10,10 @@ use super::link;
 use crate::domain::content::Content;
 use crate::engine::ObjectView;
 use crate::http::condition::http_date;
+use crate::http::error::Refusal;
 use crate::http::multipart::title_case;
 use crate::http::request::Head;
-use crate::http::response::set;
+use crate::http::response::{HEADERS_MAX, set};
 use crate::http::route::Form;
 use crate::riak::ReplyValue;
 
@@ -51,7 +52,7 @@ impl Sibling {
     }
 
     /// The headers for the value, without its entity tag.
-    pub(in crate::http) fn describe(&self, bucket: &[u8], form: Form) -> HeaderMap {
+    pub(in crate::http) fn describe(&self, bucket: &[u8], form: Form) -> Result<HeaderMap, Refusal> {
         let Content { charset, content_encoding, links, user_metadata, indexes, modified, deleted, .. } = &self.content;
         let mut headers = HeaderMap::with_capacity(8);
         let charset = charset.as_ref().map(|charset| format!("; charset={}", String::from_utf8_lossy(charset)));
@@ -65,29 +66,37 @@ impl Sibling {
         if *deleted {
             headers.insert("x-riak-deleted", HeaderValue::from_static("true"));
         }
+        let mut joined = HeaderMap::default();
         for (name, value) in user_metadata {
-            append(&mut headers, METADATA, name, value);
+            append(&mut joined, METADATA, name, value)?;
         }
         for (name, value) in indexes {
-            append(&mut headers, INDEX, name, value);
+            append(&mut joined, INDEX, name, value)?;
         }
-        headers
+        for (name, value) in joined {
+            if let (Some(name), Ok(value)) = (name, HeaderValue::from_maybe_shared(Bytes::from(value))) {
+                headers.try_insert(name, value).map_err(|_| Refusal::TooManyHeaders)?;
+            }
+        }
+        Ok(headers)
     }
 }
 
 /// Appends a header whose name begins with `prefix`. The prefix is added if `name` does not have it yet. Names that are
 /// not allowed in headers are left out. If several names become the same one, their values are joined.
-fn append(headers: &mut HeaderMap, prefix: &str, name: &[u8], value: &Bytes) {
+fn append(headers: &mut HeaderMap<Vec<u8>>, prefix: &str, name: &[u8], value: &Bytes) -> Result<(), Refusal> {
     let has_prefix = name.get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix.as_bytes()));
     let name = if has_prefix { name.to_vec() } else { [prefix.as_bytes(), name].concat() };
-    let Ok(name) = HeaderName::from_bytes(&name) else { return };
-    let value = match headers.get(&name) {
-        Some(others) => [others.as_bytes(), b", ", value].concat().into(),
-        None => value.clone(),
+    let (Ok(name), Ok(_)) = (HeaderName::from_bytes(&name), HeaderValue::from_maybe_shared(value.clone())) else {
+        return Ok(());
     };
-    if let Ok(value) = HeaderValue::from_maybe_shared(value) {
-        headers.insert(name, value);
+    if let Some(others) = headers.get_mut(&name) {
+        others.extend_from_slice(b", ");
+        others.extend_from_slice(value);
+    } else if headers.len() == HEADERS_MAX || headers.try_insert(name, value.to_vec()).is_err() {
+        return Err(Refusal::TooManyHeaders);
     }
+    Ok(())
 }
 
 /// The metadata in a request. It is stored under Riak's names, so that clients of the other protocol find it.
@@ -146,7 +155,7 @@ mod tests {
         assert_eq!(values, ["1", "2,3", "4"]);
         let indexes = entries.into_iter().map(|(name, value)| (name, value.unwrap())).collect();
         let content = Content { user_metadata: metadata(&head), indexes, ..Content::default() };
-        let headers = Sibling { vtag: "t".into(), content }.describe(b"b", Form::New);
+        let headers = Sibling { vtag: "t".into(), content }.describe(b"b", Form::New).unwrap();
         assert_eq!(headers["x-riak-meta-foo"], "a, b");
         assert_eq!(headers["x-riak-index-n_int"], "1, 2,3, 4");
         assert_eq!(headers["content-type"], "application/octet-stream");
@@ -161,7 +170,7 @@ mod tests {
             ("line".into(), "x\r\nevil: 1".into()),
         ];
         let content = Content { user_metadata, content_type: Some("a\r\nb".into()), ..Content::default() };
-        let headers = Sibling { vtag: "t".into(), content }.describe(b"b", Form::New);
+        let headers = Sibling { vtag: "t".into(), content }.describe(b"b", Form::New).unwrap();
         let mut names: Vec<_> = headers.keys().map(HeaderName::as_str).collect();
         names.sort_unstable();
         assert_eq!(headers["content-type"], TYPE_DEFAULT);

@@ -132,7 +132,9 @@ impl Object {
         let name = self.name(key);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
         let mut typed = typed_value(&name, ask)?;
-        let view = ask.door.engine.get(&name, read, Some(&mut typed), ask.receipt).await;
+        // Writes and deletes need the tag and the time, but not the value of a data type, which can have any size.
+        let sink = ask.head.is_read().then_some(&mut typed as _);
+        let view = ask.door.engine.get(&name, read, sink, ask.receipt).await;
         let view = view.map_err(|error| Refusal::of_object(error, None))?;
         let vclock = view.context.encode(ObjectIdentity::of(&name));
         if view.is_deleted() {
@@ -222,14 +224,14 @@ impl Seen {
         let mut siblings = self.siblings;
         let mut response = if siblings.len() == 1 {
             let sibling = siblings.remove(0);
-            let headers = sibling.describe(bucket, form);
+            let headers = sibling.describe(bucket, form)?;
             let mut response = Response::new(sibling.content.value.into());
             *response.headers_mut() = headers;
             response
         } else if media_type == MULTIPART {
             let mut parts = Multipart::new()?;
             for sibling in &siblings {
-                let mut headers = sibling.describe(bucket, form);
+                let mut headers = sibling.describe(bucket, form)?;
                 set(&mut headers, "etag", sibling.vtag.clone());
                 parts.push(&headers, &sibling.content.value);
             }

@@ -144,7 +144,7 @@ impl Resource for Walk {
                 objects += 1;
                 let Some(object) = read(&name, ask).await? else { continue };
                 if step.is_kept {
-                    push(&mut found, &name, &object, form);
+                    push(&mut found, &name, &object, form)?;
                 }
                 next.extend(self::links(object.siblings));
                 if objects > OBJECTS_MAX
@@ -175,8 +175,8 @@ fn links(siblings: Vec<Sibling>) -> Vec<Link> {
 }
 
 /// Adds an object as a part, with its first value and the URLs of the others.
-fn push(parts: &mut Multipart, name: &ObjectName, object: &Seen, form: Form) {
-    let [first, others @ ..] = &object.siblings[..] else { return };
+fn push(parts: &mut Multipart, name: &ObjectName, object: &Seen, form: Form) -> Result<(), Refusal> {
+    let [first, others @ ..] = &object.siblings[..] else { return Ok(()) };
     let mut location = link::path(&name.bucket.bucket, &name.key, form);
     let tags: Vec<_> = others.iter().map(|sibling| String::from_utf8_lossy(&sibling.vtag)).collect();
     let mut headers = HeaderMap::new();
@@ -188,9 +188,10 @@ fn push(parts: &mut Multipart, name: &ObjectName, object: &Seen, form: Form) {
     if !tags.is_empty() {
         set(&mut headers, "x-riak-sibling-vtags", tags.join(","));
     }
-    headers.extend(first.describe(&name.bucket.bucket, form));
+    headers.extend(first.describe(&name.bucket.bucket, form)?);
     set(&mut headers, "etag", first.vtag.clone());
     parts.push(&headers, &first.content.value);
+    Ok(())
 }
 
 #[cfg(test)]
