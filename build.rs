@@ -32,7 +32,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(GRPC, ["proto"])?;
     // The reflection service sends these descriptors.
     std::fs::write(out_dir.join("grpc_descriptors.bin"), descriptors.encode_to_vec())?;
-    tonic_prost_build::configure().bytes(".").include_file("grpc.rs").compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .codec_path("crate::grpc::codec::BoundedCodec")
+        .bytes(".")
+        .include_file("grpc.rs")
+        .compile_fds(descriptors)?;
     Ok(())
 }
 

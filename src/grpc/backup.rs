@@ -49,7 +49,7 @@ impl Backup {
                 Ok(None) => return Ok(()),
                 Err(status) => return unreadable(status, answers).await,
             };
-            let mut size_bytes = first.encoded_len();
+            let mut size_bytes = stored_bytes(&first);
             let mut arrived = vec![first];
             let mut ended = None;
             while arrived.len() < self.options.backup_requests_in_flight_max && size_bytes < TOGETHER_SIZE_BYTES_MAX {
@@ -57,7 +57,7 @@ impl Backup {
                     biased;
                     next = requests.message() => match next {
                         Ok(Some(next)) => {
-                            size_bytes += next.encoded_len();
+                            size_bytes += stored_bytes(&next);
                             arrived.push(next);
                         }
                         Ok(None) => ended = Some(Ok(())),
@@ -166,6 +166,12 @@ impl Backup {
         self.maps.check_entry(number, &key, &entry).map_err(|error| status(&error))?;
         Ok((key, entry))
     }
+}
+
+/// The approximate size of a request in the store, where each entry has the names of the header.
+fn stored_bytes(request: &BackupRequest) -> usize {
+    let header_bytes = request.header.as_ref().map_or(0, Message::encoded_len);
+    request.encoded_len().saturating_add(header_bytes.saturating_mul(request.entries.len()))
 }
 
 /// Ends a stream whose next request cannot be read. If the request is too large, it still gets an answer.

@@ -4,6 +4,7 @@
 
 mod backup;
 mod cluster;
+mod codec;
 mod connection;
 mod deadline;
 mod error;

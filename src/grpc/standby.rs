@@ -18,6 +18,9 @@ use crate::security::Place;
 /// The limits of a page of keys. A page is smaller than the largest message.
 pub(super) const KEY_PAGE: PageLimits = PageLimits { entries_max: 1000, size_bytes_max: 1024 * 1024 };
 
+/// The greatest number of keys that a primary may ask for at once.
+const KEYS_MAX: usize = 16 * KEY_PAGE.entries_max;
+
 pub(super) struct StandbyServer {
     pub(super) maps: Maps,
 }
@@ -54,6 +57,9 @@ impl StandbyService for StandbyServer {
         permit(&request)?;
         let FindMissingRequest { partition, maps, keys } = request.into_inner();
         let partition = self.partition(partition)?;
+        if maps.len().max(keys.len()) > KEYS_MAX {
+            return Err(Status::resource_exhausted(format!("a request may have {KEYS_MAX} keys")));
+        }
         let keys = from_wire(maps, keys)?;
         let missing = self.maps.find_missing(partition, &keys).await.map_err(|error| read_status(&error))?;
         let missing = missing.into_iter().filter_map(|at| u32::try_from(at).ok()).collect();
