@@ -1,13 +1,14 @@
 //! The client of the control socket, for `ombak` commands.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::error::ControlError;
-use super::message::{ControlReply, ControlRequest, LINE_SIZE_BYTES_MAX, decode, encode};
-use super::socket::{Line, connect, read_line};
+use super::message::{ControlReply, ControlRequest, LINE_SIZE_BYTES_MAX, decode, encode, is_map_change};
+use super::socket::{connect, read_reply};
 
 /// Sends a request to the server of a data directory. Returns its reply.
 ///
@@ -24,12 +25,16 @@ pub async fn request(data_dir: &Path, request: &ControlRequest) -> Result<Contro
 pub async fn request_stream(data_dir: &Path, request: &ControlRequest) -> Result<Replies, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let mut line = encode(request).map_err(|error| io(error.into()))?;
-    if line.len() > LINE_SIZE_BYTES_MAX {
+    if line.len() > LINE_SIZE_BYTES_MAX && !is_map_change(&line) {
         return Err(ControlError::LineTooLong);
     }
     line.push(b'\n');
     let mut stream = connect(data_dir).await?;
-    stream.write_all(&line).await.map_err(io)?;
+    match stream.write_all(&line).await {
+        // The server has stopped reading, and its reply says why.
+        Err(cause) if matches!(cause.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => {}
+        written => written.map_err(io)?,
+    }
     Ok(Replies { reader: BufReader::new(stream), data_dir: data_dir.to_owned() })
 }
 
@@ -47,10 +52,9 @@ impl Replies {
     /// When the server closes the connection, or the reply is malformed.
     pub async fn next(&mut self) -> Result<ControlReply, ControlError> {
         let io = |cause| ControlError::Io { data_dir: self.data_dir.clone(), cause };
-        match read_line(&mut self.reader).await.map_err(io)? {
-            Line::Whole(line) => decode(&line).map_err(|reason| ControlError::BadReply { reason }),
-            Line::TooLong => Err(ControlError::LineTooLong),
-            Line::Closed => Err(io(std::io::ErrorKind::UnexpectedEof.into())),
+        match read_reply(&mut self.reader).await.map_err(io)? {
+            Some(line) => decode(&line).map_err(|reason| ControlError::BadReply { reason }),
+            None => Err(io(ErrorKind::UnexpectedEof.into())),
         }
     }
 }

@@ -15,10 +15,11 @@ use tokio_util::sync::CancellationToken;
 use super::admin::Admin;
 use super::error::ControlError;
 use super::message::map::StandbyRequest;
-use super::message::{ControlReply, ControlRequest, LINE_SIZE_BYTES_MAX, decode, encode};
+use super::message::{ControlReply, ControlRequest, decode, encode};
 use super::security::{Printed, administer};
-use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_line};
+use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_request};
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
+use crate::engine::atomix::MapError;
 
 /// How long a client may take to send a line or to read a reply.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -99,14 +100,16 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
         return write_reply(&mut writer, &ControlReply::failed(reason)).await;
     }
     let mut reader = BufReader::new(reader);
+    let bytes_max = admin.maps.as_ref().map_or(0, |admin| admin.maps.value_size_bytes_max());
     loop {
         let line = tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
-            line = tokio::time::timeout(IDLE_TIMEOUT, read_line(&mut reader)) => line??,
+            line = tokio::time::timeout(IDLE_TIMEOUT, read_request(&mut reader, bytes_max)) => line??,
         };
         let (reply, last) = match line {
             Line::Closed => return Ok(()),
             Line::TooLong => (ControlReply::failed(ControlError::LineTooLong), true),
+            Line::ValueTooLong => (ControlReply::failed(MapError::ValueTooLarge { bytes_max }), true),
             Line::Whole(line) => match decode(&line) {
                 Ok(ControlRequest::MapBackup { standby }) => {
                     return feed(&mut reader, &mut writer, admin, standby, shutdown).await;
@@ -163,9 +166,6 @@ async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: impl Future
 
 async fn write_reply(writer: &mut OwnedWriteHalf, reply: &ControlReply) -> io::Result<()> {
     let mut line = encode(reply)?;
-    if line.len() > LINE_SIZE_BYTES_MAX {
-        line = encode(&ControlReply::failed(ControlError::LineTooLong))?;
-    }
     line.push(b'\n');
     tokio::time::timeout(IDLE_TIMEOUT, writer.write_all(&line)).await?
 }
@@ -210,8 +210,10 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::control::admin::{MapAdmin, StandbyFeeder};
+    use crate::control::message::LINE_SIZE_BYTES_MAX;
     use crate::control::message::bucket_type::{BucketTypeEntry, BucketTypeState};
     use crate::control::message::map::StandbyProgress;
+    use crate::control::socket::read_reply;
     use crate::control::{request, request_stream};
     use crate::domain::dot::ActorId;
     use crate::engine::atomix::Maps;
@@ -258,10 +260,7 @@ mod tests {
     async fn raw(data_dir: &Path, bytes: &[u8]) -> Result<ControlReply, String> {
         let mut stream = super::super::socket::connect(data_dir).await.unwrap();
         stream.write_all(bytes).await.unwrap();
-        match read_line(&mut BufReader::new(stream)).await.unwrap() {
-            Line::Whole(line) => decode(&line),
-            other => panic!("no reply: {other:?}"),
-        }
+        decode(&read_reply(&mut BufReader::new(stream)).await.unwrap().expect("a reply"))
     }
 
     #[tokio::test]
@@ -358,7 +357,7 @@ mod tests {
         stream.write_all(b"\n").await.unwrap();
         let mut reader = BufReader::new(stream);
         for _ in 0..2 {
-            let Line::Whole(line) = read_line(&mut reader).await.unwrap() else {
+            let Some(line) = read_reply(&mut reader).await.unwrap() else {
                 panic!("no reply to garbage");
             };
             let Ok(ControlReply::Failed { reason }) = decode(&line) else {
@@ -366,7 +365,7 @@ mod tests {
             };
             assert!(reason.starts_with("request not understood: "), "{reason}");
         }
-        assert!(matches!(read_line(&mut reader).await.unwrap(), Line::Whole(_)));
+        assert!(read_reply(&mut reader).await.unwrap().is_some());
     }
 
     #[tokio::test]

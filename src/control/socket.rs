@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::error::ControlError;
-use super::message::LINE_SIZE_BYTES_MAX;
+use super::message::{LINE_SIZE_BYTES_MAX, is_map_change};
 
 /// The name of the socket in the data directory.
 pub const SOCKET_NAME: &str = "control.sock";
@@ -67,18 +67,38 @@ pub(super) enum Line {
     Closed,
     /// The line is too long. The next one cannot be found.
     TooLong,
+    /// The same for a line with the value of a map.
+    ValueTooLong,
 }
 
-/// Reads a line. It is not cancellation safe: bytes that were read are lost.
-pub(super) async fn read_line(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Line> {
+/// Reads a reply; `None` if the connection was closed. It is not cancellation safe: bytes that were read are lost.
+pub(super) async fn read_reply(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    let mut bounded = reader.take(LINE_SIZE_BYTES_MAX as u64 + 1);
-    bounded.read_until(b'\n', &mut line).await?;
-    if line.last() == Some(&b'\n') {
-        line.pop();
+    Ok(read_on(reader, &mut line, usize::MAX).await?.then_some(line))
+}
+
+/// Reads a request, which may have a value of so many bytes for a map. It is not cancellation safe either.
+pub(super) async fn read_request(reader: &mut (impl AsyncBufRead + Unpin), value_bytes_max: usize) -> io::Result<Line> {
+    let mut line = Vec::new();
+    if read_on(reader, &mut line, LINE_SIZE_BYTES_MAX + 1).await? {
         return Ok(Line::Whole(line));
     }
-    Ok(if line.len() > LINE_SIZE_BYTES_MAX { Line::TooLong } else { Line::Closed })
+    if !is_map_change(&line) || value_bytes_max == 0 {
+        return Ok(if line.len() > LINE_SIZE_BYTES_MAX { Line::TooLong } else { Line::Closed });
+    }
+    let base64_bytes = base64::encoded_len(value_bytes_max, true).unwrap_or(usize::MAX);
+    if !read_on(reader, &mut line, base64_bytes).await? {
+        return Ok(if line.len() > base64_bytes { Line::ValueTooLong } else { Line::Closed });
+    }
+    // The additional room is for one string. Lists would take many times their size when they are parsed.
+    let punctuation = line.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
+    Ok(if punctuation > LINE_SIZE_BYTES_MAX / 2 { Line::TooLong } else { Line::Whole(line) })
+}
+
+/// Appends at most so many bytes of a line. Returns whether its end was among them, and leaves that out.
+async fn read_on(reader: &mut (impl AsyncBufRead + Unpin), line: &mut Vec<u8>, bytes_max: usize) -> io::Result<bool> {
+    reader.take(bytes_max as u64).read_until(b'\n', line).await?;
+    Ok(line.pop_if(|last| *last == b'\n').is_some())
 }
 
 #[cfg(test)]
@@ -90,10 +110,13 @@ mod tests {
         let full = [vec![b'x'; LINE_SIZE_BYTES_MAX], b"\nrest".to_vec()].concat();
         let mut reader = full.as_slice();
         let whole = Line::Whole(vec![b'x'; LINE_SIZE_BYTES_MAX]);
-        assert_eq!(read_line(&mut reader).await.unwrap(), whole);
-        assert_eq!(read_line(&mut reader).await.unwrap(), Line::Closed);
-        assert_eq!(read_line(&mut reader).await.unwrap(), Line::Closed);
+        assert_eq!(read_request(&mut reader, 3000).await.unwrap(), whole);
+        assert_eq!(read_request(&mut reader, 3000).await.unwrap(), Line::Closed);
+        assert_eq!(read_request(&mut reader, 3000).await.unwrap(), Line::Closed);
         let endless = vec![b'x'; LINE_SIZE_BYTES_MAX + 2];
-        assert_eq!(read_line(&mut endless.as_slice()).await.unwrap(), Line::TooLong);
+        assert_eq!(read_request(&mut endless.as_slice(), 3000).await.unwrap(), Line::TooLong);
+        let lists =
+            format!("{}{}\n", r#"{"version":1,"body":{"request":"map_change","#, "[".repeat(LINE_SIZE_BYTES_MAX));
+        assert_eq!(read_request(&mut lists.as_bytes(), 3000).await.unwrap(), Line::TooLong);
     }
 }

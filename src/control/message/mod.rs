@@ -14,8 +14,8 @@ use self::map::{MapChange, MapPlace, MapValue, StandbyProgress, StandbyRequest};
 use self::security::SecurityWords;
 use crate::riak::PropsProblem;
 
-/// The longest line in either direction, in bytes. Requests and replies are small. A peer that sends more does not use
-/// this protocol.
+/// The longest request, in bytes, not counting the value of a map. A peer that sends more does not use this protocol.
+/// Replies have no limit, so that everything stored can be read.
 pub const LINE_SIZE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The version of the protocol. It rises when a message changes its meaning, so that a server and a command of
@@ -245,6 +245,11 @@ struct VersionOnly {
 /// Encodes a message as one line, without the line end.
 pub(super) fn encode<T: Serialize>(body: &T) -> Result<Vec<u8>, serde_json::Error> {
     serde_json::to_vec(&Envelope { version: VERSION, body })
+}
+
+/// Whether a line begins like an encoded [`ControlRequest::MapChange`], the only request that may be long.
+pub(super) fn is_map_change(line: &[u8]) -> bool {
+    line.starts_with(format!(r#"{{"version":{VERSION},"body":{{"request":"map_change""#).as_bytes())
 }
 
 /// Decodes the message in a line. The error is one line too.

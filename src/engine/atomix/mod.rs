@@ -59,6 +59,11 @@ impl Maps {
         }
     }
 
+    /// The largest value that may be stored, in bytes.
+    pub(crate) fn value_size_bytes_max(&self) -> usize {
+        self.inner.options.value_size_bytes_max
+    }
+
     async fn try_close(&self) -> Result<(), StoreError> {
         let inner = &self.inner;
         inner.retention_clock.keep(&*inner.store).await?;
