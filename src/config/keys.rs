@@ -216,7 +216,7 @@ config_keys! {
     field_name_size_bytes_max: usize = 65_536,
         "Longest name that a field of a map may have.";
     update_names_bytes_max: usize = 64 * 1024 * 1024,
-        "Bytes that the names of the fields around an update's members and fields may take. They count once for each member and field. The same limit holds for the names of type, bucket, key and index of a plain object, counted for each index entry.";
+        "Bytes that the names of the fields around an update's members and fields may take. They count once for each member and field. Half of this is the limit for the names of type, bucket, key and index of a plain object, counted for each index entry.";
     context_actors_max: usize = 4096,
         "Actors that the causal context of a request may name. An object has one for each data directory that has written to it.";
     object_size_bytes_max: usize = 50 * 1024 * 1024,

@@ -54,7 +54,8 @@ impl MetadataLimits {
     pub(crate) fn beside(updates: UpdateLimits) -> Self {
         Self {
             elements_max: updates.elements_max.max(ELEMENTS_MAX_DEFAULT),
-            names_bytes_max: updates.names_size_bytes_max,
+            // Index entries take a store more memory than cells with the same names.
+            names_bytes_max: updates.names_size_bytes_max / 2,
         }
     }
 

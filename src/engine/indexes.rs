@@ -1,12 +1,14 @@
 //! Index queries. The results are read page by page, while the client takes them, so that a query never needs more
 //! memory than a page.
 
+use std::ops::Bound;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Engine, EngineError};
-use crate::domain::index::{IndexRange, Posting};
+use crate::domain::index::{IndexRange, Posting, Term};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
 use crate::receipt::Receipt;
@@ -34,6 +36,20 @@ impl IndexQuery {
     pub fn new(bucket: BucketName, range: IndexRange) -> Self {
         Self { bucket, range, after: None, pattern: None, results_max: None, patience: None }
     }
+
+    /// The length of the longest index name, term or key in the query.
+    fn longest_bytes(&self) -> usize {
+        let of_bound = |bound: &Bound<Bytes>| match bound {
+            Bound::Included(key) | Bound::Excluded(key) => key.len(),
+            Bound::Unbounded => 0,
+        };
+        let of_range = match &self.range {
+            IndexRange::Keys { from, to } => of_bound(from).max(of_bound(to)),
+            IndexRange::Terms { index, from, to } => index.len().max(from.as_bytes().len()).max(to.as_bytes().len()),
+        };
+        let after = self.after.iter().flat_map(|after| after.term.iter().map(Term::as_bytes).chain([&after.key]));
+        after.map(Bytes::len).fold(of_range, usize::max)
+    }
 }
 
 /// The results of a query that are still to come.
@@ -52,11 +68,13 @@ impl Engine {
     /// Begins a query. Its results come in the order of the index, in pages of up to `page_max`.
     ///
     /// # Errors
-    /// [`EngineError::NoSuchType`] when the bucket's type does not exist.
+    /// [`EngineError::NoSuchType`] when the bucket's type does not exist. [`EngineError::BucketTooLarge`] or
+    /// [`EngineError::KeyTooLarge`] when a name or a bound is too long.
     pub fn query_index(&self, query: IndexQuery, page_max: usize) -> Result<Postings, EngineError> {
         if self.inner.buckets.props(&query.bucket).is_none() {
             return Err(EngineError::NoSuchType);
         }
+        self.inner.check_lookup(&query.bucket, query.longest_bytes())?;
         let deadline = query.patience.and_then(|patience| Instant::now().checked_add(patience));
         let wanted = query.results_max.unwrap_or(usize::MAX);
         let (engine, page_max) = (self.clone(), page_max.max(1));

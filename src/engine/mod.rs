@@ -30,7 +30,7 @@ use self::reaper::Reaper;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Dot;
-use crate::domain::key::ObjectName;
+use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Level;
@@ -161,6 +161,9 @@ struct ObjectPermit<'a> {
 
 /// The memory for a write, without the bytes of its name and value.
 const WRITE_BYTES: usize = 4096;
+/// The longest name or term in a query or a delete, in bytes, unless keys may be longer. It is far above the limit on
+/// keys, which may have been lowered since an object was stored.
+const LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 impl Inner {
     /// Waits until the store has memory for a write of this size, and then for the object's lock.
@@ -238,14 +241,17 @@ impl Inner {
     /// # Errors
     /// [`EngineError::KeyTooLarge`] or [`EngineError::BucketTooLarge`].
     fn check_name(&self, name: &ObjectName) -> Result<(), EngineError> {
-        let bytes_max = self.options.key_size_bytes_max;
-        if name.key.len() > bytes_max {
-            return Err(EngineError::KeyTooLarge { bytes_max });
-        }
-        if name.bucket.bucket.len() > bytes_max {
-            return Err(EngineError::BucketTooLarge { bytes_max });
-        }
-        Ok(())
+        check_lengths(&name.bucket, name.key.len(), self.options.key_size_bytes_max)
+    }
+
+    /// Checks the bucket of a query or a delete, and the length of its longest key or term. A store copies them many
+    /// times.
+    ///
+    /// # Errors
+    /// [`EngineError::KeyTooLarge`] or [`EngineError::BucketTooLarge`].
+    fn check_lookup(&self, bucket: &BucketName, key_bytes: usize) -> Result<(), EngineError> {
+        let bytes_max = self.options.key_size_bytes_max.max(LOOKUP_BYTES_MAX);
+        check_lengths(bucket, key_bytes, bytes_max)
     }
 
     /// Reads the context that a client sent. It covers no dot that is not issued yet.
@@ -281,6 +287,16 @@ impl Inner {
         self.update(&name, &props, Selection::values(), demand, &mut Receipt::default(), resolve).await?;
         Ok(())
     }
+}
+
+fn check_lengths(bucket: &BucketName, key_bytes: usize, bytes_max: usize) -> Result<(), EngineError> {
+    if key_bytes > bytes_max {
+        return Err(EngineError::KeyTooLarge { bytes_max });
+    }
+    if bucket.bucket.len() > bytes_max {
+        return Err(EngineError::BucketTooLarge { bytes_max });
+    }
+    Ok(())
 }
 
 /// Checks that no precommit hook would have to run. A write that skipped one would lose the guarantee that the hook

@@ -289,6 +289,7 @@ impl Engine {
             let bytes_max = inner.options.key_size_bytes_max;
             return if context.is_some() { Err(EngineError::KeyTooLarge { bytes_max }) } else { Ok(()) };
         }
+        inner.check_lookup(&name.bucket, name.key.len())?;
         // What is removed depends on what was read, so both must meet.
         let demand = inner.demand(write.level(&props).at_least_majority(), write.timeout);
 

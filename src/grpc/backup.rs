@@ -197,3 +197,19 @@ fn header_of(kept: bool) -> BackupResponse {
 async fn answer(answers: &Answers, response: BackupResponse) -> Result<(), Status> {
     answers.send(Ok(response)).await.map_err(|_| Status::cancelled("the peer left"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::grpc::generated::atomix::pb::headers::RequestHeader;
+    use crate::grpc::generated::atomix::primitive::PrimitiveId;
+
+    #[test]
+    fn a_small_request_with_long_names_fills_a_group() {
+        let primitive = Some(PrimitiveId { name: "n".repeat(4096), namespace: String::new() });
+        let header = Some(RequestHeader { primitive, ..RequestHeader::default() });
+        let request = |entries| BackupRequest { header: header.clone(), entries: vec![WireEntry::default(); entries] };
+        assert!(stored_bytes(&request(1)) < TOGETHER_SIZE_BYTES_MAX);
+        assert!(stored_bytes(&request(256)) > TOGETHER_SIZE_BYTES_MAX);
+    }
+}

@@ -4,7 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::error::JobError;
+use super::job::{Inputs, Job, PhaseKind};
 use crate::erlang::Term;
+
+/// How many copies of an input or an argument a job may hold at once, in its tasks and in the reports of their errors.
+const COPIES_MAX: usize = 8;
 
 /// The memory budget of one job. A clone is another handle to the same budget.
 #[derive(Clone, Debug)]
@@ -30,6 +34,20 @@ pub(super) struct Batch {
 impl Budget {
     pub(super) fn new(max: usize) -> Self {
         Self { used: Arc::new(AtomicUsize::new(0)), max }
+    }
+
+    /// Checks that the copies of each input and argument of a job fit. They are made before they are charged for.
+    ///
+    /// # Errors
+    /// [`JobError::TooMuchMemory`].
+    pub(super) fn admit(&self, job: &Job) -> Result<(), JobError> {
+        let inputs = if let Inputs::Keys(keys) = &job.inputs { &keys[..] } else { &[] };
+        let arguments = job.phases.iter().filter_map(|phase| match &phase.kind {
+            PhaseKind::Map { arg, .. } | PhaseKind::Reduce { arg, .. } => Some(arg),
+            PhaseKind::Link(_) => None,
+        });
+        let fit = inputs.iter().chain(arguments).all(|term| term.size_bytes() <= self.max / COPIES_MAX);
+        if fit { Ok(()) } else { Err(JobError::TooMuchMemory { max: self.max }) }
     }
 
     /// An empty charge.

@@ -43,13 +43,14 @@ pub fn start(
     job: Job,
     options: &MapReduceOptions,
 ) -> Result<mpsc::Receiver<Sent>, JobError> {
+    let budget = Budget::new(options.intermediate_bytes_max);
+    budget.admit(&job)?;
     let javascript = options.javascript.clone();
     let stages = plan(job.phases, javascript.is_some())?;
     let patience = job.timeout.min(options.timeout_max);
     // The inputs have a later deadline, so that the error is always the timeout of the job.
     let source = Source::open(&engine, job.inputs, patience + Duration::from_secs(1), options.inputs_max)?;
     let (sender, receiver) = mpsc::channel(FRAMES_AHEAD);
-    let budget = Budget::new(options.intermediate_bytes_max);
     let output = Output::new(sender.clone(), job.encoding, stages.len(), options.intermediate_bytes_max);
     let tasks_max = options.map_tasks_max.max(1);
     let mut work = tally::begin_long(tally::Task::Job);

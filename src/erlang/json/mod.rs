@@ -6,6 +6,7 @@ mod read;
 use bytes::Bytes;
 use thiserror::Error;
 
+pub(crate) use self::read::has_more_commas;
 pub use self::read::{ParseError, parse};
 use super::{Term, print};
 
@@ -163,7 +164,13 @@ fn write_object(pairs: &[Term], out: &mut String, length_max: usize) -> Result<(
 
 fn write_string(bytes: &Bytes, out: &mut String, length_max: usize) -> Result<(), RenderError> {
     let text = std::str::from_utf8(bytes).map_err(|_| RenderError::NotUtf8(bytes.clone()))?;
-    out.reserve(text.len().min(length_max) + 2);
+    // A long text gets its room at once, with some for the brackets after it. Growing would take twice as much.
+    let escaped_bytes = |character: char| match character {
+        '"' | '\\' | '\n' | '\r' | '\t' => 2,
+        ' '..='~' => 1,
+        _ => 6 * character.len_utf16(),
+    };
+    out.reserve(text.chars().take(length_max).map(escaped_bytes).sum::<usize>().min(length_max) + 256);
     out.push('"');
     for character in text.chars() {
         if out.len() >= length_max {

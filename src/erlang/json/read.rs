@@ -50,6 +50,17 @@ pub fn parse(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
     }
 }
 
+/// Whether a text has more than `max` commas outside of its strings. This takes no memory.
+pub(crate) fn has_more_commas(text: &[u8], max: usize) -> bool {
+    let (mut in_string, mut is_escaped) = (false, false);
+    let mut commas = text.iter().filter(|&&byte| {
+        in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        byte == b',' && !in_string
+    });
+    text.len() > max && commas.nth(max).is_some()
+}
+
 struct Reader<'a> {
     text: &'a [u8],
     offset: usize,

@@ -121,8 +121,10 @@ impl Resource for Typed {
         let data_type = bucket.data_type()?;
         let body = ask.body().await?;
         let depth_max = ask.door.service.map_depth_max;
-        let (operation, context) = decode_aside(body.len(), || operation::parse(data_type, &body, depth_max))
-            .map_err(|error| Refusal::malformed(error.to_string()))?;
+        let (operation, context) = decode_aside(body.len(), || {
+            operation::check_elements(&body, ask.door.engine.update_elements_max()).map_err(EngineError::from)?;
+            operation::parse(data_type, &body, depth_max).map_err(|error| Refusal::malformed(error.to_string()))
+        })?;
         let key = match &self.key {
             Some(key) => key.clone(),
             None => generate_key()?.into(),

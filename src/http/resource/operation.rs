@@ -9,9 +9,10 @@ use thiserror::Error;
 
 use super::value::field;
 use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::erlang::Term;
-use crate::erlang::json::{Object, ParseError, excerpt, parse as parse_json};
+use crate::erlang::json::{Object, ParseError, excerpt, has_more_commas, parse as parse_json};
 use crate::erlang::print::{self, QUOTED_BYTES_MAX};
 
 /// The greatest number of values in an operation, including nested ones.
@@ -36,6 +37,13 @@ pub(super) enum OperationError {
 
 fn invalid(kind: &'static str, operation: &Term) -> OperationError {
     OperationError::Invalid { kind, shown: excerpt(operation, QUOTED_BYTES_MAX).unwrap_or_default() }
+}
+
+/// Refuses a body with far more than `max` members and fields, before it is parsed.
+pub(super) fn check_elements(body: &[u8], max: usize) -> Result<(), LimitError> {
+    // Each has a comma, and a field may have another between two empty lists. The context and the like have the rest.
+    let commas_max = max.saturating_mul(2).saturating_add(1024);
+    if has_more_commas(body, commas_max) { Err(LimitError::Elements { max }) } else { Ok(()) }
 }
 
 /// Reads an operation, and its context if there is one.
