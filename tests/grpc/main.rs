@@ -3,6 +3,7 @@
 mod client;
 mod crash;
 mod inside;
+mod large;
 mod process;
 #[path = "../support/requests.rs"]
 mod requests;

@@ -3,6 +3,7 @@
 
 mod agents;
 mod causes;
+mod large;
 mod report;
 #[path = "../support/requests.rs"]
 mod requests;

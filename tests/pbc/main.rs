@@ -16,6 +16,7 @@ mod in_process;
 mod inspect;
 mod jobs;
 mod leave;
+mod limits;
 mod listings;
 mod map_layouts;
 mod objects;

@@ -1,0 +1,192 @@
+//! Requests that would take far more memory than their size.
+
+use prost::encoding::bytes::encode;
+
+use ombak::message::Reply;
+
+use crate::requests::{allow_siblings, delete, get};
+use crate::support::{Connection, Server, text};
+
+const MIB: usize = 1024 * 1024;
+const PUT: u8 = 11;
+const UPDATE: u8 = 82;
+const TOO_MUCH_METADATA: &str = "an object may have 250000 links, metadata and index entries";
+
+/// Bytes in nested fields. The outermost number comes first.
+fn at(numbers: &[u32], value: impl Into<Vec<u8>>) -> Vec<u8> {
+    numbers.iter().rev().fold(value.into(), |value, number| {
+        let mut field = Vec::new();
+        encode(*number, &value, &mut field);
+        field
+    })
+}
+
+/// The error that answers a request, if any.
+fn error(connection: &mut Connection, code: u8, fields: &[Vec<u8>]) -> Option<String> {
+    let (code, payload) = connection.call(code, &fields.concat());
+    match Reply::decode(code, payload.into()).unwrap() {
+        Reply::Error(error) => Some(text(&error.errmsg)),
+        _ => None,
+    }
+}
+
+fn job_error(connection: &mut Connection, job: String) -> Option<String> {
+    error(connection, 23, &[at(&[1], job), at(&[2], "application/json")])
+}
+
+/// Checks that some requests raise the server's peak memory by less than 100 MiB.
+#[track_caller]
+fn with_little_memory(server: &Server, requests: impl FnOnce(&mut Connection)) {
+    let peak = || server.memory("VmHWM").unwrap_or_default() as usize;
+    let before = peak();
+    requests(&mut server.connect());
+    let grown = peak().saturating_sub(before) / MIB;
+    assert!(grown < 100, "{grown} MiB");
+    server.connect().expect_alive();
+}
+
+#[test]
+fn repeated_fields_are_counted_before_they_are_built() {
+    // The access log decodes each request once more.
+    let server = Server::start_with(&[("OMBAK_ACCESS_LOG", "true"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let hooks = "the repeated fields of a request may have 250000 elements";
+    let members = "an update may name 200000 members and fields";
+    let lists: [(u8, &[u32], &[u32], &str); 9] = [
+        (PUT, &[4], &[6, 9, 10], TOO_MUCH_METADATA),
+        (21, &[2], &[4], hooks),
+        (32, &[2], &[6], hooks),
+        (UPDATE, &[5, 2], &[1, 2], members),
+        (UPDATE, &[5, 4], &[1], members),
+        (UPDATE, &[5, 5], &[1], members),
+        (UPDATE, &[5, 3], &[1, 2, 3], members),
+        // A set in a nested map, in both layouts.
+        (UPDATE, &[5, 3, 2, 6, 2, 3], &[1], members),
+        (UPDATE, &[5, 3, 3, 6, 3, 3], &[2], members),
+    ];
+    with_little_memory(&server, |connection| {
+        for (code, around, numbers, reason) in lists {
+            for &number in numbers {
+                let many = at(around, at(&[number], "").repeat(2_000_000));
+                assert_eq!(error(connection, code, &[many]).as_deref(), Some(reason), "{code} {around:?} {number}");
+            }
+        }
+        // The decoder merges the occurrences of a message, and skips unknown fields and groups.
+        let parts = [at(&[99], "x"), b"\xa3\x06\xa4\x06".to_vec(), at(&[4], at(&[6], "").repeat(1000)).repeat(251)];
+        assert_eq!(error(connection, PUT, &parts).as_deref(), Some(TOO_MUCH_METADATA));
+        // The operation claims one byte, and the set in it many more.
+        let beyond = [b"\x2a\x01".to_vec(), at(&[2], at(&[1], "").repeat(5_000_000))];
+        assert!(error(connection, UPDATE, &beyond).unwrap().contains("malformed payload"));
+    });
+}
+
+#[test]
+fn a_value_that_looks_like_many_elements_is_stored() {
+    let server = Server::start();
+    let put = [at(&[1], "b"), at(&[2], "k"), at(&[4, 1], at(&[6], "").repeat(300_000))];
+    assert_eq!(error(&mut server.connect(), PUT, &put), None);
+}
+
+#[test]
+fn names_count_for_each_index_entry_of_all_siblings() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |max| Server::start_on(&dir.path().join("data"), &[("OMBAK_UPDATE_NAMES_BYTES_MAX", max)]);
+    // With type, bucket and index, these are 100 bytes.
+    let key = "k".repeat(87);
+    let put = |connection: &mut Connection, entries: u32| {
+        let entry = |term: u32| at(&[4, 10], [at(&[1], "a_bin"), at(&[2], term.to_string())].concat());
+        error(connection, PUT, &[at(&[1], "b"), at(&[2], key.clone()), (0..entries).flat_map(entry).collect()])
+    };
+    let refused = "the names of bucket, key and index may have 1000 bytes in all, counted for each index entry";
+    let server = start("2000");
+    let connection = &mut server.connect();
+    assert_eq!(put(connection, 11).as_deref(), Some(refused));
+    assert_eq!(put(connection, 10), None);
+    assert_eq!(put(connection, 6), None, "a replaced value does not count");
+    connection.ask(&allow_siblings("b"));
+    assert_eq!(put(connection, 5).as_deref(), Some(refused));
+    assert_eq!(put(connection, 4), None);
+    drop(server);
+
+    // What is stored beyond the limit can be read and deleted.
+    let server = start("100");
+    let connection = &mut server.connect();
+    assert!(matches!(connection.ask(&get("default", "b", &key)), Reply::Get(got) if got.content.len() == 2));
+    assert_eq!(connection.ask(&delete("default", &key)), Reply::Delete);
+}
+
+#[test]
+fn what_stays_in_memory_is_small() {
+    with_little_memory(&Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]), |connection| {
+        let hooks = |count| [at(&[4, 2], "h").repeat(count), b"\x28\x01".to_vec()].concat();
+        for (name, props) in [("precommit", hooks(5000)), ("backend", at(&[22], vec![0; MIB]))] {
+            let reason = format!("Invalid bucket properties: [{{{name},\"a property may have 262144 bytes\"}}]");
+            assert_eq!(error(connection, 21, &[at(&[1], "b"), at(&[2], props)]), Some(reason));
+        }
+        for bucket in 0..40 {
+            let padded = [at(&[1], bucket.to_string()), at(&[2], hooks(100)), at(&[99], vec![1; 4 * MIB])];
+            assert_eq!(error(connection, 21, &padded), None);
+        }
+        assert_eq!(error(connection, 5, &[at(&[1], vec![0; MIB])]).unwrap(), "a client id may have 65536 bytes");
+    });
+}
+
+#[test]
+fn an_error_quotes_only_the_beginning() {
+    with_little_memory(&Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]), |connection| {
+        let long = || vec![0xff; 4 * MIB];
+        let text = "\u{1}".repeat(4 * MIB);
+        let entries = (0..20_000).flat_map(|name| at(&[4, 10, 1], name.to_string())).collect();
+        let phase = |kind, function| {
+            let function = format!(r#""language":"erlang","module":"riak_kv_mapreduce","function":"{function}""#);
+            format!(r#"{{"{kind}":{{{function},"arg":"include_keydata"}}}}"#)
+        };
+        let query = [phase("map", "map_object_value"), phase("reduce", "reduce_string_to_integer")].join(",");
+        for (error, beginning) in [
+            (error(connection, 31, &[at(&[1], long())]), "Invalid bucket type: <<255,255,"),
+            (error(connection, 19, &[at(&[1], "b"), at(&[2], long())]), "No bucket-type named"),
+            (error(connection, PUT, &[at(&[1], "b"), entries]), "{precommit_fail,[{unknown_field_type,"),
+            (job_error(connection, format!(r#"{{"inputs":"b","query":"{text}"}}"#)), "{query,"),
+            (job_error(connection, format!(r#"{{"inputs":[["b","k","{text}"]],"query":[{query}]}}"#)), r#"{"phase":1"#),
+        ] {
+            let error = error.unwrap();
+            assert!(error.starts_with(beginning) && error.len() < MIB / 2, "{} bytes: {error:.100}", error.len());
+        }
+    });
+}
+
+#[test]
+fn patterns_and_results_of_a_job_have_a_bounded_memory() {
+    let server = Server::start_with(&[("OMBAK_MAPREDUCE_MEMORY_BYTES_MAX", "1048576"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let connection = &mut server.connect();
+    let mut filtered = |pattern: &str, count| {
+        let steps = format!(r#",[["matches","{pattern}"]]"#).repeat(count);
+        job_error(connection, format!(r#"{{"inputs":{{"bucket":"b","key_filters":[["or"{steps}]]}},"query":[]}}"#))
+    };
+    let refused = Some("Error sending inputs: {error,{bad_filter_arguments,matches}}");
+    assert_eq!(filtered("^user-[0-9]+.*x$", 2048), None);
+    assert_eq!(filtered("a", 2049).as_deref(), refused);
+    assert_eq!(filtered("[ab]{5000}", 1), None);
+    assert_eq!(filtered("[ab]{5000}", 500).as_deref(), refused);
+
+    // This value is too large only as JSON.
+    assert_eq!(error(connection, PUT, &[at(&[1], "b"), at(&[2], "escaped"), at(&[4, 1], vec![1; 200_000])]), None);
+    let list = format!("[{}]", "0,".repeat(5000));
+    for (key, data, arg) in [("escaped", "0", "0"), ("k", &list, "0"), ("k", "0", &list)] {
+        let map = r#""language":"erlang","module":"riak_kv_mapreduce","function":"map_object_value""#;
+        let job = format!(r#"{{"inputs":[["b","{key}",{data}]],"query":[{{"map":{{{map},"arg":{arg}}}}}]}}"#);
+        assert_eq!(job_error(connection, job).unwrap(), "the job needs more than 1048576 bytes between its phases");
+    }
+}
+
+#[test]
+fn queries_and_deletes_with_endless_names_are_refused() {
+    let server = Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let connection = &mut server.connect();
+    let long = |number| at(&[number], vec![b'x'; 8 * MIB + 1]);
+    let bucket = Some("the name of a bucket may have 8388608 bytes");
+    assert_eq!(error(connection, 13, &[long(1), at(&[2], "k"), at(&[4], "")]).as_deref(), bucket);
+    assert_eq!(error(connection, 25, &[long(1), at(&[2], "a_bin"), at(&[4], "t")]).as_deref(), bucket);
+    for index in ["a_bin", "$key"] {
+        assert!(error(connection, 25, &[at(&[1], "b"), at(&[2], index), long(4)]).unwrap().contains("key_too_large"));
+    }
+}
