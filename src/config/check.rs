@@ -161,9 +161,6 @@ fn check_http(config: &Config) -> Result<(), (&'static str, String)> {
     in_range("http_header_size_bytes_max", config.http_header_size_bytes_max as u64, 8192, 16 * 1024 * 1024)
 }
 
-/// A frame of this length begins with the same byte as a TLS handshake.
-const HANDSHAKE_FRAME_BYTES: usize = 0x1600_0000;
-
 fn check_security(config: &Config) -> Result<(), (&'static str, String)> {
     let has_certificate = !config.tls_certificate_file.as_os_str().is_empty();
     if config.tls_required && !has_certificate {
@@ -176,11 +173,6 @@ fn check_security(config: &Config) -> Result<(), (&'static str, String)> {
     }
     if !config.tls_crl_files.is_empty() && config.tls_ca_file.as_os_str().is_empty() {
         return Err(("tls_crl_files", "needs tls_ca_file, whose certificates the lists are about".to_owned()));
-    }
-    if has_certificate && config.frame_size_bytes_max >= HANDSHAKE_FRAME_BYTES {
-        let reason =
-            format!("must be below {HANDSHAKE_FRAME_BYTES} with TLS, since a handshake looks like such a frame");
-        return Err(("frame_size_bytes_max", reason));
     }
     in_range("handshakes_max", config.handshakes_max as u64, 1, 1_000_000)?;
     in_range("authentication_timeout_ms", config.authentication_timeout_ms.into(), 1, 3_600_000)?;

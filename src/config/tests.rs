@@ -190,11 +190,11 @@ fn plain_http_is_refused_beside_what_takes_tls_alone() {
 }
 
 #[test]
-fn no_frame_may_look_like_a_handshake() {
+fn a_certificate_does_not_limit_frames() {
     let file = "frame_size_bytes_max = 0x16000000\n";
     loaded(Some(file), &[]);
     let file = format!("{file}tls_certificate_file = 'a'\ntls_key_file = 'b'\n");
-    assert!(refused(Some(&file), &[]).starts_with("key `frame_size_bytes_max`"));
+    loaded(Some(&file), &[]);
     loaded(Some(&file.replace("0x16000000", "0x15ffffff")), &[]);
 }
 

@@ -10,9 +10,14 @@ use tokio_util::either::Either;
 use super::{Protocols, TlsServer, TlsStream};
 use crate::door::SharedSocket;
 
-/// The first byte of a TLS handshake. Plain connections never begin with it. HTTP does not, and a frame of Riak's
-/// protocol would have to be longer than 350 MiB.
-const HANDSHAKE: u8 = 0x16;
+/// The first bytes of a TLS handshake: the type of the record, its version and length, and the type ClientHello. A frame
+/// of Riak's protocol with 352 MiB can have the first five, but no payload begins with the sixth.
+const HANDSHAKE: [Option<u8>; 6] = [Some(0x16), Some(3), None, None, None, Some(1)];
+
+/// Whether a handshake may begin with these bytes. In doubt it does, so a handshake is never read as a frame.
+fn may_be_handshake(arrived: &[u8]) -> bool {
+    !arrived.is_empty() && arrived.iter().zip(HANDSHAKE).all(|(&byte, fixed)| fixed.is_none_or(|fixed| fixed == byte))
+}
 
 /// A connection with or without TLS.
 pub type MaybeTls = Either<SharedSocket, TlsStream<SharedSocket>>;
@@ -53,8 +58,9 @@ impl Entrance {
         if self.tls.is_none() {
             return Ok(false);
         }
-        let mut first = [0];
-        let begins = stream.peek(&mut first).await? == 1 && first == [HANDSHAKE];
+        let mut first = [0; HANDSHAKE.len()];
+        let arrived = stream.peek(&mut first).await?;
+        let begins = first.get(..arrived).is_some_and(may_be_handshake);
         if !begins && self.tls_required {
             return Err(io::Error::other("the client does not begin with a handshake"));
         }
@@ -75,5 +81,19 @@ impl Entrance {
             tls.accept(SharedSocket::from(stream), protocols).await.map(Either::Right).map_err(io::Error::other)
         };
         timeout_at(Instant::now() + self.login_timeout, opening).await?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_very_large_frame_is_no_handshake() {
+        let hello = b"\x16\x03\x01\x02\x0b\x01";
+        assert!((1..=hello.len()).all(|arrived| may_be_handshake(&hello[..arrived])));
+        for frame in [&b""[..], b"\0", b"\x16\0\0\0", b"\x16\x03\x01\x02\x0b\x0a"] {
+            assert!(!may_be_handshake(frame), "{frame:?}");
+        }
     }
 }
