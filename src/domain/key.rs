@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::erlang::print;
+
 /// The bucket type that always exists. A request without a type means this one (`riak-behaviour.md#names`).
 pub const DEFAULT_TYPE: &[u8] = b"default";
 
@@ -43,4 +45,9 @@ impl ObjectName {
         let [bucket_type, bucket, key] = [bucket_type, bucket, key].map(|part| Bytes::copy_from_slice(part));
         Self { bucket: BucketName { bucket_type, bucket }, key }
     }
+}
+
+/// A name as an error text shows it. A long one is cut off.
+pub(crate) fn quoted(name: &[u8]) -> String {
+    print::text(name)
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::{Directory, Holder, Permission, Permissions, Resource};
+use crate::domain::key::quoted;
 
 /// The place on which a request needs a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +24,9 @@ impl fmt::Display for Place<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Place::Any => f.write_str("any"),
-            Place::Type(name) => f.write_str(&String::from_utf8_lossy(name)),
+            Place::Type(name) => f.write_str(&quoted(name)),
             Place::Bucket(of_type, name) => {
-                write!(f, "{}/{}", String::from_utf8_lossy(of_type), String::from_utf8_lossy(name))
+                write!(f, "{}/{}", quoted(of_type), quoted(name))
             }
         }
     }
@@ -135,6 +136,15 @@ mod tests {
             Place::Any,
         ];
         places.map(|place| rights.check(GET, place).is_ok())
+    }
+
+    #[test]
+    fn a_denial_quotes_only_the_beginning_of_names() {
+        let (long, rights) = (vec![b'x'; 1 << 20], Rights::of("bob", &directory()).unwrap());
+        for place in [Place::Type(&long), Place::Bucket(&long, &long)] {
+            let text = rights.check(GET, place).unwrap_err().to_string();
+            assert!(text.len() < 129 * 1024 && text.ends_with("x..."), "{} bytes", text.len());
+        }
     }
 
     #[test]
