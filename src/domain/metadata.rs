@@ -10,6 +10,15 @@ use super::key::ObjectName;
 
 /// The number of elements that an object may have, unless updates of data types may have more.
 pub(crate) const ELEMENTS_MAX_DEFAULT: usize = 250_000;
+/// The bytes of an index entry's names that count once.
+const SHORT_NAMES_BYTES_MAX: usize = 256;
+/// How often each further byte counts. Few long rows fill a block of a table, so the table's index repeats them.
+const LONG_NAMES_WEIGHT: usize = 8;
+
+/// The bytes of a name in a store, which escapes zeros.
+fn stored_bytes(name: &[u8]) -> usize {
+    name.iter().map(|&byte| 1 + usize::from(byte == 0)).sum()
+}
 
 /// The amount of metadata of one or more values.
 #[derive(Clone, Copy, Debug)]
@@ -23,11 +32,17 @@ pub(crate) struct MetadataSize {
 impl MetadataSize {
     /// The size of a value's metadata, if it has these index entries.
     pub(crate) fn of<T>(name: &ObjectName, content: &Content, indexes: &[(Bytes, T)]) -> Self {
-        let name_bytes = name.bucket.bucket_type.len() + name.bucket.bucket.len() + name.key.len();
-        Self {
-            elements: content.links.len() + content.user_metadata.len() + indexes.len(),
-            names_bytes: indexes.iter().map(|(index, _)| name_bytes + index.len()).fold(0, usize::saturating_add),
+        let elements = content.links.len() + content.user_metadata.len() + indexes.len();
+        if indexes.is_empty() {
+            return Self { elements, names_bytes: 0 };
         }
+        let name_bytes =
+            stored_bytes(&name.bucket.bucket_type) + stored_bytes(&name.bucket.bucket) + stored_bytes(&name.key);
+        let weighed = indexes.iter().map(|(index, _)| {
+            let bytes = name_bytes + stored_bytes(index);
+            bytes + bytes.saturating_sub(SHORT_NAMES_BYTES_MAX) * (LONG_NAMES_WEIGHT - 1)
+        });
+        Self { elements, names_bytes: weighed.fold(0, usize::saturating_add) }
     }
 }
 

@@ -6,6 +6,11 @@ use thiserror::Error;
 use super::{FieldOperation, MapOperation, Operation, SetOperation};
 use crate::domain::cell::FieldName;
 
+/// The number of outer fields that the limit on elements allows for.
+const SHALLOW_DEPTH_MAX: usize = 4;
+/// The bytes of names that each further outer field counts as. Every field has its own copies of its path.
+const PATH_STEP_BYTES: usize = 128;
+
 /// Limits on one update.
 #[derive(Clone, Copy, Debug)]
 pub struct UpdateLimits {
@@ -16,7 +21,7 @@ pub struct UpdateLimits {
     /// The greatest length of a field's name, in bytes.
     pub field_name_size_bytes_max: usize,
     /// The limit on the names of outer fields, in bytes. Each of these names counts again for every member and field
-    /// inside it, because the key of each cell has these names.
+    /// inside it, because the key of each cell has these names. Deeply nested fields also count their paths.
     pub names_size_bytes_max: usize,
 }
 
@@ -62,7 +67,7 @@ impl UpdateLimits {
 
     /// Like [`check`](Self::check), but also returns the bytes of the names around the members and fields.
     pub(crate) fn measure(self, operation: &Operation) -> Result<(usize, usize), LimitError> {
-        let mut check = Check { limits: self, elements: 0, around_bytes: 0, names_bytes: 0 };
+        let mut check = Check { limits: self, elements: 0, depth: 0, around_bytes: 0, names_bytes: 0 };
         match operation {
             Operation::Counter(_) => {}
             Operation::Set(operation) => check.set(operation)?,
@@ -78,6 +83,8 @@ struct Check {
     limits: UpdateLimits,
     /// The number of members and fields so far.
     elements: usize,
+    /// The number of fields around the current one.
+    depth: usize,
     /// The length of the names of all fields around the current one, in bytes.
     around_bytes: usize,
     /// The sum of this length over all members and fields so far.
@@ -97,11 +104,13 @@ impl Check {
         for update in &operation.updates {
             self.field(&update.name)?;
             self.around_bytes += update.name.len();
+            self.depth += 1;
             match &update.operation {
                 FieldOperation::Set(operation) => self.set(operation)?,
                 FieldOperation::Map(operation) => self.map(operation)?,
                 FieldOperation::Counter(_) | FieldOperation::Register(_) | FieldOperation::Flag(_) => {}
             }
+            self.depth -= 1;
             self.around_bytes -= update.name.len();
         }
         Ok(())
@@ -120,6 +129,8 @@ impl Check {
         if name.len() > max {
             return Err(LimitError::FieldName { max });
         }
+        let path_bytes = self.depth.saturating_sub(SHALLOW_DEPTH_MAX) * PATH_STEP_BYTES;
+        self.names_bytes = self.names_bytes.saturating_add(path_bytes);
         self.count(1)
     }
 

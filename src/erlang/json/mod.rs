@@ -6,8 +6,8 @@ mod read;
 use bytes::Bytes;
 use thiserror::Error;
 
-pub(crate) use self::read::has_more_commas;
 pub use self::read::{ParseError, parse};
+pub(crate) use self::read::{has_more_commas, parse_counting_all};
 use super::{Term, print};
 
 /// A term has no JSON form.

@@ -42,7 +42,15 @@ pub enum ParseError {
 /// # Errors
 /// When the text is malformed or exceeds a limit.
 pub fn parse(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
-    let mut reader = Reader { text, offset: 0, terms_left: terms_max };
+    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: false })
+}
+
+/// Like [`parse`], but counts all terms that are made: three for an object, and three for a name with its value.
+pub(crate) fn parse_counting_all(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
+    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: true })
+}
+
+fn read(mut reader: Reader<'_>) -> Result<Term, ParseError> {
     let term = reader.value(DEPTH_MAX)?;
     match reader.next() {
         None => Ok(term),
@@ -65,6 +73,8 @@ struct Reader<'a> {
     text: &'a [u8],
     offset: usize,
     terms_left: usize,
+    /// Whether the terms count that only give an object its form.
+    counts_wrappers: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -100,7 +110,9 @@ impl<'a> Reader<'a> {
         if self.skip(b'{') {
             let depth_left = depth_left.checked_sub(1).ok_or(too_deep)?;
             self.count()?;
+            self.count_wrappers(2)?;
             let members = self.elements(b'}', |reader| {
+                reader.count_wrappers(1)?;
                 let name = reader.scalar()?;
                 if !reader.skip(b':') {
                     return Err(reader.malformed());
@@ -151,6 +163,10 @@ impl<'a> Reader<'a> {
         let left = self.terms_left.checked_sub(1);
         self.terms_left = left.ok_or(ParseError::TooMany { offset: self.offset })?;
         Ok(())
+    }
+
+    fn count_wrappers(&mut self, wrappers: usize) -> Result<(), ParseError> {
+        if self.counts_wrappers { (0..wrappers).try_for_each(|_| self.count()) } else { Ok(()) }
     }
 
     fn string(&mut self) -> Result<Vec<u8>, ParseError> {

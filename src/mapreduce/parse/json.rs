@@ -13,7 +13,7 @@ use crate::mapreduce::job::{
 };
 
 pub(super) fn parse(request: &[u8], limits: TermLimits) -> Result<Job, JobError> {
-    let job = json::parse(request, limits.terms_max)?;
+    let job = json::parse_counting_all(request, limits.terms_max)?;
     let job = Object::of(&job).ok_or(JobError::NotAnObject)?;
     let (inputs, query) = match (job.get("inputs"), job.get("query")) {
         (Some(inputs), Some(query)) => (parse_inputs(inputs)?, parse_query(query)?),
