@@ -169,7 +169,7 @@ impl Engine {
         let patience = demand.timeout;
 
         let is_large = elements > LARGE_ELEMENTS_MIN || names_bytes > LARGE_BYTES_MIN;
-        let large = inner.large_writes.permit(is_large, patience).await?;
+        let large = inner.large.permit(is_large, names_bytes, patience).await?;
         let permit = inner.permit(name, operation.size_bytes().saturating_add(names_bytes), patience).await?;
         let written = async {
             let mut selections = operation.plan(context.is_some());

@@ -21,10 +21,11 @@ mod reaper;
 mod replicas;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use self::clock::HybridClock;
-use self::large::LargeWrites;
+use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
@@ -47,6 +48,7 @@ pub use self::error::EngineError;
 pub use self::indexes::{IndexQuery, Postings};
 pub use self::inspect::{CausalState, InspectError, MemberRange, Members, SiblingState};
 pub use self::large::decode_aside;
+pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_elements};
 pub use self::listing::Listing;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
 pub use self::options::{DeleteMode, EngineOptions};
@@ -76,7 +78,7 @@ struct Inner {
     store: Arc<dyn Store>,
     clock: HybridClock,
     locks: ObjectLocks,
-    large_writes: LargeWrites,
+    large: LargeRequests,
     buckets: Buckets,
     options: EngineOptions,
 }
@@ -95,14 +97,8 @@ impl Engine {
         if options.create_default_types {
             buckets.create_default_types().await?;
         }
-        let inner = Arc::new(Inner {
-            store,
-            clock,
-            locks: ObjectLocks::new(),
-            large_writes: LargeWrites::new(),
-            buckets,
-            options,
-        });
+        let inner =
+            Arc::new(Inner { store, clock, locks: ObjectLocks::new(), large: LargeRequests::new(), buckets, options });
         let reaper = match inner.options.delete_mode {
             DeleteMode::Keep => None,
             DeleteMode::After(delay) => {
@@ -145,6 +141,20 @@ impl Engine {
             Measure::new(&metrics::TOMBSTONES_WAITING, self.reaper.as_ref().map_or(0, Reaper::waiting)),
         ]);
         measures
+    }
+
+    /// Waits until a request with this many elements may be decoded. The caller keeps the turn while it has the decoded
+    /// request, and does not wait for its peer meanwhile.
+    ///
+    /// # Errors
+    /// [`EngineError::Timeout`] after the default timeout. That of the request is not known yet.
+    pub(crate) async fn turn_to_decode(&self, elements: usize) -> Result<Turn, EngineError> {
+        self.inner.large.decoding(elements, self.inner.options.request_timeout_default).await
+    }
+
+    /// The memory that the inputs and arguments of all large jobs on this engine take now.
+    pub(crate) fn jobs_bytes(&self) -> Arc<AtomicUsize> {
+        self.inner.large.jobs_bytes.clone()
     }
 
     /// Bucket types and properties.

@@ -177,7 +177,7 @@ impl Engine {
         let is_large =
             content.value.len().max(metadata.names_bytes) > LARGE_BYTES_MIN || metadata.elements > LARGE_ELEMENTS_MIN;
 
-        let large = inner.large_writes.permit(is_large, patience).await?;
+        let large = inner.large.permit(is_large, metadata.names_bytes, patience).await?;
         let permit = inner.permit(name, size_bytes, patience).await?;
         let deleted = content.deleted;
         let resolve = |seen: LiveCells| {

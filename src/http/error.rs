@@ -17,7 +17,7 @@ use crate::domain::quorum::QuorumError;
 use crate::engine::{EngineError, TypeError};
 use crate::erlang::Term;
 use crate::erlang::json;
-use crate::mapreduce::JobError;
+use crate::mapreduce::{Busy, JobError};
 use crate::receipt::StoreError;
 use crate::riak::{FAILURES_SHOWN_MAX, Switch, applied_but, job_error, metadata_limit, update_error};
 use crate::security::NoAccess;
@@ -101,6 +101,8 @@ pub(super) enum Refusal {
     Engine(#[from] EngineError),
     #[error(transparent)]
     Job(#[from] JobError),
+    #[error("{0}\n")]
+    Busy(#[from] Busy),
     #[error("the metrics cannot be written: {0}")]
     Metrics(String),
     #[error(transparent)]
@@ -127,6 +129,7 @@ impl Refusal {
             Self::Panicked(_) | Self::Metrics(_) | Self::Job(JobError::Interrupted) => Severity::Fault,
             Self::Engine(error) => error.severity(),
             Self::Type(TypeError::Store(error)) => error.severity(),
+            Self::Busy(_) => Severity::Limit,
             _ => Severity::None,
         }
     }
@@ -193,7 +196,7 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
         Refusal::Malformed(_) | Refusal::Quorum { .. } | Refusal::Body(_) => StatusCode::BAD_REQUEST,
         Refusal::Misdirected => StatusCode::MISDIRECTED_REQUEST,
-        Refusal::NoAccess(NoAccess::Unknown) => StatusCode::SERVICE_UNAVAILABLE,
+        Refusal::NoAccess(NoAccess::Unknown) | Refusal::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
         Refusal::Stranger | Refusal::NoAccess(_) | Refusal::Off(_) | Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
         Refusal::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
         Refusal::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,

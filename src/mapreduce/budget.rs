@@ -1,10 +1,14 @@
-//! Limits the memory that a job takes between its phases.
+//! Limits the memory that a job takes between its phases, and that of the inputs and arguments of all jobs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use thiserror::Error;
+
+use super::MapReduceOptions;
 use super::error::JobError;
 use super::job::{Inputs, Job, PhaseKind};
+use crate::engine::{Engine, LARGE_BYTES_MIN};
 use crate::erlang::Term;
 
 /// How many copies of an input or an argument a job may hold at once, in its tasks and in the reports of their errors.
@@ -19,7 +23,7 @@ pub(super) struct Budget {
 
 /// Memory that is in use until this is dropped.
 #[derive(Debug)]
-pub(super) struct Charge {
+pub(crate) struct Charge {
     budget: Budget,
     bytes: usize,
 }
@@ -29,6 +33,38 @@ pub(super) struct Charge {
 pub(super) struct Batch {
     pub(super) terms: Vec<Term>,
     pub(super) charge: Charge,
+}
+
+/// Other jobs hold the memory that a job needs.
+#[derive(Debug, Error)]
+#[error("too many large jobs are running: try again later")]
+pub(crate) struct Busy;
+
+/// Charges for the inputs and arguments of a large job, to a budget that all jobs share. The caller keeps the charge
+/// while the job runs. A job that is alone always fits.
+///
+/// # Errors
+/// [`Busy`]. The job does not wait, because the others may be waiting for their clients.
+pub(crate) fn reserve(engine: &Engine, job: &Job, options: &MapReduceOptions) -> Result<Charge, Busy> {
+    let inputs = match &job.inputs {
+        Inputs::Keys(terms) | Inputs::Filtered { filters: terms, .. } => &terms[..],
+        _ => &[],
+    };
+    let bytes: usize = inputs.iter().chain(arguments(job)).map(Term::size_bytes).sum();
+    let budget = Budget { used: engine.jobs_bytes(), max: options.intermediate_bytes_max };
+    if bytes <= LARGE_BYTES_MIN {
+        return Ok(Charge { budget, bytes: 0 });
+    }
+    let add = |used| Some(used + bytes).filter(|&sum| used == 0 || sum <= budget.max);
+    budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).map_err(|_| Busy)?;
+    Ok(Charge { budget, bytes })
+}
+
+fn arguments(job: &Job) -> impl Iterator<Item = &Term> {
+    job.phases.iter().filter_map(|phase| match &phase.kind {
+        PhaseKind::Map { arg, .. } | PhaseKind::Reduce { arg, .. } => Some(arg),
+        PhaseKind::Link(_) => None,
+    })
 }
 
 impl Budget {
@@ -42,11 +78,7 @@ impl Budget {
     /// [`JobError::TooMuchMemory`].
     pub(super) fn admit(&self, job: &Job) -> Result<(), JobError> {
         let inputs = if let Inputs::Keys(keys) = &job.inputs { &keys[..] } else { &[] };
-        let arguments = job.phases.iter().filter_map(|phase| match &phase.kind {
-            PhaseKind::Map { arg, .. } | PhaseKind::Reduce { arg, .. } => Some(arg),
-            PhaseKind::Link(_) => None,
-        });
-        let fit = inputs.iter().chain(arguments).all(|term| term.size_bytes() <= self.max / COPIES_MAX);
+        let fit = inputs.iter().chain(arguments(job)).all(|term| term.size_bytes() <= self.max / COPIES_MAX);
         if fit { Ok(()) } else { Err(JobError::TooMuchMemory { max: self.max }) }
     }
 

@@ -22,6 +22,7 @@ mod source;
 
 use std::time::Duration;
 
+pub(crate) use self::budget::{Busy, Charge, reserve};
 pub use self::error::{
     Caller, Failure, Fault, InputsError, JobError, PhaseName, PhaseRefusal, QueryError, SendingError,
 };

@@ -11,26 +11,28 @@ use super::generated::{Field, SCHEMA};
 /// An element has at least a tag and a length.
 const ELEMENT_BYTES_MIN: usize = 2;
 
-/// Whether all repeated fields of a request, nested ones included, have more than `max` elements together. A payload
-/// that is too short for that is not read.
+/// Counts the elements of all repeated fields of a request, nested ones included, until there are more than `max`. A
+/// payload that is too short for more than `few` is not read, and counts as the most that it can have.
 ///
 /// # Errors
-/// [`MessageError::Malformed`]. Such a payload must not be decoded: the decoder builds a field before it notices that
-/// the field is longer than the message around it.
-pub(crate) fn has_more_elements(code: u8, payload: &[u8], max: usize) -> Result<bool, MessageError> {
-    if payload.len() / ELEMENT_BYTES_MIN <= max {
-        return Ok(false);
+/// [`MessageError::Malformed`], if the payload is long enough for more than `max`. It must not be decoded then: the
+/// decoder builds a field before it notices that the field is longer than the message around it.
+pub(crate) fn count_elements(code: u8, payload: &[u8], few: usize, max: usize) -> Result<usize, MessageError> {
+    let most = payload.len() / ELEMENT_BYTES_MIN;
+    if most <= few.min(max) {
+        return Ok(most);
     }
     let request = Code::from_number(code).filter(|code| code.is_served() && code.direction() != Direction::Reply);
     match request.and_then(|request| SCHEMA.iter().find(|(name, _)| *name == request.name())) {
-        Some((_, fields)) => {
-            exceeds(fields, payload, max).map_err(|error| MessageError::Malformed { code, reason: error.into() })
-        }
-        None => Ok(false),
+        Some((_, fields)) => match count(fields, payload, max) {
+            Err(_) if most <= max => Ok(most),
+            counted => counted.map_err(|error| MessageError::Malformed { code, reason: error.into() }),
+        },
+        None => Ok(0),
     }
 }
 
-fn exceeds(fields: &'static [Field], payload: &[u8], max: usize) -> Result<bool, DecodeError> {
+fn count(fields: &'static [Field], payload: &[u8], max: usize) -> Result<usize, DecodeError> {
     let mut elements = 0;
     // Messages contain themselves only through repeated fields, so `max` bounds this stack too.
     let mut open = vec![(fields, payload)];
@@ -45,12 +47,12 @@ fn exceeds(fields: &'static [Field], payload: &[u8], max: usize) -> Result<bool,
         let Some(&(_, is_repeated, nested)) = fields.iter().find(|field| field.0 == number) else { continue };
         elements += usize::from(is_repeated);
         if elements > max {
-            return Ok(true);
+            break;
         }
         if let (Some((_, fields)), WireType::LengthDelimited) = (nested.and_then(|at| SCHEMA.get(at)), wire_type) {
             let length = decode_varint(&mut value)? as usize;
             open.push((fields, value.get(..length).unwrap_or_default()));
         }
     }
-    Ok(false)
+    Ok(elements)
 }

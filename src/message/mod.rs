@@ -13,7 +13,7 @@ mod reply;
 mod request;
 pub mod value;
 
-pub(crate) use self::elements::has_more_elements;
+pub(crate) use self::elements::count_elements;
 pub use self::error::{MalformedReason, MessageError};
 pub use self::reply::Reply;
 pub use self::request::{Place, Request};

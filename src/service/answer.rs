@@ -12,7 +12,7 @@ use super::refusal::Refusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
 use super::{error, login};
-use crate::engine::{EngineError, decode_aside};
+use crate::engine::{EngineError, Turn};
 use crate::message::Reply;
 use crate::receipt::Receipt;
 use crate::telemetry::request::RequestInfo;
@@ -45,10 +45,12 @@ impl Service {
         let raw_request = |caller| RawRequest { caller, code, payload: payload.clone() };
         let caller = state.caller;
         let mut receipt = Receipt::default();
+        // A refusal can hold much of the request, so the turn lasts until the reply is made.
+        let mut turn = Turn::default();
         let answered = if state.login.is_some() {
             Box::pin(login::answer(self, state, code, payload)).await
         } else {
-            match decode_aside(payload.len(), || decode(&self.engine, code, payload)) {
+            match decode(&self.engine, code, payload, &mut turn).await {
                 Ok(request) => {
                     // The future is large. Pinned here, it is not moved.
                     let answering = pin!(dispatch(self, state, request, &mut receipt));

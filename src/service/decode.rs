@@ -4,16 +4,27 @@ use bytes::Bytes;
 
 use super::refusal::Refusal;
 use crate::domain::datatype::limits::LimitError;
-use crate::engine::{Engine, EngineError};
+use crate::engine::{Engine, EngineError, LARGE_ELEMENTS_MIN, Turn, decode_aside, text_elements};
 use crate::message::code::Code;
-use crate::message::{Request, has_more_elements};
+use crate::message::{Request, count_elements};
 
-/// Decodes a request, unless it has so many elements that the engine would refuse it.
-pub(super) fn decode(engine: &Engine, code: u8, payload: &Bytes) -> Result<Request, Refusal> {
+/// Decodes a request when it has its turn, which is left in `turn`.
+pub(super) async fn decode(engine: &Engine, code: u8, payload: &Bytes, turn: &mut Turn) -> Result<Request, Refusal> {
+    let elements = decode_aside(payload.len(), || elements(engine, code, payload))?;
+    *turn = engine.turn_to_decode(elements).await?;
+    Ok(decode_aside(payload.len(), || Request::decode(code, payload.clone()))?)
+}
+
+/// Counts the elements of a request, unless it has so many that the engine would refuse it.
+fn elements(engine: &Engine, code: u8, payload: &[u8]) -> Result<usize, Refusal> {
+    if code == Code::RpbMapRedReq.number() {
+        return Ok(text_elements(payload));
+    }
     let is_update = code == Code::DtUpdateReq.number();
     let max = if is_update { engine.update_elements_max() } else { engine.metadata_limits().elements_max };
-    if !has_more_elements(code, payload, max)? {
-        return Ok(Request::decode(code, payload.clone())?);
+    let elements = count_elements(code, payload, LARGE_ELEMENTS_MIN, max)?;
+    if elements <= max {
+        return Ok(elements);
     }
     Err(match Code::from_number(code) {
         Some(Code::DtUpdateReq) => EngineError::from(LimitError::Elements { max }).into(),

@@ -44,9 +44,10 @@ pub(super) fn text(refusal: &Refusal) -> String {
         Refusal::MapOperation(MapOpError::Malformed(defect)) => crashed(defect),
         Refusal::MapOperation(error) => error.to_string(),
         Refusal::FrameTooLarge => "Invalid message packet, reason: invalid".into(),
-        Refusal::TooManyElements { .. } | Refusal::Metadata(_) | Refusal::ClientIdTooLarge { .. } => {
-            refusal.to_string()
-        }
+        Refusal::TooManyElements { .. }
+        | Refusal::Busy(_)
+        | Refusal::Metadata(_)
+        | Refusal::ClientIdTooLarge { .. } => refusal.to_string(),
         Refusal::SecurityOff => "Security not enabled; STARTTLS not allowed.".into(),
         Refusal::TlsFirst => "Security is enabled, please STARTTLS first".into(),
         Refusal::NoCertificate => "Security is enabled, but this server has no certificate for TLS".into(),

@@ -7,7 +7,7 @@ use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
 use crate::door::Caller;
 use crate::erlang::print;
 use crate::message::code::Code;
-use crate::message::{Place, Request, has_more_elements};
+use crate::message::{Place, Request, count_elements};
 use crate::telemetry::request::{RequestInfo, TraceContext, log_refusal};
 
 /// A request before it is decoded.
@@ -22,7 +22,8 @@ impl RawRequest {
     /// Describes the request. This decodes it again, so the work is done only for requests that are logged or traced.
     pub(super) fn info(&self) -> RequestInfo {
         let Self { caller, code, payload } = self;
-        let is_cheap = has_more_elements(*code, payload, ELEMENTS_MAX_DEFAULT) == Ok(false);
+        let max = ELEMENTS_MAX_DEFAULT;
+        let is_cheap = count_elements(*code, payload, max, max).is_ok_and(|elements| elements <= max);
         let request = is_cheap.then(|| Request::decode(*code, payload.clone()).ok()).flatten();
         let Place { bucket_type, bucket, .. } = request.as_ref().map(Request::place).unwrap_or_default();
         let text = |name: &Bytes| print::text(name);

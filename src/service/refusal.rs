@@ -7,7 +7,7 @@ use crate::domain::datatype::limits::LimitError;
 use crate::domain::index::IndexFailure;
 use crate::domain::pattern::PatternError;
 use crate::engine::{EngineError, TypeError};
-use crate::mapreduce::JobError;
+use crate::mapreduce::{Busy, JobError};
 use crate::message::MessageError;
 use crate::message::map_op::MapOpError;
 use crate::riak::{Switch, metadata_limit};
@@ -104,6 +104,9 @@ pub(super) enum Refusal {
     /// The MapReduce job is invalid or has failed.
     #[error(transparent)]
     Job(#[from] JobError),
+    /// The MapReduce job cannot run now.
+    #[error(transparent)]
+    Busy(#[from] Busy),
     /// The request has failed after its write.
     #[error(transparent)]
     Applied(Box<Refusal>),
@@ -176,6 +179,7 @@ impl Refusal {
             // Without a certificate nobody can log in.
             Self::NoCertificate => Severity::Limit,
             Self::Panicked(_) | Self::Job(JobError::Interrupted) => Severity::Fault,
+            Self::Busy(_) => Severity::Limit,
             Self::Applied(refusal) => refusal.severity(),
             Self::Engine(error) => error.severity(),
             Self::Type(TypeError::Store(error)) => error.severity(),

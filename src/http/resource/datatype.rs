@@ -11,7 +11,7 @@ use super::value::JsonValue;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, generate_key};
+use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, generate_key, text_elements};
 use crate::http::ask::Ask;
 use crate::http::condition::Found;
 use crate::http::decide::Resource;
@@ -120,6 +120,7 @@ impl Resource for Typed {
         let bucket = self.find_bucket(ask)?;
         let data_type = bucket.data_type()?;
         let body = ask.body().await?;
+        let _turn = ask.door.engine.turn_to_decode(text_elements(&body)).await?;
         let depth_max = ask.door.service.map_depth_max;
         let (operation, context) = decode_aside(body.len(), || {
             operation::check_elements(&body, ask.door.engine.update_elements_max()).map_err(EngineError::from)?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use tokio::sync::mpsc::Receiver;
 
-use crate::engine::EngineError;
+use crate::engine::{EngineError, Turn, text_elements};
 use crate::http::ask::Ask;
 use crate::http::body::{Body, Source};
 use crate::http::condition::Found;
@@ -16,7 +16,7 @@ use crate::http::error::{Refusal, job_failure};
 use crate::http::multipart::Multipart;
 use crate::http::negotiate::{Chosen, Offer};
 use crate::http::response::{self, JSON, Response, set};
-use crate::mapreduce::{self, Job, PhaseResults, Sent};
+use crate::mapreduce::{self, Charge, Job, PhaseResults, Sent};
 use crate::riak::{Switch, check_job, read_guard};
 
 const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of the form:\n{\n \
@@ -26,6 +26,7 @@ const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of 
 #[derive(Default)]
 pub(in crate::http) struct MapReduce {
     job: Option<Job>,
+    turn: Turn,
 }
 
 impl Resource for MapReduce {
@@ -36,7 +37,9 @@ impl Resource for MapReduce {
             return Err(Refusal::malformed(USAGE));
         }
         let limits = ask.door.service.map_reduce.term_limits();
-        self.job = Some(Job::parse(&ask.body_to_check().await?, &Bytes::from_static(JSON.as_bytes()), limits)?);
+        let body = ask.body_to_check().await?;
+        self.turn = ask.door.engine.turn_to_decode(text_elements(&body)).await?;
+        self.job = Some(Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?);
         Ok(())
     }
 
@@ -60,14 +63,17 @@ impl Resource for MapReduce {
         let kept = job.phases.iter().filter(|phase| phase.keep).count();
         let service = &ask.door.service;
         let guard = read_guard(ask.let_in().await?);
+        let charge = mapreduce::reserve(&ask.door.engine, &job, &service.map_reduce)?;
         let results = mapreduce::start(ask.door.engine.clone(), guard, job, &service.map_reduce)?;
+        drop(self.turn);
         if !is_chunked {
             let gathered = gather(results, service.reply_size_bytes_max).await?;
             return Ok(response::json(StatusCode::OK, whole(&gathered, kept > 1)));
         }
         let parts = Multipart::new()?;
         let content_type = parts.tight_content_type();
-        let mut response = response::with_body(StatusCode::OK, JSON, Body::of(Stream { results, parts: Some(parts) }));
+        let stream = Stream { results, parts: Some(parts), _charge: charge };
+        let mut response = response::with_body(StatusCode::OK, JSON, Body::of(stream));
         set(response.headers_mut(), "content-type", content_type);
         Ok(response)
     }
@@ -117,6 +123,7 @@ struct Stream {
     results: Receiver<Sent>,
     /// `None` at the end.
     parts: Option<Multipart>,
+    _charge: Charge,
 }
 
 impl Source for Stream {

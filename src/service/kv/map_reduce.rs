@@ -2,7 +2,7 @@
 
 use tokio::sync::mpsc;
 
-use crate::mapreduce::{self, Job, Sent};
+use crate::mapreduce::{self, Charge, Job, Sent};
 use crate::message::Reply;
 use crate::message::generated::{RpbMapRedReq, RpbMapRedResp};
 use crate::receipt::Receipt;
@@ -25,15 +25,20 @@ pub(in crate::service) fn map_reduce(
     let job = Job::parse(&required(request.request), &required(request.content_type), options.term_limits())?;
     check_job(service, &state.access, &job)?;
     let guard = read_guard(&state.access);
-    Ok(ReplyStream::new(Results(mapreduce::start(service.engine.clone(), guard, job, options)?)))
+    let charge = mapreduce::reserve(&service.engine, &job, options)?;
+    let sent = mapreduce::start(service.engine.clone(), guard, job, options)?;
+    Ok(ReplyStream::new(Results { sent, _charge: charge }))
 }
 
 /// The results of a job. The job ends when they are dropped.
-struct Results(mpsc::Receiver<Sent>);
+struct Results {
+    sent: mpsc::Receiver<Sent>,
+    _charge: Charge,
+}
 
 impl MakeReplies for Results {
     async fn next(&mut self, receipt: &mut Receipt) -> Result<Next, Refusal> {
-        let Some((results, depends_on)) = self.0.recv().await else {
+        let Some((results, depends_on)) = self.sent.recv().await else {
             // The last frame has no results. Clients may rely on that.
             return Ok(Next::Last(Reply::MapReduce(RpbMapRedResp { phase: None, response: None, done: Some(true) })));
         };
