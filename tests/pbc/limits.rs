@@ -1,11 +1,15 @@
 //! Requests that would take far more memory than their size.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread;
+
 use prost::encoding::bytes::encode;
 
 use ombak::message::Reply;
 
 use crate::requests::{allow_siblings, delete, get};
-use crate::support::{Connection, Server, text};
+use crate::support::{Connection, Server, after_shell, serve, text};
 
 const MIB: usize = 1024 * 1024;
 const PUT: u8 = 11;
@@ -189,4 +193,121 @@ fn queries_and_deletes_with_endless_names_are_refused() {
     for index in ["a_bin", "$key"] {
         assert!(error(connection, 25, &[at(&[1], "b"), at(&[2], index), long(4)]).unwrap().contains("key_too_large"));
     }
+}
+
+/// Sends an HTTP request, and returns the answer.
+fn over_http(server: &Server, line: &str, header: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(server.http.unwrap()).unwrap();
+    let headers = format!("Host: localhost\r\nConnection: close\r\nContent-Type: application/json\r\n{header}");
+    write!(stream, "{line} HTTP/1.1\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    answer
+}
+
+/// Makes eight requests at once of a server that has 1 GiB, and a thread for each. All answers contain `expected`.
+fn eight_at_once(expected: &str, ask: impl Fn(&Server, u8) -> String + Sync) {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let mut command = after_shell("ulimit -d 1048576", &serve(&data));
+    command.envs([("OMBAK_WORKER_THREADS", "8"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let (server, ask) = (&Server::try_spawn(command, &data, &data.with_extension("log")).unwrap(), &ask);
+    thread::scope(|scope| {
+        for client in 0..8 {
+            scope.spawn(move || {
+                let answer = ask(server, client);
+                assert!(answer.contains(expected), "{expected}: {answer:.300}");
+            });
+        }
+    });
+    server.connect().expect_alive();
+}
+
+fn eight_frames_at_once(expected: &str, code: u8, fields: &[Vec<u8>]) {
+    eight_at_once(expected, |server, _| error(&mut server.connect(), code, fields).unwrap_or_default());
+}
+
+/// A put with index entries of different names.
+fn indexed(key: impl Into<Vec<u8>>, entries: u32) -> [Vec<u8>; 3] {
+    let entry = |name| at(&[4, 10], [at(&[1], format!("{name}_bin")), at(&[2], "t")].concat());
+    [at(&[1], "b"), at(&[2], key), (0..entries).flat_map(entry).collect()]
+}
+
+#[test]
+fn eight_large_jobs_at_once_are_answered() {
+    let job = |objects| format!(r#"{{"inputs":"b","query":[[{}]]}}"#, "{},".repeat(objects));
+    for (expected, job) in [("too many values", job(1_990_000)), ("Unrecognized format", job(660_000))] {
+        eight_frames_at_once(expected, 23, &[at(&[1], job), at(&[2], "application/json")]);
+    }
+    eight_at_once("Unrecognized format", |server, _| over_http(server, "POST /mapred", "", &job(660_000)));
+}
+
+#[test]
+fn eight_deep_updates_at_once_are_answered() {
+    let field = |name: String, kind| at(&[1], [at(&[1], name), vec![0x10, kind]].concat());
+    let update = |counters: u32| {
+        let counter = |name: u32| at(&[2], [field(name.to_string(), 1), at(&[2], "")].concat());
+        let nest = |inner: Vec<u8>, _| at(&[2], [field(String::new(), 5), at(&[6], inner)].concat());
+        let operation = (0..31).fold((0..counters).flat_map(counter).collect(), nest);
+        [at(&[1], "b"), at(&[2], "k"), at(&[3], "maps"), at(&[5, 3], operation)]
+    };
+    eight_frames_at_once("may have 67108864 bytes in all", UPDATE, &update(199_000));
+    let server = Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]);
+    assert_eq!(error(&mut server.connect(), UPDATE, &update(5000)), None);
+
+    let json = format!("[{}]", format!("{}0{},", "{0:".repeat(100), "}".repeat(100)).repeat(8000));
+    eight_at_once("Invalid operation", |server, _| {
+        over_http(server, "POST /types/maps/buckets/b/datatypes/k", "", &json)
+    });
+}
+
+#[test]
+fn eight_puts_at_once_with_the_most_names_are_stored() {
+    eight_at_once("None", |server, client| {
+        let key = [vec![0; 4200], vec![client]].concat();
+        format!("{:?}", error(&mut server.connect(), PUT, &indexed(key, 500)))
+    });
+    for entries in [520, 7900] {
+        eight_frames_at_once("counted for each index entry", PUT, &indexed([0; 4200], entries));
+    }
+}
+
+#[test]
+fn eight_requests_at_once_beyond_the_limits_are_refused() {
+    let members = "an update may name 200000";
+    eight_frames_at_once(TOO_MUCH_METADATA, PUT, &[at(&[4], at(&[6], "").repeat(10_000_000))]);
+    eight_frames_at_once(TOO_MUCH_METADATA, PUT, &[at(&[4], at(&[9, 1], "name").repeat(5_000_000))]);
+    eight_frames_at_once(members, UPDATE, &[at(&[5, 2], at(&[1], "a").repeat(10_000_000))]);
+    eight_frames_at_once(members, UPDATE, &[at(&[5, 3], at(&[2, 1, 1], "field").repeat(3_000_000))]);
+    eight_frames_at_once("250000 elements", 21, &[at(&[2], at(&[4, 2], "h").repeat(2_000_000))]);
+
+    let (key, names) = ("k".repeat(60_000), "counted for each index entry");
+    eight_frames_at_once(names, PUT, &indexed(key.clone(), 10_000));
+    let terms = (0..10_000).map(|term| term.to_string()).collect::<Vec<_>>().join(", ");
+    let (line, header) = (format!("PUT /buckets/b/keys/{key}"), format!("X-Riak-Index-a_bin: {terms}\r\n"));
+    eight_at_once(names, |server, _| over_http(server, &line, &header, ""));
+    let stored = std::sync::Once::new();
+    eight_at_once("more than 24000 names", |server, _| {
+        stored.call_once(|| assert_eq!(error(&mut server.connect(), PUT, &indexed("k", 50_000)), None));
+        over_http(server, "GET /buckets/b/keys/k", "", "")
+    });
+}
+
+#[test]
+fn a_large_job_whose_client_does_not_read_holds_up_only_large_jobs() {
+    let mut server =
+        Server::start_with(&[("OMBAK_MAPREDUCE_MEMORY_BYTES_MAX", "4194304"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let connection = &mut server.connect();
+    assert_eq!(error(connection, PUT, &[at(&[1], "b"), at(&[2], "k"), at(&[4, 1], "v".repeat(5000))]), None);
+    let map = r#"{"map":{"language":"erlang","module":"riak_kv_mapreduce","function":"map_object_value"}}"#;
+    let job = |keys| format!(r#"{{"inputs":[{}],"query":[{map}]}}"#, r#"["b","k"],"#.repeat(keys));
+    let mut stalled = server.connect();
+    assert_eq!(job_error(&mut stalled, job(210_000)), None);
+    assert_eq!(job_error(connection, job(10_000)).unwrap(), "too many large jobs are running: try again later");
+    assert!(over_http(&server, "POST /mapred", "", &job(10_000)).starts_with("HTTP/1.1 503"));
+    assert_eq!(error(connection, PUT, &indexed("other", 5000)), None);
+    assert_eq!(job_error(connection, job(5000)), None);
+    drop(stalled);
+    assert!((0..1000).any(|_| job_error(&mut server.connect(), job(10_000)).is_none()));
+    assert!(server.warnings().iter().all(|warning| warning.contains("too many large jobs")));
 }
