@@ -418,6 +418,10 @@ impl<S: Stream> Connection<S> {
             // The peer did not cause the wait, so its time begins now.
             self.frame_deadline = None;
         }
+        if self.input.len() > SMALL_BYTES_MAX {
+            // The frame is really coming. A buffer that grows by doubling would take up to three times its share.
+            self.input.reserve((announced_bytes + size_of::<u32>()).saturating_sub(self.input.len()));
+        }
         let deadline = *self.frame_deadline.get_or_insert_with(|| Instant::now() + self.options.frame_timeout);
         tokio::select! {
             () = cancelled => Ok(Waited::Stopped),
