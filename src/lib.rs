@@ -26,6 +26,7 @@
 //! - [`client`]: sends requests of Riak's protocol
 //! - [`cli`]: has a file for each command
 //! - [`config`]: reads the configuration from a file, from the environment, and from flags
+//! - [`maintenance`]: checks, repairs and compacts a data directory
 //! - [`telemetry`]: reports the state of the running server
 //! - `otlp`: sends the spans of requests to a collector
 #![warn(missing_docs, unreachable_pub)]
@@ -45,6 +46,7 @@ pub mod erlang;
 pub mod frame;
 pub mod grpc;
 pub mod http;
+pub mod maintenance;
 pub mod mapreduce;
 pub mod message;
 #[cfg(feature = "otlp")]

@@ -8,12 +8,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use clap::Parser;
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 use ombak::cli::{
     AskCommand, CassandraCommand, Cli, CliError, Command, DatabaseArg, Outcome, SchemaArgs, SlotLine, print_check,
     print_slots,
 };
-use ombak::config::{Config, Effective};
+use ombak::config::{Config, Effective, Flags, Sources};
+use ombak::maintenance::MaintenanceCommand;
 use ombak::server::options::store_memory_bytes;
 use ombak::server::{Idleness, Release};
 use tokio::runtime::{Builder, Runtime};
@@ -26,7 +27,10 @@ mod memory;
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
-    match run(&Cli::parse()) {
+    // Programs may match all variants of `Command`, so later commands have an enum of their own.
+    let released = Cli::command();
+    let about = released.get_about().cloned().unwrap_or_default();
+    match run(&MaintenanceCommand::augment_subcommands(released).about(about).get_matches()) {
         Ok(code) => code,
         Err(error) => {
             logging::tell(format_args!("ombak: {error:#}"));
@@ -35,9 +39,16 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
+fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     let current_dir = std::env::current_dir().context("cannot tell the current directory")?;
-    let effective = ombak::config::load(&cli.sources(current_dir, std::env::vars_os().collect()))?;
+    let env = std::env::vars_os().collect();
+    if let Ok(command) = MaintenanceCommand::from_arg_matches(arguments) {
+        let flags = Flags { data_dir: arguments.get_one("data_dir").cloned(), ..Flags::default() };
+        let sources = Sources { file: arguments.get_one("config").cloned(), current_dir, env, flags };
+        return finish(&small_runtime()?.block_on(command.run(&ombak::config::load(&sources)?.config))?);
+    }
+    let cli = Cli::from_arg_matches(arguments)?;
+    let effective = ombak::config::load(&cli.sources(current_dir, env))?;
     match &cli.command {
         Command::Serve(_) => serve(&effective),
         Command::Cassandra(command) => {
@@ -106,8 +117,11 @@ fn schema(args: &SchemaArgs, config: &Config) -> anyhow::Result<Outcome> {
 }
 
 fn ask(command: &AskCommand, effective: &Effective) -> anyhow::Result<ExitCode> {
-    let outcome = small_runtime()?.block_on(ombak::cli::run(command, effective))?;
-    print(&outcome)?;
+    finish(&small_runtime()?.block_on(ombak::cli::run(command, effective))?)
+}
+
+fn finish(outcome: &Outcome) -> anyhow::Result<ExitCode> {
+    print(outcome)?;
     if let Some(warning) = &outcome.warning {
         logging::tell(format_args!("ombak: {warning}"));
     }

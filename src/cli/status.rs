@@ -27,6 +27,8 @@ pub(super) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
     };
     let uptime_s = uptime_ms / 1000;
     let exit_code = if failure.is_some() { STORE_FAILED } else { 0 };
+    let damaged = metrics["ombak_store_damaged"].as_array().into_iter().flatten();
+    let damaged: Vec<&str> = damaged.filter_map(|measure| measure["file"].as_str()).collect();
     if args.json {
         let status = json!({
             "version": version,
@@ -34,6 +36,7 @@ pub(super) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
             "uptime_seconds": uptime_s,
             "serves": doors,
             "failure": failure,
+            "damaged_files": damaged,
             "metrics": metrics,
         });
         return Ok(Outcome { text: format!("{status:#}\n"), exit_code, ..Outcome::default() });
@@ -45,6 +48,9 @@ pub(super) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
         counts.push_str(&format!("{writes} writes made durable by {syncs} syncs of its log\n"));
     }
     measures.iter().for_each(|(what, number)| counts.push_str(&format!("{number} {what}\n")));
+    for file in damaged {
+        counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
+    }
     let text = match failure {
         None => format!(
             "Ombak {version} is running on data directory {data_dir} as process {process_id} for {uptime_s} s\n{counts}"

@@ -140,7 +140,7 @@ config_keys! {
     delete_mode: DeleteMode = DeleteMode::After { delay_ms: 3000 },
         "How long a deleted object's tombstone is kept: a number of milliseconds, \"immediate\" or \"keep\".";
     tombstones_waiting_bytes_max: usize = 32 * 1024 * 1024,
-        "Memory for tombstones that wait to be removed, in bytes. One that does not fit begins to wait at the next read of its key.";
+        "Memory for tombstones that wait to be removed, in bytes. The embedded store finds those that do not fit by a search. Over Cassandra, they begin to wait at the next read of their keys.";
     map_op_layout: MapOpLayout = MapOpLayout::Auto,
         "Which wire layout of MapOp is accepted: \"auto\" takes both and tells them apart, \"released\" and \"preview\" refuse the other.";
     ring_size: u32 = 64,

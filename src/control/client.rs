@@ -3,6 +3,8 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
@@ -23,6 +25,10 @@ pub async fn request(data_dir: &Path, request: &ControlRequest) -> Result<Contro
 /// # Errors
 /// When no server runs there, or the connection fails.
 pub async fn request_stream(data_dir: &Path, request: &ControlRequest) -> Result<Replies, ControlError> {
+    send(data_dir, request).await
+}
+
+pub(super) async fn send(data_dir: &Path, request: &impl Serialize) -> Result<Replies, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let mut line = encode(request).map_err(|error| io(error.into()))?;
     if line.len() > LINE_SIZE_BYTES_MAX && !is_map_change(&line) {
@@ -51,6 +57,10 @@ impl Replies {
     /// # Errors
     /// When the server closes the connection, or the reply is malformed.
     pub async fn next(&mut self) -> Result<ControlReply, ControlError> {
+        self.next_of_kind().await
+    }
+
+    pub(super) async fn next_of_kind<T: DeserializeOwned>(&mut self) -> Result<T, ControlError> {
         let io = |cause| ControlError::Io { data_dir: self.data_dir.clone(), cause };
         match read_reply(&mut self.reader).await.map_err(io)? {
             Some(line) => decode(&line).map_err(|reason| ControlError::BadReply { reason }),

@@ -6,6 +6,7 @@
 
 mod admin;
 mod client;
+mod compact;
 mod error;
 mod message;
 mod security;
@@ -14,6 +15,7 @@ mod socket;
 
 pub use self::admin::{Admin, MapAdmin, StandbyFeeder};
 pub use self::client::{Replies, request, request_stream};
+pub(crate) use self::compact::{CompactReply, request_compaction};
 pub use self::error::ControlError;
 pub use self::message::bucket_type::{BucketTypeEntry, BucketTypeState};
 pub use self::message::inspection::{

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Interest};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
@@ -13,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::admin::Admin;
+use super::compact;
 use super::error::ControlError;
 use super::message::map::StandbyRequest;
 use super::message::{ControlReply, ControlRequest, decode, encode};
@@ -128,6 +130,14 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
                     Some(reply) => (reply, false),
                     None => return Ok(()),
                 },
+                Err(_) if compact::is_request(&line) => {
+                    let compacting = while_there(&mut reader, compact::answer(&admin.engine));
+                    let Some(Some(reply)) = shutdown.run_until_cancelled(compacting).await else {
+                        return write_reply(&mut writer, &ControlReply::failed("the server is stopping")).await;
+                    };
+                    write_reply(&mut writer, &reply).await?;
+                    continue;
+                }
                 Err(reason) => (ControlReply::failed(format!("request not understood: {reason}")), false),
             },
         };
@@ -164,7 +174,7 @@ async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: impl Future
     }
 }
 
-async fn write_reply(writer: &mut OwnedWriteHalf, reply: &ControlReply) -> io::Result<()> {
+async fn write_reply(writer: &mut OwnedWriteHalf, reply: &impl Serialize) -> io::Result<()> {
     let mut line = encode(reply)?;
     line.push(b'\n');
     tokio::time::timeout(IDLE_TIMEOUT, writer.write_all(&line)).await?

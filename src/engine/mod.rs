@@ -104,7 +104,7 @@ impl Engine {
             DeleteMode::After(delay) => {
                 let reaping = inner.clone();
                 let remove = move |name, context| reaping.clone().reap(name, context);
-                Some(Reaper::start(delay, inner.options.tombstones_waiting_bytes_max, remove))
+                Some(Reaper::start(inner.store.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
             }
         };
         Ok(Self { inner, reaper })
@@ -123,6 +123,11 @@ impl Engine {
     /// How many writes were made durable since the store was opened.
     pub fn durable_counts(&self) -> DurableCounts {
         self.inner.store.durable_counts()
+    }
+
+    /// Compacts the store: see [`Store::compact`].
+    pub(crate) async fn compact(&self) -> Result<Option<(u64, u64)>, StoreError> {
+        self.inner.store.compact().await
     }
 
     /// The figures of the store.

@@ -1,15 +1,21 @@
 //! Removes tombstones after a delay.
+//!
+//! They wait in a queue in memory. Those of an earlier process, and those for which the queue had no room, are found by
+//! a search of the store.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use super::clock::wall_clock;
 use super::error::EngineError;
 use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, ObjectName};
+use crate::receipt::StoreError;
+use crate::store::Store;
 use crate::telemetry::task;
 
 /// The number of objects whose tombstones are removed at the same time.
@@ -17,6 +23,11 @@ const REMOVALS_MAX: usize = 64;
 /// The memory for a waiting object, without its name and context, in bytes. It includes the entries in the two maps,
 /// and the overhead of allocations.
 const WAITING_BYTES: usize = 512;
+
+/// The factor between the pauses and the work of a search.
+const SEARCH_REST_TIMES: u32 = 4;
+/// The shortest pause between two searches.
+const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// Removes the tombstones of the objects that it is given. All wait equally long.
 #[derive(Clone)]
@@ -29,19 +40,26 @@ pub(super) struct Reaper {
 impl Reaper {
     /// Starts the task. `remove` removes the tombstones of an object, if they are still those that the context names.
     /// Up to `size_bytes_max` are used for objects that wait.
-    pub(super) fn start<R, F>(delay: Duration, size_bytes_max: usize, remove: R) -> Self
+    pub(super) fn start<R, F>(store: Arc<dyn Store>, delay: Duration, size_bytes_max: usize, remove: R) -> Self
     where
-        R: Fn(ObjectName, CausalContext) -> F + Send + 'static,
+        R: Fn(ObjectName, CausalContext) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), EngineError>> + Send + 'static,
     {
         let waiting = Arc::new(Waiting::new(delay, size_bytes_max));
         let (wake, woken) = mpsc::channel(1);
-        task::spawn("the reaper", run(remove, waiting.clone(), woken));
+        let removals = Removals { remove, permits: Arc::new(Semaphore::new(REMOVALS_MAX)), waiting: waiting.clone() };
+        let waker = wake.downgrade();
+        task::spawn("the reaper", async move {
+            tokio::select! {
+                () = removals.of_queue(woken) => {}
+                () = removals.of_store(&*store, &waker) => {}
+            }
+        });
         Self { waiting, wake }
     }
 
-    /// Asks for the removal of an object's tombstones. If there is no room for that, the next read of the object asks
-    /// again.
+    /// Asks for the removal of an object's tombstones. If there is no room for that, a search of the store or the next
+    /// read of the object asks again.
     pub(super) fn notice(&self, name: &ObjectName, context: CausalContext) {
         if self.waiting.add(name, context) {
             // A full channel wakes the task as well.
@@ -61,6 +79,8 @@ struct Waiting {
     size_bytes_max: usize,
     // This is never held across an await.
     queue: Mutex<Queue>,
+    /// Says that the store has tombstones that the queue lacks.
+    missed: Notify,
 }
 
 #[derive(Default)]
@@ -96,7 +116,7 @@ fn size_bytes(name: &ObjectName, context: &CausalContext) -> usize {
 
 impl Waiting {
     fn new(delay: Duration, size_bytes_max: usize) -> Self {
-        Self { delay, size_bytes_max, queue: Mutex::default() }
+        Self { delay, size_bytes_max, queue: Mutex::default(), missed: Notify::new() }
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -115,10 +135,15 @@ impl Waiting {
             queue.remove(place);
         }
         if queue.size_bytes + size_bytes(name, &context) > self.size_bytes_max {
+            self.missed.notify_one();
             return false;
         }
         queue.push(Due { at: Instant::now() + self.delay, name: name.detached(), context });
         true
+    }
+
+    fn has(&self, name: &ObjectName) -> bool {
+        self.queue().places.contains_key(name)
     }
 
     /// The time at which the first object is due.
@@ -153,28 +178,83 @@ impl Queue {
     }
 }
 
-/// Removes tombstones that are due. It ends when there is no reaper any more and nothing waits.
-async fn run<R, F>(remove: R, waiting: Arc<Waiting>, mut woken: mpsc::Receiver<()>)
+/// The work of the task.
+struct Removals<R> {
+    remove: R,
+    permits: Arc<Semaphore>,
+    waiting: Arc<Waiting>,
+}
+
+impl<R, F> Removals<R>
 where
     R: Fn(ObjectName, CausalContext) -> F,
     F: Future<Output = Result<(), EngineError>> + Send + 'static,
 {
-    let removals = Arc::new(Semaphore::new(REMOVALS_MAX));
-    loop {
-        let Some(at) = waiting.first() else {
-            match woken.recv().await {
-                Some(()) => continue,
-                None => return,
+    /// Removes tombstones that are due. It ends when there is no reaper any more and nothing waits.
+    async fn of_queue(&self, mut woken: mpsc::Receiver<()>) {
+        loop {
+            let Some(at) = self.waiting.first() else {
+                match woken.recv().await {
+                    Some(()) => continue,
+                    None => return,
+                }
+            };
+            sleep_until(at).await;
+            // The object may have changed meanwhile, and wait anew.
+            let Some(due) = self.waiting.take() else { continue };
+            self.begin(due.name, due.context).await;
+        }
+    }
+
+    /// Searches the store now, and again whenever tombstones were missed. It never ends.
+    async fn of_store(&self, store: &dyn Store, wake: &mpsc::WeakSender<()>) {
+        loop {
+            match self.search(store, wake).await {
+                Ok(()) | Err(StoreError::Closed) => {}
+                Err(error) => tracing::warn!(%error, "the search for tombstones has failed"),
             }
-        };
-        sleep_until(at).await;
-        // The object may have changed meanwhile, and wait anew.
-        let Some(due) = waiting.take() else { continue };
-        let Ok(permit) = removals.clone().acquire_owned().await else { return };
-        let removal = remove(due.name, due.context);
+            self.waiting.missed.notified().await;
+            sleep(self.waiting.delay.max(SEARCH_PAUSE_MIN)).await;
+        }
+    }
+
+    async fn search(&self, store: &dyn Store, wake: &mpsc::WeakSender<()>) -> Result<(), StoreError> {
+        let mut after = None;
+        while store.failure().is_none() {
+            let began = Instant::now();
+            let (found, next) = store.tombstones(after).await?;
+            let rest_until = Instant::now() + began.elapsed() * SEARCH_REST_TIMES;
+            for (name, context) in found {
+                // The time of a write is never before the wall clock. So no tombstone goes early.
+                let written_us = context.entries().iter().map(|(_, time)| time.0).max().unwrap_or_default();
+                if wall_clock().saturating_sub(Duration::from_micros(written_us)) >= self.waiting.delay {
+                    self.begin(name, context).await;
+                } else if !self.waiting.has(&name)
+                    && self.waiting.add(&name, context)
+                    && let Some(wake) = wake.upgrade()
+                {
+                    let _ = wake.try_send(());
+                }
+            }
+            if next.is_none() {
+                break;
+            }
+            after = next;
+            sleep_until(rest_until).await;
+        }
+        Ok(())
+    }
+
+    /// Begins a removal, once few enough are running.
+    async fn begin(&self, name: ObjectName, context: CausalContext) {
+        let Ok(permit) = self.permits.clone().acquire_owned().await else { return };
+        let (removal, waiting) = ((self.remove)(name, context), self.waiting.clone());
         task::spawn("the removal of a tombstone", async move {
-            if let Err(error) = removal.await {
-                tracing::warn!(%error, "a tombstone could not be removed");
+            match removal.await {
+                // The next start finds the tombstone.
+                Ok(()) | Err(EngineError::Store(StoreError::Closed | StoreError::ReadOnly { .. })) => {}
+                Err(EngineError::Timeout) => waiting.missed.notify_one(),
+                Err(error) => tracing::warn!(%error, "a tombstone could not be removed"),
             }
             drop(permit);
         });

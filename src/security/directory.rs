@@ -103,6 +103,13 @@ fn split(text: &str) -> impl Iterator<Item = String> {
 }
 
 impl Directory {
+    /// Enables security and removes all sources, so that nobody can log in.
+    pub(super) fn lock_out(&mut self) {
+        self.enabled = true;
+        self.sources.clear();
+        self.users.values_mut().for_each(|user| user.sources.clear());
+    }
+
     /// All users.
     pub fn users(&self) -> impl Iterator<Item = (&str, &User)> {
         self.users.iter().map(|(name, user)| (&name[..], user))

@@ -15,11 +15,11 @@ use zeroize::Zeroizing;
 use super::password::SALT_BYTES;
 use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights};
 use crate::receipt::{Receipt, StoreError};
-use crate::store::{Records, StoreBase};
+use crate::store::{Records, SECURITY_RECORD, StoreBase};
 use crate::telemetry::task;
 
 /// The key of the record. There is only one record, so that each change is atomic.
-const RECORD: &[u8] = b"security";
+const RECORD: &[u8] = SECURITY_RECORD;
 
 /// The version of the record. A release that changes its meaning raises this number, and can read earlier versions.
 const RECORD_VERSION: u32 = 1;
@@ -287,6 +287,14 @@ async fn read(store: &dyn StoreBase) -> Result<(u64, Option<Directory>), Securit
     let Records { version, records } = store.records().await?;
     let record = records.iter().find(|(key, _)| key == RECORD);
     Ok((version, record.map(|(_, record)| decode(record)).transpose()?))
+}
+
+/// A record that lets nobody in, in place of one that may be outdated or lost. Users, groups and grants stay, so that
+/// an administrator can review them.
+pub(crate) fn locked_record(record: Option<&[u8]>) -> Bytes {
+    let mut directory = record.and_then(|record| decode(record).ok()).unwrap_or_default();
+    directory.lock_out();
+    encode(&directory)
 }
 
 #[expect(clippy::expect_used, reason = "JSON can express all that a directory holds")]

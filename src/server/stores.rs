@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::cassandra::open_cassandra;
 use super::error::ServerError;
 use super::machine::random;
-use super::options::store_options;
+use super::options::{map_options, store_options};
 use crate::config::{Config, StoreKind};
 use crate::domain::dot::ActorId;
 use crate::store::cassandra::CassandraStore;
@@ -57,5 +57,8 @@ impl OpenStore {
 
 /// Opens the store on its data directory. A new directory gets a random identity.
 fn open_embedded(config: &Config, idleness: Arc<Idleness>) -> Result<EmbeddedStore, ServerError> {
-    Ok(EmbeddedStore::open(store_options(config, ActorId(random()? as u64), idleness))?)
+    Ok(EmbeddedStore::open_for(
+        store_options(config, ActorId(random()? as u64), idleness),
+        Some(map_options(config).partitions),
+    )?)
 }

@@ -81,6 +81,12 @@ pub use crate::compat::store::*;
 #[doc(hidden)]
 pub use crate::{receipt::StoreError, telemetry::measure::DurableCounts};
 
+/// The name of the record with users and permissions.
+pub(crate) const SECURITY_RECORD: &[u8] = b"security";
+
+/// Objects that have only tombstones, with their contexts, and the place from which the search goes on, if it does.
+type TombstonePage = (Vec<(ObjectName, CausalContext)>, Option<Bytes>);
+
 /// The result of the asynchronous methods of a store.
 pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
 
@@ -179,6 +185,24 @@ pub trait Store: StoreBase {
     /// than a write, tombstones stay until the reaper removes them. Clients never see them.
     fn has_eager_tombstones(&self) -> bool {
         true
+    }
+
+    /// Searches a part of the objects for those that have only tombstones. `after` is the place that the last call has
+    /// returned. A store that cannot afford the search finds none.
+    ///
+    /// # Errors
+    /// When the objects cannot be read. Damaged ones are passed over.
+    fn tombstones(&self, _after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {
+        Box::pin(std::future::ready(Ok((Vec::new(), None))))
+    }
+
+    /// Gives back the disk space of deleted and replaced data. Returns the size of the data before and after, in bytes,
+    /// or `None` if the store leaves this to a database.
+    ///
+    /// # Errors
+    /// When the store takes no writes or is damaged, or when its disk is too full.
+    fn compact(&self) -> StoreFuture<'_, Option<(u64, u64)>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// Decides where the store keeps the objects of a bucket type, by the number of its replicas. The engine calls this

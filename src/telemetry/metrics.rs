@@ -86,6 +86,8 @@ metrics! {
     LOGINS: Counter, "ombak_logins_total", ["outcome"], "attempts of clients to log in";
 
     // Store
+    STORE_DAMAGED_FILES: Gauge, "ombak_store_damaged_files", [], "files in which the store has found damage since its start";
+    STORE_DAMAGED: Gauge, "ombak_store_damaged", ["file"], "1 for each file in which the store has found damage since its start";
     STORE_FAILED: Gauge, "ombak_store_failed", [], "1 if the store takes no writes until it is restarted, else 0";
     STORE_WRITES: Counter, "ombak_store_writes_total", [], "writes made durable";
     STORE_SYNCS: Counter, "ombak_store_syncs_total", [], "syncs of the log to the disk; one sync makes all writes before it durable";

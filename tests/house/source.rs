@@ -57,7 +57,8 @@ pub fn library() -> BTreeMap<Vec<String>, Module> {
     collect(Path::new("src"), &mut files);
     let is_read =
         |file: &PathBuf| !["src/lib.rs", "src/compat.rs"].iter().chain(&PROGRAM).any(|own| *file == Path::new(own));
-    let is_source = |file: &PathBuf| !file.ends_with("tests.rs") && !file.ends_with("test_server.rs");
+    let is_source =
+        |file: &PathBuf| !file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "test_server.rs");
     files
         .into_iter()
         .filter(is_read)

@@ -82,6 +82,21 @@ fn a_full_disk_makes_the_store_read_only_until_there_is_room() {
     assert!(server.wait().success());
     drop(server);
 
+    // While the disk stays full, a server starts all the same, and leaves nothing of the table that it could not write.
+    let server = Server::start_on_small_disk(&data, DISK_BYTES);
+    let mut connection = server.connect();
+    for number in [0, acknowledged - 1] {
+        let reply = connection.ask(&get("default", "b", &number.to_string()));
+        assert!(matches!(reply, Reply::Get(reply) if reply.content[0].value == value(number)));
+    }
+    for refusal in [refusal, connection.refused(&put("default", "b", "more", "x"))] {
+        let needed = refusal.split_once("a start needs ").and_then(|(_, rest)| rest.split_once(" bytes"));
+        assert!(needed.expect(&refusal).0.parse::<usize>().unwrap() > acknowledged * MIB, "{refusal}");
+    }
+    let mut tables = std::fs::read_dir(data.join("rows/tables")).unwrap();
+    assert!(tables.all(|table| table.unwrap().metadata().unwrap().len() < MIB as u64));
+    drop(server);
+
     // The next server must not fail because of the warnings of this one.
     std::fs::remove_file(data.with_extension("log")).unwrap();
     let server = Server::start_on(&data, &[]);

@@ -18,6 +18,7 @@ mod jobs;
 mod leave;
 mod limits;
 mod listings;
+mod maintenance;
 mod map_layouts;
 mod objects;
 mod open_files;

@@ -144,6 +144,8 @@ impl Admin {
         let DurableCounts { writes, syncs } = self.engine.durable_counts();
         let measures = self.engine.store_measures().into_iter().chain([Measure::new(&metrics::PANICS, panics())]);
         let in_words = |Measure { metric, value, .. }| match value {
+            // The command names damaged files by the labels of the metric.
+            _ if *metric == metrics::STORE_DAMAGED => None,
             Value::Number(number) => Some((metric.what.to_owned(), number)),
             Value::Fraction(_) | Value::Distribution(_) => None,
         };

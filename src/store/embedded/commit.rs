@@ -11,7 +11,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Instant;
 
 use crossbeam_utils::CachePadded;
@@ -49,6 +49,14 @@ const COPIED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 /// Writers wait once the log has grown to this many times the size that causes a flush. It usually grows to twice that
 /// size, since writes go on during a flush.
 const LOG_UNFLUSHED_TIMES_MAX: u64 = 4;
+
+/// The disk space for a new log, and for the lists of a start, in bytes.
+const START_BYTES: usize = 20 * 1024 * 1024;
+
+/// Tells the operator how much of a full disk to free. Rows take less space in a table than in a memtable.
+pub(super) fn space_needed(unflushed_bytes: usize) -> String {
+    format!("to take writes, a start needs {} bytes of free disk space", unflushed_bytes + START_BYTES)
+}
 
 /// The state that writers and the threads of the store share.
 pub(super) struct Commits {
@@ -124,6 +132,8 @@ pub(super) struct Queue {
     pub(super) flusher_waits: bool,
     /// Whether somebody waits for a flush.
     pub(super) flush_wanted: bool,
+    /// Gets a message when the next memtable is flushed.
+    pub(super) flush_waiter: Option<mpsc::Sender<()>>,
     /// Somebody waits until everything up to this position is synced. This sync takes place at once, even if none is
     /// due.
     pub(super) sync_wanted: LogPosition,
@@ -166,6 +176,7 @@ impl Commits {
             entries_wanted: None,
             flusher_waits: false,
             flush_wanted: false,
+            flush_waiter: None,
             sync_wanted: LogPosition::default(),
         };
         let flushed = Watermark::default();
@@ -403,10 +414,30 @@ impl Commits {
     pub(super) fn flush_soon(&self) -> oneshot::Receiver<Result<(), StoreError>> {
         let mut queue = self.queue();
         let position = queue.position;
-        queue.flush_wanted = !self.flushed.is_reached(position);
+        queue.flush_wanted |= !self.flushed.is_reached(position);
         drop(queue);
         self.wake_flusher.notify_one();
         self.flushed.wait(position)
+    }
+
+    /// Flushes the memtable, also if only the sweep has written to it, and waits for that. This is for the merger alone.
+    /// Returns false if the store closes or has failed.
+    pub(super) fn flush_now(&self) -> bool {
+        let (waiter, flushed) = mpsc::channel();
+        let mut queue = self.queue();
+        if queue.is_closing || queue.failure.is_some() {
+            return false;
+        }
+        (queue.flush_wanted, queue.flush_waiter) = (true, Some(waiter));
+        drop(queue);
+        self.wake_flusher.notify_one();
+        flushed.recv().is_ok()
+    }
+
+    /// Whether the flusher flushes or sweeps.
+    pub(super) fn is_flusher_busy(&self) -> bool {
+        let queue = self.queue();
+        !queue.flusher_waits && !queue.is_closing && queue.failure.is_none()
     }
 
     /// Refuses all further writes. The previous ones still become durable.
@@ -427,17 +458,26 @@ impl Commits {
         let mut queue = self.queue();
         let is_first = queue.failure.is_none();
         let kind = if error.is_disk_full() { FailureKind::DiskFull } else { FailureKind::Other };
-        let later = || StoreError::ReadOnly { kind, reason: error.to_string() };
+        let reason = match kind {
+            FailureKind::DiskFull => {
+                let MemoryUse { active_bytes, frozen_bytes, .. } = self.tree.memory_use(&queue.active);
+                format!("{error}; {}", space_needed(active_bytes + frozen_bytes))
+            }
+            FailureKind::Other => error.to_string(),
+        };
+        queue.flush_waiter = None;
+        let later = || StoreError::ReadOnly { kind, reason: reason.clone() };
         let later = queue.failure.get_or_insert_with(later).clone();
         drop(queue);
         self.watermarks.close(error, &later);
         self.flushed.close(error, later);
         self.budget.close();
+        self.end_merging();
         self.wake_committer.notify_one();
         self.wake_flusher.notify_one();
         // This comes last. If the log line cannot be written, everybody has been woken already.
         if is_first {
-            tracing::error!(%error, "a write failed; the store is read-only until it is restarted");
+            tracing::error!(error = %reason, "a write failed; the store is read-only until it is restarted");
         }
     }
 

@@ -8,6 +8,8 @@ use thiserror::Error;
 
 use super::log::LogError;
 use super::log::disk::Disk;
+use super::tree::file_fault::FileFault;
+use super::tree::table_list::FILES_DIR;
 use crate::receipt::StoreError;
 
 /// The format of this release. Formats of later releases are refused.
@@ -18,6 +20,8 @@ const FORMATS_MIGRATED: [&str; 2] = ["ombak 1\n", "ombak 2\n"];
 
 /// The directory of the tables in a data directory.
 pub(super) const TABLES_DIR: &str = "rows";
+/// The directory of the commit log.
+pub(super) const LOG_DIR: &str = "log";
 
 /// Files that a directory without a format may have: the lock, a format that was not written completely, and the
 /// directory that file systems have at their roots.
@@ -25,6 +29,9 @@ const NOT_FOREIGN: [&str; 3] = ["LOCK", "FORMAT.new", "lost+found"];
 
 /// The part of an unknown format that an error shows, in bytes.
 const FORMAT_SHOWN_BYTES_MAX: usize = 64;
+
+/// The number of files that an error names.
+const FAULTS_SHOWN_MAX: usize = 5;
 
 /// The reason why a data directory could not be opened.
 #[derive(Debug, Error)]
@@ -44,7 +51,7 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// Its format is unknown.
-    #[error("the data directory {} has the format {found:?}, and this release knows only {FORMAT:?}", dir.display())]
+    #[error("the data directory {} has the format {found:?}, and this release knows only {FORMAT:?} in the file FORMAT", dir.display())]
     Format {
         /// The directory.
         dir: PathBuf,
@@ -83,6 +90,16 @@ pub enum OpenError {
     },
 }
 
+impl OpenError {
+    /// The refusal of a directory with files that are not in order.
+    pub(super) fn incomplete(dir: &Path, faults: &[FileFault]) -> Self {
+        let faults: Vec<_> = faults.iter().take(FAULTS_SHOWN_MAX).map(FileFault::to_string).collect();
+        let advice =
+            "Nothing was changed. Put that right, restore the directory from a copy, or see `ombak repair --help`";
+        Self::Failed { dir: dir.to_owned(), reason: format!("{}. {advice}", faults.join("; ")) }
+    }
+}
+
 /// A data directory that this process has locked.
 pub(super) struct Claim {
     /// The open file of the lock. The directory is locked until it is closed.
@@ -98,7 +115,7 @@ pub(super) enum Format {
     /// The format that this release writes.
     Current,
     /// A format that must be [migrated](super::migrate).
-    Earlier,
+    Earlier { has_log: bool },
 }
 
 /// Locks a directory for this process, and checks that it is a data directory.
@@ -113,37 +130,83 @@ pub(super) fn claim(dir: &Path, disk: &dyn Disk) -> Result<Claim, OpenError> {
     if is_foreign(dir).map_err(io)? {
         return Err(OpenError::NotOurs { dir: dir.to_owned() });
     }
-    let lock = File::options().create(true).truncate(false).write(true).open(dir.join("LOCK")).map_err(io)?;
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Err(OpenError::Locked { dir: dir.to_owned() }),
-        Err(TryLockError::Error(error)) => return Err(io(error)),
+    Ok(Claim { lock: lock(dir)?, format: read_format(dir)? })
+}
+
+/// Locks a directory until the result is closed.
+///
+/// # Errors
+/// When it is in use.
+pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
+    let file = File::options().create(true).truncate(false).write(true).open(dir.join("LOCK"));
+    take_lock(dir, file, File::try_lock)
+}
+
+/// The same for a reader, who changes nothing. Without the file of the lock, nobody uses the directory.
+///
+/// # Errors
+/// When it is in use.
+pub(super) fn lock_shared(dir: &Path) -> Result<Option<File>, OpenError> {
+    match File::open(dir.join("LOCK")) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        file => take_lock(dir, file, File::try_lock_shared).map(Some),
     }
-    let format = match fs::read(dir.join("FORMAT")) {
+}
+
+fn take_lock(
+    dir: &Path,
+    file: io::Result<File>,
+    take: fn(&File) -> Result<(), TryLockError>,
+) -> Result<File, OpenError> {
+    match file.map_err(TryLockError::Error).and_then(|file| take(&file).map(|()| file)) {
+        Ok(file) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(OpenError::Locked { dir: dir.to_owned() }),
+        Err(TryLockError::Error(error)) => Err(OpenError::Io { dir: dir.to_owned(), error }),
+    }
+}
+
+/// The format of a directory.
+///
+/// # Errors
+/// When it is unknown, or cannot be read.
+pub(super) fn read_format(dir: &Path) -> Result<Format, OpenError> {
+    Ok(match fs::read(dir.join("FORMAT")) {
         Ok(found) if found == FORMAT.as_bytes() => Format::Current,
-        Ok(found) if FORMATS_MIGRATED.iter().any(|format| found == format.as_bytes()) => Format::Earlier,
+        Ok(found) if FORMATS_MIGRATED.iter().any(|format| found == format.as_bytes()) => {
+            Format::Earlier { has_log: found != FORMATS_MIGRATED[0].as_bytes() }
+        }
         Ok(mut found) => {
             found.truncate(FORMAT_SHOWN_BYTES_MAX);
             return Err(OpenError::Format { dir: dir.to_owned(), found: String::from_utf8_lossy(&found).into_owned() });
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Format::None,
-        Err(error) => return Err(io(error)),
-    };
-    Ok(Claim { lock, format })
+        Err(error) => return Err(OpenError::Io { dir: dir.to_owned(), error }),
+    })
 }
 
 /// Whether a directory has files but no format.
 fn is_foreign(dir: &Path) -> io::Result<bool> {
+    let has_tables = fs::read_dir(dir.join(TABLES_DIR).join(FILES_DIR)).is_ok_and(|mut files| files.next().is_some());
     let mut foreign = false;
     for entry in fs::read_dir(dir)? {
-        foreign |= !NOT_FOREIGN.iter().any(|name| entry.as_ref().is_ok_and(|entry| entry.file_name() == *name));
-        entry?;
+        let name = entry?.file_name();
+        let is_of_first_start = name == TABLES_DIR && !has_tables && dir.join("FORMAT.new").try_exists()?;
+        foreign |= !is_of_first_start && !NOT_FOREIGN.iter().any(|known| name == *known);
     }
     Ok(foreign && !dir.join("FORMAT").try_exists()?)
 }
 
-/// Writes the current format completely, before any data. After a crash, the directory has a known format, or it is
-/// empty.
+/// Marks a directory whose first start has begun. Its empty list of tables comes next, and then the format. So a
+/// directory with a format and without that list has lost it.
+///
+/// # Errors
+/// When the system reports one.
+pub(super) fn begin_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
+    File::create(dir.join("FORMAT.new"))?;
+    disk.sync_dir(dir)
+}
+
+/// Writes the current format completely, before any data. After a crash, the directory has a known format, or no data.
 ///
 /// # Errors
 /// When the system reports one.
@@ -152,6 +215,8 @@ pub(super) fn write_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
     let mut file = File::create(&new)?;
     file.write_all(FORMAT.as_bytes())?;
     file.sync_all()?;
+    // The directory of the tables must be on disk first.
+    disk.sync_dir(dir)?;
     fs::rename(&new, dir.join("FORMAT"))?;
     disk.sync_dir(dir)
 }
@@ -187,4 +252,15 @@ fn make_dir(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
         return Err(error);
     }
     Ok(())
+}
+
+/// Removes a directory with all that is in it. Returns whether there was one.
+///
+/// # Errors
+/// When the system reports one.
+pub(super) fn remove_dir(dir: &Path) -> io::Result<bool> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        removed => removed.map(|()| true),
+    }
 }

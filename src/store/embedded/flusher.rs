@@ -3,7 +3,7 @@
 
 #[cfg(test)]
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
@@ -31,6 +31,7 @@ pub(super) struct Frozen {
     position: LogPosition,
     /// Whether it is the last memtable of the store.
     is_last: bool,
+    waiter: Option<mpsc::Sender<()>>,
 }
 
 impl<'a> Flusher<'a> {
@@ -68,6 +69,10 @@ impl<'a> Flusher<'a> {
         self.commits.note_flushed(frozen.position);
         self.commits.tables_changed();
         self.commits.merge_signal.want();
+        if let Some(waiter) = &frozen.waiter {
+            // The merger may have panicked.
+            let _ = waiter.send(());
+        }
         Ok(())
     }
 
@@ -109,7 +114,7 @@ impl<'a> Flusher<'a> {
     fn freeze(&self, queue: &mut Queue) -> Frozen {
         queue.frozen_at = self.commits.tree.last_sequence();
         let memtable = self.commits.tree.freeze(&mut queue.active);
-        Frozen { memtable, position: queue.position, is_last: queue.is_drained }
+        Frozen { memtable, position: queue.position, is_last: queue.is_drained, waiter: queue.flush_waiter.take() }
     }
 
     /// Does one step of a sweep, if there is one.

@@ -1,7 +1,15 @@
-//! Wakes the merger when there may be something to merge, or when it must end.
+//! Wakes the merger when there may be something to merge, when somebody orders a compaction, or when it must end.
 
+use std::mem;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::receipt::StoreError;
+
+/// An order to merge all tables. It takes the result.
+pub(super) type Order = oneshot::Sender<Result<(), StoreError>>;
 
 /// A signal from all threads to the merger.
 #[derive(Default)]
@@ -14,6 +22,7 @@ pub(super) struct MergeSignal {
 struct State {
     is_wanted: bool,
     is_ended: bool,
+    orders: Vec<Order>,
 }
 
 impl MergeSignal {
@@ -27,24 +36,27 @@ impl MergeSignal {
         self.change(|state| state.is_wanted = true);
     }
 
-    /// Ends the merger.
-    pub(super) fn end(&self) {
-        self.change(|state| state.is_ended = true);
+    /// Makes the merger merge all tables. If it ends before that, the order is dropped.
+    pub(super) fn order(&self, order: Order) {
+        self.change(|state| {
+            state.is_wanted = true;
+            state.orders.retain(|order| !order.is_closed());
+            state.orders.extend((!state.is_ended).then_some(order));
+        });
     }
 
-    /// Waits until there may be something to merge, or until the interval is over. Returns false once the merger must
-    /// end.
-    pub(super) fn wait(&self, interval: Option<Duration>) -> bool {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        while !state.is_wanted && !state.is_ended {
-            let Some(interval) = interval else {
-                state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            };
-            state = self.changed.wait_timeout(state, interval).unwrap_or_else(PoisonError::into_inner).0;
-            break;
-        }
+    /// Ends the merger.
+    pub(super) fn end(&self) {
+        self.change(|state| *state = State { is_ended: true, ..State::default() });
+    }
+
+    /// Waits until there may be something to merge, or until the interval is over. Returns the new orders, or `None`
+    /// once the merger must end.
+    pub(super) fn wait(&self, interval: Duration) -> Option<Vec<Order>> {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.changed.wait_timeout_while(state, interval, |state| !state.is_wanted && !state.is_ended);
+        let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         state.is_wanted = false;
-        !state.is_ended
+        (!state.is_ended).then(|| mem::take(&mut state.orders))
     }
 }

@@ -1,5 +1,5 @@
 //! The metadata of the store in its tables: its actor, the bound of its clock, the log position up to which the tables
-//! are complete, and the name of the log.
+//! are complete, the name of the log, and the estimate of garbage.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::row_key::{self, RowKey};
 use super::row_value;
 use super::tree::Tree;
+use super::tree::view::View;
 use crate::domain::dot::{ActorId, Time};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
@@ -28,16 +29,16 @@ pub(super) struct NewMetadata {
 ///
 /// # Errors
 /// When the row cannot be read.
-pub(super) fn position_held(tree: &Tree) -> Result<LogPosition, StoreError> {
-    Ok(LogPosition(number(tree, &row_key::own_position())?.unwrap_or_default()))
+pub(super) fn position_held(tables: &dyn View) -> Result<LogPosition, StoreError> {
+    Ok(LogPosition(number(tables, &row_key::own_position())?.unwrap_or_default()))
 }
 
 /// The actor of the directory, if it has one yet.
 ///
 /// # Errors
 /// When the row cannot be read.
-pub(super) fn actor(tree: &Tree) -> Result<Option<ActorId>, StoreError> {
-    Ok(number(tree, &row_key::own_actor())?.map(ActorId))
+pub(super) fn actor(tables: &dyn View) -> Result<Option<ActorId>, StoreError> {
+    Ok(number(tables, &row_key::own_actor())?.map(ActorId))
 }
 
 /// The name of the log, which may have more writes than the tables, or [`NO_LOG`]. `None` in a new directory, and in a
@@ -45,16 +46,16 @@ pub(super) fn actor(tree: &Tree) -> Result<Option<ActorId>, StoreError> {
 ///
 /// # Errors
 /// When the row cannot be read.
-pub(super) fn log_name(tree: &Tree) -> Result<Option<u64>, StoreError> {
-    number(tree, &row_key::own_log())
+pub(super) fn log_name(tables: &dyn View) -> Result<Option<u64>, StoreError> {
+    number(tables, &row_key::own_log())
 }
 
 /// The durable bound of the clock. In a new directory it is zero.
 ///
 /// # Errors
 /// When the row cannot be read.
-pub(super) fn clock_bound(tree: &Tree) -> Result<Time, StoreError> {
-    Ok(row_value::time_at(&tree.view(), &row_key::own_clock())?.unwrap_or_default())
+pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
+    Ok(row_value::time_at(tables, &row_key::own_clock())?.unwrap_or_default())
 }
 
 /// Stores the name of the log, or [`NO_LOG`], and new metadata. When this returns, they are durable, and so are all
@@ -69,14 +70,22 @@ pub(super) fn name_log(tree: &Tree, name: u64, new: NewMetadata) -> Result<(), S
 }
 
 /// The metadata for a flush: the tables are complete up to `position`. The last flush also notes that there is no log.
-pub(super) fn of_flush(position: LogPosition, is_last: bool) -> BTreeMap<Bytes, Bytes> {
-    let no_log = is_last.then(|| row(row_key::own_log(), NO_LOG));
-    no_log.into_iter().chain([row(row_key::own_position(), position.0)]).collect()
+pub(super) fn of_flush(position: LogPosition, is_last: bool) -> impl FnOnce(u64) -> BTreeMap<Bytes, Bytes> {
+    move |garbage_bytes| {
+        let no_log = is_last.then(|| row(row_key::own_log(), NO_LOG));
+        let always = [row(row_key::own_position(), position.0), row(row_key::own_garbage(), garbage_bytes)];
+        no_log.into_iter().chain(always).collect()
+    }
+}
+
+/// The bytes of [garbage](super::tree::garbage) at the last flush. The row may be missing, since it is only a hint.
+pub(super) fn garbage_bytes(tables: &dyn View) -> u64 {
+    number(tables, &row_key::own_garbage()).ok().flatten().unwrap_or_default()
 }
 
 /// Whether a row has metadata of the tables themselves. Such rows are in no memtable.
 pub(super) fn is_of_tables(key: &[u8]) -> bool {
-    key == row_key::own_position().row || key == row_key::own_log().row
+    key == row_key::own_position().row || key == row_key::own_log().row || key == row_key::own_garbage().row
 }
 
 fn row(key: RowKey, number: u64) -> (Bytes, Bytes) {
@@ -84,7 +93,6 @@ fn row(key: RowKey, number: u64) -> (Bytes, Bytes) {
     (key.row, value)
 }
 
-fn number(tree: &Tree, key: &RowKey) -> Result<Option<u64>, StoreError> {
-    let value = tree.get_from_tables(&key.row)?;
-    Ok(value.map(row_value::decode_time).transpose()?.map(|time| time.0))
+fn number(tables: &dyn View, key: &RowKey) -> Result<Option<u64>, StoreError> {
+    Ok(row_value::time_at(tables, key)?.map(|time| time.0))
 }

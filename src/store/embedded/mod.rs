@@ -33,13 +33,19 @@ mod merge_signal;
 mod merger;
 mod pace;
 mod prepare;
+mod reclaim;
 mod threads;
 
 // The start of a store.
 mod directory;
+mod examine;
 mod migrate;
 mod open;
 mod replay;
+mod unsecured;
+
+// Work on the directory of a store that is not open.
+pub(crate) mod offline;
 
 #[cfg(test)]
 mod tests;

@@ -1,76 +1,89 @@
 //! Opens a data directory. This replays the last log into the tables, makes a new log, and starts the threads.
+//! Nothing changes before the directory is known to be complete.
 
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::commit::Commits;
+use super::commit::{Commits, space_needed};
 use super::committer::Committer;
-use super::directory::{self, Claim, Format, OpenError, TABLES_DIR};
+use super::directory::{self, Format, LOG_DIR, OpenError, TABLES_DIR};
+use super::examine::{Examined, examine};
 use super::flusher::Flusher;
-use super::log::disk::Disk;
-use super::log::{self, ExpectedLog, Log, LogError, LogOptions};
+use super::log::{self, Log, LogOptions};
 use super::memory::MemoryShares;
 use super::merger::Merger;
 use super::metadata::{self, NO_LOG, NewMetadata};
 use super::options::{Durability, EmbeddedOptions};
-use super::replay::{Replayed, replay};
+use super::replay::{Replayed, merge_if_behind, replay};
 use super::store::{EmbeddedStore, GRANTED_US, Threads};
 use super::tree::Tree;
 use super::tree::tables::Tables;
-use super::{migrate, threads};
+use super::{migrate, threads, unsecured};
+use crate::domain::atomix::Partitions;
 use crate::domain::dot::Time;
-use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
+use crate::receipt::{FailureKind, StoreError};
 use crate::telemetry::task::ThreadPool;
 
 /// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
 const LOG_KEPT_FILES: u64 = 32;
 
 impl EmbeddedStore {
-    /// Opens a data directory, or makes a new one. This replays the commit log, and then makes a new log.
+    /// Opens a data directory, or makes a new one. This replays the commit log, and then makes a new log. If the
+    /// disk is too full for that, the store opens read-only.
     ///
     /// # Errors
     /// When the directory cannot be used, is in use, or lacks acknowledged writes.
     pub fn open(options: EmbeddedOptions) -> Result<Self, OpenError> {
+        Self::open_for(options, None)
+    }
+
+    /// Does the same, but converts no directory whose Atomix maps have another number of partitions than the given one.
+    pub(crate) fn open_for(options: EmbeddedOptions, partitions: Option<Partitions>) -> Result<Self, OpenError> {
         let dir = options.dir.clone();
         let claim = directory::claim(&dir, &*options.log_disk)?;
-        let is_migrated = bring_to_format(&dir, claim.format, &*options.log_disk)?;
-        let Claim { lock, .. } = claim;
+        let is_migrated = bring_to_format(&options, claim.format, partitions)?;
+        let tables_dir = dir.join(TABLES_DIR);
+        let Examined { actor: known_actor, held, recovered, .. } = examine(&options, &tables_dir, is_migrated)?;
         let damaged = |error| OpenError::Damaged { dir: dir.clone(), error };
         let log_error = |error| OpenError::Log { dir: dir.clone(), error };
-        let tables_error = |error: StoreError| OpenError::Failed { dir: dir.clone(), reason: error.to_string() };
-        let tables = Tables::open(&dir.join(TABLES_DIR), options.cache_size_bytes).map_err(tables_error)?;
-        let tree = Tree::new(tables, options.recent_size_bytes_max, lock);
-        let known_actor = metadata::actor(&tree).map_err(damaged)?;
+        let io = |error| OpenError::Io { dir: dir.clone(), error };
+        let tables = Tables::open(&tables_dir, options.cache_size_bytes).map_err(|error| failed(&dir, &error))?;
+        let first_id = tables.next_id();
+        let tree = Tree::new(tables, options.recent_size_bytes_max, claim.lock);
+        tree.garbage().add(metadata::garbage_bytes(&tree.view()));
         let actor = known_actor.unwrap_or(options.new_actor);
-        let log_dir = dir.join("log");
-        let held = metadata::position_held(&tree).map_err(damaged)?;
-        let log_name = metadata::log_name(&tree).map_err(damaged)?;
-        let expected = expected_log(log_name, held, is_migrated).map_err(damaged)?;
-        let recovered = log::recover(&log_dir, held, expected).map_err(log_error)?;
         let replayed = replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max);
-        let Replayed { last: position, left_out } = replayed.map_err(log_error)?;
-        // Nothing was replayed, so nothing was synced either. The tables may not be on disk yet, and they must be
-        // before the log is removed.
-        if position == held && log::is_left(&log_dir).map_err(|error| log_error(error.into()))? {
-            metadata::name_log(&tree, NO_LOG, NewMetadata::default()).map_err(damaged)?;
-        }
-        let issued_before = metadata::clock_bound(&tree).map_err(damaged)?;
+        let Replayed { last: position, left_out, disk_full } = replayed.map_err(log_error)?;
+        let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);
         let new = NewMetadata {
             actor: known_actor.is_none().then_some(actor),
             clock_bound: (granted_until > issued_before).then_some(granted_until),
         };
-        let log = begin_log(&log_dir, &options, &tree, position, new).map_err(log_error)?;
-        // This comes last. As long as fjall's directory exists, a start assumes that the tables do not have the name of
-        // the log yet.
-        migrate::remove_engine(&dir).map_err(|error| OpenError::Io { dir: dir.clone(), error })?;
-
+        let log = disk_full.map_or_else(|| begin_log(&options, &tree, position, position > held, new), Err);
+        if log.is_err() {
+            tree.tables().remove_unfinished(first_id);
+        }
         let commits = Arc::new(new_commits(tree, &options, position).map_err(damaged)?);
         let thread_error = |error: io::Error| OpenError::Failed { dir: dir.clone(), reason: error.to_string() };
-        let threads = start_threads(&commits, log, &options).map_err(thread_error)?;
+        let threads = match log {
+            Ok(log) => {
+                // As long as fjall's directory exists, a start assumes that the tables do not have the name of the log.
+                migrate::remove_engine(&dir).map_err(io)?;
+                unsecured::update(&dir, &commits.tree.view());
+                Some(start_threads(&commits, log, &options).map_err(thread_error)?)
+            }
+            Err(error) if error.is_disk_full() && known_actor.is_some() => {
+                // Readers will see writes that are only in the log.
+                log::sync(&dir.join(LOG_DIR)).map_err(io)?;
+                commits.fail(&error);
+                None
+            }
+            Err(error) => return Err(failed(&dir, &error)),
+        };
         let shares = MemoryShares {
             unflushed_bytes: options.unflushed_size_bytes_max as u64,
             cache_bytes: options.cache_size_bytes,
@@ -79,13 +92,14 @@ impl EmbeddedStore {
         };
         let readers = ThreadPool::new("reader", shares.readers()).map_err(thread_error)?;
         Ok(Self {
+            dir,
             actor,
             issued_before,
             granted_until: Mutex::new(granted_until),
             records_version: Mutex::default(),
             commits,
             writes_left_out: left_out,
-            threads: Mutex::new(Some(threads)),
+            threads: Mutex::new(threads),
             readers,
             shares,
         })
@@ -94,17 +108,37 @@ impl EmbeddedStore {
 
 /// Gives a directory the format of this release. Returns whether it was migrated. If so, its tables may not have the
 /// name of the log yet.
-fn bring_to_format(dir: &Path, format: Format, disk: &dyn Disk) -> Result<bool, OpenError> {
-    let io = |error| OpenError::Io { dir: dir.to_owned(), error };
-    // An earlier start may have migrated it, and may have crashed before it stored the name of the log.
-    let was_migrated = migrate::has_engine(dir).map_err(io)?;
-    if format == Format::Earlier {
-        migrate::migrate(dir)?;
+fn bring_to_format(
+    options: &EmbeddedOptions,
+    format: Format,
+    partitions: Option<Partitions>,
+) -> Result<bool, OpenError> {
+    let (dir, disk) = (&options.dir, &*options.log_disk);
+    let io = |error: io::Error| match FailureKind::of(&error) {
+        FailureKind::DiskFull => failed(dir, &write_error("the format", &error)),
+        FailureKind::Other => OpenError::Io { dir: dir.clone(), error },
+    };
+    match format {
+        // An earlier start may have migrated it, and may have crashed before it stored the name of the log.
+        Format::Current => return migrate::has_engine(dir).map_err(io),
+        Format::Earlier { has_log } => migrate::migrate(options, has_log, partitions)?,
+        Format::None => {
+            directory::begin_format(dir, disk).map_err(io)?;
+            Tables::open(&dir.join(TABLES_DIR), 0).map_err(|error| failed(dir, &error))?;
+        }
     }
-    if format != Format::Current {
-        directory::write_format(dir, disk).map_err(io)?;
-    }
-    Ok(was_migrated || format == Format::Earlier)
+    directory::write_format(dir, disk).map_err(io)?;
+    Ok(format != Format::None)
+}
+
+/// The error for a start that could not write.
+fn failed(dir: &Path, error: &StoreError) -> OpenError {
+    let reason = if error.is_disk_full() { format!("{error}; {}", space_needed(0)) } else { error.to_string() };
+    OpenError::Failed { dir: dir.to_owned(), reason }
+}
+
+fn write_error(what: &str, error: &io::Error) -> StoreError {
+    StoreError::Failed { kind: FailureKind::of(error), reason: format!("{what}: {error}") }
 }
 
 /// The commits that continue after `position`.
@@ -141,19 +175,6 @@ fn start_threads(commits: &Arc<Commits>, log: Log, options: &EmbeddedOptions) ->
     Ok(Threads { committer, flusher, merger })
 }
 
-/// The log that a start must find, according to the name in the tables.
-pub(super) fn expected_log(name: Option<u64>, held: LogPosition, is_migrated: bool) -> Result<ExpectedLog, StoreError> {
-    match name {
-        Some(NO_LOG) => Ok(ExpectedLog::None),
-        Some(name) => Ok(ExpectedLog::Named(name)),
-        // The tables of earlier formats have no name of a log.
-        None if is_migrated => Ok(ExpectedLog::Any),
-        // The name is stored before the first write. So there was no log.
-        None if held == LogPosition(0) => Ok(ExpectedLog::None),
-        None => Err(StoreError::Damaged { what: "name of the commit log" }),
-    }
-}
-
 /// The first bound of the clock after a start.
 ///
 /// If a power failure can take acknowledged writes, it can also take the bound of the clock for them. So the tables get
@@ -163,9 +184,14 @@ fn first_bound(durability: Durability, issued_before: Time) -> Time {
     if !matches!(durability, Durability::Relaxed(_)) {
         return issued_before;
     }
+    later_bound(issued_before)
+}
+
+/// A bound of the clock beyond this one, and beyond every grant that follows the wall clock.
+pub(super) fn later_bound(bound: Time) -> Time {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let wall_us = u64::try_from(wall.as_micros()).unwrap_or(u64::MAX);
-    Time(issued_before.0.max(wall_us).saturating_add(GRANTED_US))
+    Time(bound.0.max(wall_us).saturating_add(GRANTED_US))
 }
 
 /// Makes a new log. The tables already have everything from the last one.
@@ -177,24 +203,31 @@ fn first_bound(durability: Durability, issued_before: Time) -> Time {
 /// # Errors
 /// When the system reports one.
 fn begin_log(
-    dir: &Path,
     options: &EmbeddedOptions,
     tree: &Tree,
     behind: LogPosition,
+    was_replayed: bool,
     new: NewMetadata,
-) -> Result<Log, LogError> {
-    if dir.try_exists()? {
-        log::remove(dir)?;
+) -> Result<Log, StoreError> {
+    let io = |error| write_error("the commit log", &error);
+    let dir = options.dir.join(LOG_DIR);
+    merge_if_behind(tree)?;
+    // Without a replay, nothing was synced. The tables may not be on disk yet, and they must be before the log goes.
+    if !was_replayed && log::is_left(&dir).map_err(io)? {
+        metadata::name_log(tree, NO_LOG, NewMetadata::default())?;
+    }
+    if dir.try_exists().map_err(io)? {
+        log::remove(&dir).map_err(io)?;
     }
     let log_options = LogOptions {
-        dir: dir.to_owned(),
-        name: new_log_name()?,
+        dir,
+        name: new_log_name().map_err(io)?,
         size_bytes: options.log_file_size_bytes,
         is_synced_at_once: matches!(options.durability, Durability::Fsync),
         disk: options.log_disk.clone(),
     };
     let name = log_options.name;
-    let log = Log::create(log_options, behind)?;
+    let log = Log::create(log_options, behind).map_err(io)?;
     metadata::name_log(tree, name, new)?;
     Ok(log)
 }

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 /// Up to this number of runs, writes are not slowed down.
-const FREE_RUNS: usize = 36;
+pub(super) const FREE_RUNS: usize = 36;
 /// With this number of runs, nothing is flushed, because a look-up searches each of them.
 pub(super) const RUNS_MAX: usize = 48;
 

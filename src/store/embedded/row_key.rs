@@ -5,7 +5,7 @@
 //! | table | rest of the key | row |
 //! |---|---|---|
 //! | `m` | a record's name | the record |
-//! | `o` | `actor`, `clock`, `position`, `log` | what the store notes [of itself](super::metadata) |
+//! | `o` | `actor`, `clock`, `position`, `log`, `garbage` | what the store notes [of itself](super::metadata) |
 //! | `n` | type, bucket, key | the object's [`Header`](super::objects::header::Header) |
 //! | `s` | object id, slot | one sibling, which the header lists |
 //! | `c` | data type id, path, element, actor | one cell, or a floor |
@@ -153,6 +153,25 @@ pub(super) fn own_position() -> RowKey {
 /// The key of the log's name.
 pub(super) fn own_log() -> RowKey {
     RowKey::of([&[OWN], &b"log"[..]].concat())
+}
+
+/// The key of the estimate of garbage in the tables.
+pub(super) fn own_garbage() -> RowKey {
+    RowKey::of([&[OWN], &b"garbage"[..]].concat())
+}
+
+/// The prefix of the store's metadata.
+pub(super) fn own() -> &'static [u8] {
+    &[OWN]
+}
+
+/// The prefixes of the rows that belong to the header of an object, or to the entry of a map.
+pub(super) const DEPENDENTS: [&[u8]; 5] =
+    [&[CELLS], &[INDEXES], &[MAPS, MAP_ORDER], &[MAPS, MAP_TOMBSTONES], &[SIBLINGS]];
+
+/// The part of such a row's key that its owner knows: the whole key, or for a cell the id of its data type.
+pub(super) fn owned_part(row: &[u8]) -> &[u8] {
+    row.get(..PREFIX_BYTES).filter(|_| row.first() == Some(&CELLS)).unwrap_or(row)
 }
 
 /// The key of the clock's bound.
@@ -321,6 +340,16 @@ pub(super) fn parse_queue(key: &[u8]) -> Result<(RowId, Path), StoreError> {
 /// The prefix of a partition's entries.
 pub(super) fn map_entries(partition: Partition) -> Vec<u8> {
     map_table(MAP_ENTRIES, partition)
+}
+
+/// The prefix of all partitions' entries.
+pub(super) fn all_map_entries() -> &'static [u8] {
+    &[MAPS, MAP_ENTRIES]
+}
+
+/// The partition in the key of an entry.
+pub(super) fn parse_map_partition(row: &[u8]) -> Result<Partition, StoreError> {
+    parse_map_numbers(row.get(..6).unwrap_or(row))
 }
 
 /// The key of an entry.

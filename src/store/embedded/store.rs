@@ -2,10 +2,12 @@
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::commit::Commits;
@@ -13,13 +15,13 @@ use super::log::Log;
 use super::log_entry::LogEntry;
 use super::memory::MemoryShares;
 use super::objects::read::{Found, ObjectScan};
-use super::objects::{index, listing, read};
+use super::objects::{index, listing, read, tombstones};
 use super::tree::Tree;
 use super::tree::counts::RowCounts;
 use super::tree::layers::TreeView;
 use super::tree::tables::TableCounts;
 use super::tree::view::{Range, View};
-use super::{maps, metadata, row_key, row_value};
+use super::{maps, metadata, row_key, row_value, unsecured};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
@@ -31,7 +33,8 @@ use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Demand, Grant, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store, StoreBase, StoreFuture,
+    Demand, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreBase,
+    StoreFuture, TombstonePage,
 };
 use crate::telemetry::measure::{DurableCounts, Measure};
 use crate::telemetry::metrics;
@@ -45,6 +48,7 @@ pub(super) const GRANTED_US: u64 = 10_000_000;
 
 /// The store.
 pub struct EmbeddedStore {
+    pub(super) dir: PathBuf,
     pub(super) actor: ActorId,
     /// No later time was issued before the store was opened.
     pub(super) issued_before: Time,
@@ -239,6 +243,9 @@ impl StoreBase for EmbeddedStore {
             Measure::new(&metrics::STORE_ROWS_DELETED, rows.deleted),
         ];
         measures.extend(self.commits.measures());
+        let damaged = self.tree().stored().damaged_files();
+        measures.push(Measure::new(&metrics::STORE_DAMAGED_FILES, damaged.len()));
+        measures.extend(damaged.into_iter().map(|file| Measure::labelled(&metrics::STORE_DAMAGED, file, true)));
         measures
     }
 
@@ -268,6 +275,9 @@ impl StoreBase for EmbeddedStore {
             let mut version = self.records_version();
             if since.is_some_and(|since| since != *version) {
                 return Err(StoreError::Overtaken);
+            }
+            if key == SECURITY_RECORD {
+                unsecured::unmark(&self.dir).map_err(|error| StoreError::failed(error.to_string()))?;
             }
             self.write(LogEntry::Record(key, value), receipt)?;
             *version += u64::from(since.is_some());
@@ -308,6 +318,24 @@ impl Store for EmbeddedStore {
             *until = bound;
         }
         Ok(Grant { actor: self.actor, after: self.issued_before, until: *until })
+    }
+
+    fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {
+        Box::pin(async move {
+            let view = self.tree().view();
+            let found = spawn_blocking("a scan", move || tombstones::search(&view, after));
+            found.await.unwrap_or(Err(StoreError::Closed))
+        })
+    }
+
+    fn compact(&self) -> StoreFuture<'_, Option<(u64, u64)>> {
+        Box::pin(async move {
+            let before = self.tree().stored().size_bytes();
+            let (order, done) = oneshot::channel();
+            self.commits.merge_signal.order(order);
+            done.await.unwrap_or_else(|_| Err(self.failure().unwrap_or(StoreError::Closed)))?;
+            Ok(Some((before, self.tree().stored().size_bytes())))
+        })
     }
 
     // Reads run on the calling thread as long as the system has the tables in its cache. Another thread would cost more

@@ -1,6 +1,12 @@
 //! Tests of writes and sweeps, step by step and without threads. They make writes between two steps of a sweep, and
 //! damage rows.
 
+mod damage;
+mod deletes;
+mod history;
+mod model;
+mod quarantine;
+
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path as DirPath;
@@ -13,6 +19,7 @@ use tempfile::TempDir;
 
 use super::commit::Commits;
 use super::committer::Committer;
+use super::examine::expected_log;
 use super::flusher::Flusher;
 use super::log::disk::SystemDisk;
 use super::log::{self, ExpectedLog, FrameBuilder, FrameLimits, Log, LogOptions};
@@ -24,7 +31,6 @@ use super::objects::header::Header;
 use super::objects::listing;
 use super::objects::read::{self, StoredObject};
 use super::objects::sweep::StepOutcome;
-use super::open::expected_log;
 use super::options::{Durability, RowLimits};
 use super::replay::{Replayed, replay};
 use super::store::{records, row_count};
@@ -32,7 +38,8 @@ use super::tree::Tree;
 use super::tree::batch::Batch;
 use super::tree::bulk::Bulk;
 use super::tree::layers::TreeView;
-use super::tree::tables::{NEW_RUNS_MERGED, Tables};
+use super::tree::merges::NEW_RUNS_MERGED;
+use super::tree::tables::Tables;
 use super::tree::view::{Range, View};
 use super::{maps, prepare, row_key};
 use crate::domain::atomix::{Digest, MapEntry, MapKey, MapName, Numbers, Partition, Partitions};

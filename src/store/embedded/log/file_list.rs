@@ -13,7 +13,7 @@ use std::path::Path;
 
 use super::disk::Disk;
 
-const NAME: &str = "FILES";
+pub(super) const NAME: &str = "FILES";
 const NEW_NAME: &str = "FILES.new";
 const FIRST_LINE: &str = "ombak log files 1";
 

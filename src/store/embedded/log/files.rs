@@ -18,7 +18,8 @@ use super::frame::{BLOCK_BYTES_MIN, FrameVersion};
 use crate::receipt::watermark::LogPosition;
 
 // A file begins with this magic number. Then follow the version, the log's name, the size of a block, and a checksum of
-// everything before it. In the first version, the header ends with the name.
+// everything before it. In the first version, the header ends with the name. After the header comes the size with
+// which the file was made. Release 0.1 has left zeros there.
 pub(crate) const FILE_MAGIC: &[u8; 8] = b"ombaklog";
 pub(crate) const FILE_VERSION_1: u32 = 1;
 const FILE_VERSION: u32 = 2;
@@ -108,6 +109,7 @@ impl LogFiles {
         let file = disk.create(path, *is_synced_at_once)?;
         let header = FileHeader { log: *name, block_bytes: self.block_bytes, version: FrameVersion::Current };
         let mut piece = header.encode();
+        piece.put_u64(*size_bytes);
         piece.resize(PIECE_BYTES, 0);
         let mut aligned = Aligned::default();
         let mut offset = 0;
@@ -181,6 +183,14 @@ pub(crate) fn file_path(dir: &Path, number: u64) -> PathBuf {
 /// When the directory cannot be read.
 pub(crate) fn is_left(dir: &Path) -> io::Result<bool> {
     Ok(!entries(dir)?.is_empty())
+}
+
+/// Puts the files of an earlier process on disk.
+///
+/// # Errors
+/// When the system reports one.
+pub(crate) fn sync(dir: &Path) -> io::Result<()> {
+    files(dir)?.into_iter().try_for_each(|path| File::open(path)?.sync_data())
 }
 
 /// Removes all files of a log.

@@ -18,7 +18,7 @@ use std::{io, mem, vec};
 use bytes::{Buf, Bytes};
 use thiserror::Error;
 
-use super::file_list::FileList;
+use super::file_list::{self, FileList};
 use super::files::{FILE_HEADER_BYTES, FileHeader, file_path, files};
 use super::frame::{EntriesCheck, FrameHeader, HEADER_BYTES};
 use crate::receipt::StoreError;
@@ -41,8 +41,8 @@ pub enum LogError {
     },
     /// The log, or a part of it, is missing.
     #[error(
-        "{} is missing or unreadable, and the commit log that it belongs to may hold acknowledged writes that are nowhere \
-         else: put it back as it was, or restore the whole data directory from one copy",
+        "{} is missing or unreadable, as a whole or in part, and the commit log may hold acknowledged writes that are \
+         nowhere else: put it back as it was, or restore the whole data directory from one copy",
         path.display()
     )]
     Gone {
@@ -153,10 +153,70 @@ pub(crate) fn recover(dir: &Path, held: LogPosition, expected: ExpectedLog) -> R
     Ok(Recovered { spans: spans.into_iter(), reading: None, behind: held })
 }
 
+/// Checks that no file was cut short, which would look like the end of the log. A file that does not tell its size must
+/// have `size_bytes`.
+///
+/// # Errors
+/// When a file is too short, or cannot be read.
+pub(crate) fn check_sizes(dir: &Path, expected: ExpectedLog, size_bytes: u64) -> Result<(), LogError> {
+    let paths = match expected {
+        ExpectedLog::None => Vec::new(),
+        ExpectedLog::Any => files(dir)?,
+        ExpectedLog::Named(log) => listed_files(dir, log)?,
+    };
+    for path in &paths {
+        let mut window = Window::open(path)?;
+        let told = window.at(0, FILE_HEADER_BYTES + 8)?.get(FILE_HEADER_BYTES..);
+        let told = told.and_then(|mut told| told.try_get_u64().ok()).filter(|&told| told > 0);
+        if window.size_bytes >= told.unwrap_or(size_bytes) {
+            continue;
+        }
+        // Without a list, a file without frames may be one that was being made.
+        let mut found = Found::default();
+        if let Ok(Some(header)) = read_file_header(path) {
+            found.look_through(path.as_path().into(), header)?;
+        }
+        if expected != ExpectedLog::Any || !found.spans.is_empty() {
+            return Err(LogError::Gone { path: path.clone() });
+        }
+    }
+    Ok(())
+}
+
+/// Finds the entries after `held` that a damaged log still has. If `is_held_certain` is false, the tables may have later
+/// writes. Then only the entries after the last gap are taken, because files in reuse have outdated ones.
+///
+/// # Errors
+/// When the directory or a file cannot be read.
+pub(crate) fn salvage(
+    dir: &Path,
+    held: LogPosition,
+    is_held_certain: bool,
+    expected: ExpectedLog,
+) -> Result<Recovered, LogError> {
+    let mut found = Found::default();
+    for path in files(dir)? {
+        match (read_file_header(&path), expected) {
+            (Ok(Some(header)), ExpectedLog::Named(log)) if header.log != log => {}
+            (Ok(Some(header)), _) => found.look_through(path.into(), header)?,
+            (Ok(None) | Err(LogError::Version { .. }), _) => {}
+            (Err(error), _) => return Err(error),
+        }
+    }
+    let mut spans = found.spans;
+    spans.sort_by_key(|span| span.first);
+    let is_gap = |[before, after]: &[Span; 2]| after.first.0 > before.last.0.saturating_add(1);
+    if !is_held_certain && let Some(gap) = spans.array_windows().rposition(is_gap) {
+        spans.drain(..=gap);
+    }
+    Ok(Recovered { spans: spans.into_iter(), reading: None, behind: held })
+}
+
 /// The files in the list. All of them must exist.
 fn listed_files(dir: &Path, log: u64) -> Result<Vec<PathBuf>, LogError> {
     let gone = |path: &Path| LogError::Gone { path: path.to_owned() };
-    let list = FileList::read(dir)?.ok_or_else(|| gone(dir))?;
+    let list =
+        FileList::read(dir)?.ok_or_else(|| if dir.is_dir() { gone(&dir.join(file_list::NAME)) } else { gone(dir) })?;
     if list.log != log {
         return Err(LogError::Foreign { dir: dir.to_owned() });
     }

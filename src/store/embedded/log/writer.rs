@@ -313,7 +313,8 @@ mod tests {
         let block_bytes = block::size_bytes(SystemDisk.block_bytes(dir.path()));
         let expected = FileHeader { log: 5, block_bytes, version: FrameVersion::Current };
         assert_eq!(FileHeader::decode(&made), Some(expected));
-        assert!(made[FILE_HEADER_BYTES..].iter().all(|&byte| byte == 0));
+        assert_eq!(made[FILE_HEADER_BYTES..][..8], size_bytes.to_be_bytes());
+        assert!(made[FILE_HEADER_BYTES + 8..].iter().all(|&byte| byte == 0));
     }
 
     #[test]

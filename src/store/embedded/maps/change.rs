@@ -1,11 +1,13 @@
 //! Turns a delta of an Atomix map into the rows that it changes.
 
+use bytes::Bytes;
+
 use super::codec::{StoredEntry, encode_pointer, encode_state};
 use super::read::{stored_entry, stored_state};
 use crate::domain::atomix::{MapEntry, MapKey, Partition};
 use crate::receipt::StoreError;
-use crate::store::embedded::row_key;
 use crate::store::embedded::tree::batch::Batch;
+use crate::store::embedded::{row_key, row_value};
 use crate::store::maps::{MapDelta, PartitionState};
 
 /// Adds the rows of a delta to the batch. An entry that is already stored, or was replaced, changes nothing. So the
@@ -17,7 +19,8 @@ pub(crate) fn apply(batch: &mut Batch, delta: &MapDelta) -> Result<(), StoreErro
     apply_but(batch, delta, &mut |_, damage| Err(damage))
 }
 
-/// The same, but if the row of a key is damaged, this calls `leave_out`. If that returns no error, the key is left out.
+/// The same, but if the row of a key is damaged, this calls `leave_out`. If that returns no error, the key is left out,
+/// and every later read of it fails.
 ///
 /// # Errors
 /// The errors of `leave_out`, and when another row cannot be read. The batch must not be used then.
@@ -34,6 +37,8 @@ pub(crate) fn apply_but(
         let before = match stored_entry(batch, &row.row) {
             Err(damage @ StoreError::Damaged { .. }) => {
                 leave_out(key, damage)?;
+                let lacking = row_value::lacking(batch, &row);
+                batch.put(row.row, lacking);
                 continue;
             }
             before => before?,
@@ -42,16 +47,17 @@ pub(crate) fn apply_but(
             continue;
         }
         match before {
-            Some(before) => delete_pointers(&before, batch, partition),
+            Some(before) => {
+                let size_bytes = |entry: &MapEntry| entry.value.as_ref().map_or(0, |value| value.len());
+                batch.garbage().note_replaced(size_bytes(&before.entry), size_bytes(entry));
+                delete_pointers(&before, batch, partition);
+            }
             None => keys += 1,
         }
         let after = StoredEntry { entry: entry.clone(), position, written_ms: delta.written_ms };
         batch.put(row.row.clone(), after.encode(&row));
         let pointer = encode_pointer(row.whole.as_ref().unwrap_or(&row.row));
-        batch.put(row_key::map_change(partition, position), pointer.clone());
-        if entry.value.is_none() {
-            batch.put(row_key::map_tombstone(partition, delta.written_ms, position), pointer);
-        }
+        pointer_rows(&after, partition).for_each(|row| batch.put(row, pointer.clone()));
     }
     for (key, digest) in &delta.forgotten {
         let row = row_key::map_entry(partition, key).row;
@@ -82,8 +88,12 @@ pub(crate) fn apply_but(
 
 /// Deletes the rows that refer to a key.
 fn delete_pointers(stored: &StoredEntry, batch: &mut Batch, partition: Partition) {
-    batch.delete(row_key::map_change(partition, stored.position));
-    if stored.entry.value.is_none() {
-        batch.delete(row_key::map_tombstone(partition, stored.written_ms, stored.position));
-    }
+    pointer_rows(stored, partition).for_each(|row| batch.delete(row));
+}
+
+/// The rows that refer to a key.
+pub(crate) fn pointer_rows(stored: &StoredEntry, partition: Partition) -> impl Iterator<Item = Bytes> {
+    let is_removed = stored.entry.value.is_none();
+    let by_age = is_removed.then(|| row_key::map_tombstone(partition, stored.written_ms, stored.position));
+    [row_key::map_change(partition, stored.position)].into_iter().chain(by_age)
 }

@@ -136,6 +136,9 @@ impl<'a> ObjectChange<'a> {
         self.write_index()?;
         self.spread_when_large();
         let header = (!self.header.is_empty()).then(|| self.header.encode(&self.name));
+        if let (Some(before), Some(after)) = (&self.stored, &header) {
+            self.batch.garbage().note_replaced(before.len(), after.len());
+        }
         if self.stored != header {
             self.batch.finish(self.name.row, header);
         }

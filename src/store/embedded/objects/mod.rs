@@ -9,3 +9,4 @@ mod packed;
 pub(crate) mod read;
 mod scan;
 pub(crate) mod sweep;
+pub(crate) mod tombstones;

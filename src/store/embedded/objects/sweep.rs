@@ -84,11 +84,15 @@ impl Sweeper {
     /// When the queue cannot be read.
     pub(crate) fn load(view: &dyn View) -> Result<VecDeque<Queued>, StoreError> {
         let mut waiting = VecDeque::new();
-        view.scan(Range::prefix(row_key::queues()), &mut |row, value| {
+        let scanned = view.scan(Range::prefix(row_key::queues()), &mut |row, value| {
             waiting.push_back((row, value));
             Ok(ControlFlow::Continue(()))
-        })?;
-        Ok(waiting)
+        });
+        match scanned {
+            // Rows that are not swept only take space.
+            Ok(()) | Err(StoreError::Damaged { .. }) => Ok(waiting),
+            Err(error) => Err(error),
+        }
     }
 
     /// Whether the next step should begin another sweep.

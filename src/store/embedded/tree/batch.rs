@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::bulk::BulkBuilder;
 use super::changes::{ChangedRow, ChangedRows, Changes, ROWS_ONE_BY_ONE_MAX};
+use super::garbage::Garbage;
 use super::layers::TreeView;
 use super::memtable::SequenceNumber;
 use super::view::{Range, View, Visitor};
@@ -77,6 +78,10 @@ impl Batch {
     /// An empty batch on a view.
     pub(crate) fn new(view: TreeView) -> Self {
         Self { view, changed: BTreeMap::new(), last: None, unread: None, queued: Vec::new() }
+    }
+
+    pub(crate) fn garbage(&self) -> &Garbage {
+        self.view.garbage()
     }
 
     /// Prepares for very many rows that nobody reads again.

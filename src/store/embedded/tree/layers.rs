@@ -11,18 +11,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::counts::Counters;
+use super::garbage::{DELETE_MARK_BYTES, Garbage};
 use super::memtable::{Memtable, SequenceNumber, Version};
 use super::recent::Recent;
-use super::tables::{TableRows, TableSet};
+use super::table_set::{TableRows, TableSet};
 use super::view::{Range, View, Visitor};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
 
 /// The layers for all reads from a sequence number on.
+#[derive(Clone)]
 pub(crate) struct Layers {
     /// The sequence number.
     pub(crate) since: SequenceNumber,
     pub(crate) counters: Arc<Counters>,
+    pub(crate) garbage: Arc<Garbage>,
     pub(crate) active: Arc<Memtable>,
     pub(crate) frozen: Option<Arc<Memtable>>,
     /// Memtables that were flushed. If one of them has a row, a look-up does not need the tables.
@@ -30,6 +33,14 @@ pub(crate) struct Layers {
     /// The tables. They may already have the rows of the frozen memtable. This does no harm, since no read through
     /// these layers is for an earlier moment.
     pub(crate) stored: Arc<TableSet>,
+}
+
+impl Layers {
+    /// Tables without rows in memory.
+    pub(super) fn over(stored: Arc<TableSet>) -> Self {
+        let (since, counters, garbage, active, recent) = Default::default();
+        Self { since, counters, garbage, active, frozen: None, recent, stored }
+    }
 }
 
 /// The rows as of one sequence number.
@@ -43,6 +54,15 @@ pub(crate) struct TreeView {
 impl TreeView {
     pub(crate) fn new(layers: Arc<Layers>, sequence: SequenceNumber) -> Self {
         Self { layers, sequence, seen: Cell::default() }
+    }
+
+    /// The rows of tables that belong to no tree.
+    pub(crate) fn of_tables(stored: TableSet) -> Self {
+        Self::new(Arc::new(Layers::over(Arc::new(stored))), SequenceNumber::default())
+    }
+
+    pub(crate) fn garbage(&self) -> &Garbage {
+        &self.layers.garbage
     }
 
     /// The position of the latest write that this view has seen. Rows from the tables are durable, and do not count.
@@ -124,6 +144,12 @@ pub(crate) struct TreeRows {
     seen: LogPosition,
 }
 
+impl Drop for TreeRows {
+    fn drop(&mut self) {
+        self.layers.garbage.add(self.stored.delete_marks * DELETE_MARK_BYTES);
+    }
+}
+
 impl TreeRows {
     fn first_in(&self, memtable: &Memtable, start: Bound<Vec<u8>>) -> Option<(Bytes, Version)> {
         let start = start.as_ref().map(Vec::as_slice);
@@ -137,6 +163,11 @@ impl TreeRows {
 
     /// The next row. `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        Ok(self.next_uncounted()?.inspect(|_| self.layers.counters.note_scanned()))
+    }
+
+    /// The same for a scan that serves no request.
+    pub(crate) fn next_uncounted(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
         loop {
             if self.next_stored.is_none() {
                 self.next_stored = self.stored.next()?;
@@ -167,7 +198,6 @@ impl TreeRows {
                 None => was_stored,
             };
             if let Some(value) = value {
-                self.layers.counters.note_scanned();
                 return Ok(Some((first, value)));
             }
         }

@@ -54,6 +54,8 @@ pub(crate) struct Memtable {
     size_bytes: AtomicUsize,
     /// The number of deleted rows that scans have to step over.
     delete_marks: AtomicUsize,
+    /// The number of deletes in all tables.
+    deletes: AtomicUsize,
 }
 
 /// A bulk with the numbers of its write.
@@ -152,6 +154,7 @@ impl Default for Memtable {
             written_over: Mutex::default(),
             size_bytes: AtomicUsize::new(0),
             delete_marks: AtomicUsize::new(0),
+            deletes: AtomicUsize::new(0),
         }
     }
 }
@@ -168,6 +171,9 @@ impl Memtable {
 
     /// Puts or deletes a row. Sequence numbers and positions must never decrease.
     pub(crate) fn write(&self, key: Bytes, value: Option<Bytes>, sequence: SequenceNumber, position: LogPosition) {
+        if value.is_none() {
+            self.deletes.fetch_add(1, Ordering::Relaxed);
+        }
         let is_delete_mark = value.is_none() && row_key::is_scanned(&key);
         let version = Version { sequence, position, value };
         let version_bytes = version.size_bytes();
@@ -197,6 +203,7 @@ impl Memtable {
     pub(crate) fn link(&self, bulk: Bulk, sequence: SequenceNumber, position: LogPosition) {
         self.grow(bulk.size_bytes());
         self.delete_marks.fetch_add(bulk.counts.delete_marks, Ordering::Relaxed);
+        self.deletes.fetch_add(bulk.counts.deleted, Ordering::Relaxed);
         let mut bulks = Vec::clone(&self.bulks());
         bulks.push(Linked { bulk: Arc::new(bulk), sequence, position });
         // This count changes before readers can see the bulk.
@@ -329,6 +336,11 @@ impl Memtable {
     /// The approximate memory of the rows, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         self.size_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The number of times that a row was deleted.
+    pub(crate) fn deletes(&self) -> usize {
+        self.deletes.load(Ordering::Relaxed)
     }
 
     /// The number of deleted rows in tables that requests scan. A scan has to step over them.

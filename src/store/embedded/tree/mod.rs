@@ -7,11 +7,20 @@ pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod changes;
 pub(crate) mod counts;
+mod damage;
 mod disk_waits;
+pub(crate) mod file_fault;
+pub(crate) mod garbage;
 pub(crate) mod layers;
 pub(crate) mod memtable;
+pub(crate) mod merge_control;
+pub(crate) mod merges;
 mod recent;
 pub(crate) mod rest;
+pub(crate) mod salvage;
+pub(crate) mod table_files;
+pub(crate) mod table_list;
+pub(crate) mod table_set;
 pub(crate) mod tables;
 pub(crate) mod view;
 mod writeback;
@@ -29,10 +38,12 @@ use crossbeam_utils::CachePadded;
 use self::changes::Changes;
 use self::counts::{Counters, RowCounts};
 use self::disk_waits::DiskWaits;
+use self::garbage::{DELETE_MARK_BYTES, Garbage, deleted_sizes};
 use self::layers::{Layers, TreeView};
 use self::memtable::{Memtable, SequenceNumber};
 use self::rest::Stretch;
-use self::tables::{TableCounts, TableSet, Tables};
+use self::table_set::TableSet;
+use self::tables::{TableCounts, Tables};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
 
@@ -45,6 +56,7 @@ struct Inner {
     /// Memory for memtables that were flushed and still serve look-ups, in bytes.
     recent_size_bytes_max: usize,
     counters: Arc<Counters>,
+    garbage: Arc<Garbage>,
     /// The rows. Every request writes to the memory of this field and of the next one, so they have cache lines of
     /// their own.
     layers: CachePadded<RwLock<Generations>>,
@@ -59,6 +71,9 @@ struct Inner {
     replaced: Mutex<Replaced>,
     /// The memory of these memtables, in bytes.
     held_bytes: AtomicUsize,
+    /// The layout of the tables after each change.
+    #[cfg(test)]
+    layouts: Mutex<Vec<tables::Layout>>,
     // The tree holds the lock of the directory, because a scan may outlive the store and still needs the tables.
     _lock: File,
 }
@@ -91,22 +106,20 @@ const WRITES_PER_GENERATION: u64 = 64;
 impl Tree {
     /// A tree over the given tables. `lock` is the lock of the data directory.
     pub(crate) fn new(tables: Tables, recent_size_bytes_max: usize, lock: File) -> Self {
-        let counters = Arc::<Counters>::default();
-        let stored = Arc::new(tables.current());
-        let (counted, active) = (counters.clone(), Arc::default());
-        let recent = Arc::default();
-        let layers =
-            Layers { since: SequenceNumber::default(), counters: counted, active, frozen: None, recent, stored };
+        let layers = Layers::over(Arc::new(tables.current()));
         Self(Arc::new(Inner {
             tables,
             recent_size_bytes_max,
-            counters,
+            counters: layers.counters.clone(),
+            garbage: layers.garbage.clone(),
             layers: CachePadded::new(RwLock::new(Generations { current: Arc::new(layers), earlier: Vec::new() })),
             visible: CachePadded::default(),
             frozen_bytes: AtomicUsize::new(0),
             publishing: Mutex::default(),
             replaced: Mutex::default(),
             held_bytes: AtomicUsize::new(0),
+            #[cfg(test)]
+            layouts: Mutex::default(),
             _lock: lock,
         }))
     }
@@ -128,15 +141,7 @@ impl Tree {
     /// that anybody reads now or later.
     fn begin_generation(&self, change: impl FnOnce(&mut Layers)) -> SequenceNumber {
         let mut generations = self.0.layers.write().unwrap_or_else(PoisonError::into_inner);
-        let Layers { counters, active, frozen, recent, stored, .. } = &*generations.current;
-        let mut next = Layers {
-            since: SequenceNumber(self.0.visible.load(Ordering::Acquire)),
-            counters: counters.clone(),
-            active: active.clone(),
-            frozen: frozen.clone(),
-            recent: recent.clone(),
-            stored: stored.clone(),
-        };
+        let mut next = Layers { since: self.last_sequence(), ..Layers::clone(&generations.current) };
         change(&mut next);
         let since = next.since;
         let before = mem::replace(&mut generations.current, Arc::new(next));
@@ -160,10 +165,28 @@ impl Tree {
     /// The current rows of the tables alone. Even if a reader uses this view for long, it needs no memory for old rows.
     /// On disk it holds at most the current space of the tables.
     pub(crate) fn view_of_tables(&self) -> TreeView {
-        let (counters, stored) = (self.0.counters.clone(), self.layers().stored.clone());
-        let (active, recent) = (Arc::default(), Arc::default());
-        let layers = Layers { since: SequenceNumber::default(), counters, active, frozen: None, recent, stored };
+        let layers = Layers { counters: self.0.counters.clone(), ..Layers::over(self.stored()) };
         TreeView::new(Arc::new(layers), SequenceNumber::default())
+    }
+
+    /// The tables that readers see.
+    pub(crate) fn stored(&self) -> Arc<TableSet> {
+        self.layers().stored.clone()
+    }
+
+    pub(crate) fn garbage(&self) -> &Garbage {
+        &self.0.garbage
+    }
+
+    /// What a merge of all tables would gain, in bytes.
+    pub(crate) fn garbage_bytes(&self) -> u64 {
+        self.0.garbage.bytes() + self.stored().delete_marks() * DELETE_MARK_BYTES
+    }
+
+    /// What a flush would add to that. This looks up each deleted row of the memtable.
+    pub(crate) fn unflushed_garbage_bytes(&self) -> u64 {
+        let sizes = deleted_sizes(&self.active(), &self.stored());
+        sizes.into_iter().flatten().map(|bytes| bytes + DELETE_MARK_BYTES).sum()
     }
 
     pub(crate) fn counts(&self) -> RowCounts {
@@ -246,34 +269,27 @@ impl Tree {
     }
 
     /// Writes a frozen memtable and the store's metadata to the tables. All of this is durable when this returns.
-    /// `rest_times` is the factor between the work and the rest of the flush.
+    /// `metadata` gets the bytes of [garbage](Garbage). `rest_times` is the factor between the work and the rest of the flush.
     ///
     /// # Errors
     /// When the rows may not be durable. Nothing may be flushed after that.
     pub(crate) fn flush(
         &self,
         frozen: &Arc<Memtable>,
-        metadata: BTreeMap<Bytes, Bytes>,
+        metadata: impl FnOnce(u64) -> BTreeMap<Bytes, Bytes>,
         rest_times: impl Fn() -> f64,
     ) -> Result<(), StoreError> {
-        let stored = self.layers().stored.clone();
-        let mut failure = None;
-        let rows = frozen.last_versions().filter(|(key, value)| {
-            // If a row is deleted, the tables need a mark for it only if they have the row.
-            value.is_some()
-                || stored.get(key).map(|found| found.is_some()).unwrap_or_else(|error| {
-                    failure.get_or_insert(error);
-                    true
-                })
-        });
+        let deleted = deleted_sizes(frozen, &self.stored());
+        self.0.garbage.add(deleted.iter().flatten().sum());
+        let metadata = metadata(self.0.garbage.bytes());
+        // If a row is deleted, the tables need a mark for it only if they have the row.
+        let mut deleted = deleted.into_iter();
+        let rows = frozen.last_versions().filter(|(_, value)| value.is_some() || deleted.next() != Some(None));
         let mut stretch = Stretch::begin();
         let rows = rows.inspect(|(key, value)| {
             stretch.note(key.len() + value.as_ref().map_or(0, Bytes::len), &rest_times);
         });
         self.0.tables.flush(merged(rows, metadata))?;
-        if let Some(error) = failure {
-            tracing::warn!(%error, "a row that was deleted could not be looked up in the tables");
-        }
         let mut gone = Vec::new();
         self.publish(|layers| {
             layers.frozen = None;
@@ -320,12 +336,20 @@ impl Tree {
     fn publish(&self, change: impl FnOnce(&mut Layers)) {
         let _publishing = self.0.publishing.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = Arc::new(self.0.tables.current());
+        #[cfg(test)]
+        self.0.layouts.lock().unwrap().push(self.0.tables.layout());
         let mut before = None;
         self.begin_generation(|layers| {
             before = Some(mem::replace(&mut layers.stored, stored));
             change(layers);
         });
         self.replaced().tables.extend(before);
+    }
+
+    /// The layouts that the tables have had since the last call.
+    #[cfg(test)]
+    pub(crate) fn take_layouts(&self) -> Vec<tables::Layout> {
+        mem::take(&mut self.0.layouts.lock().unwrap())
     }
 
     /// Frees everything that readers no longer need, and deletes the files of merged tables. Returns whether readers
@@ -342,11 +366,6 @@ impl Tree {
         drop(replaced);
         gone.into_iter().filter_map(Arc::into_inner).for_each(|tables| self.0.tables.let_go(tables));
         more
-    }
-
-    /// The value of a row in the tables.
-    pub(crate) fn get_from_tables(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.layers().stored.get(key)
     }
 
     /// Writes rows directly to the tables. They are durable when this returns.
@@ -417,7 +436,7 @@ mod tests {
         tree.put_in_tables([("z".into(), "old".into())].into()).unwrap();
         let mut active = tree.active();
         tree.write(&active, ChangedRows::from([("a".into(), Some("new".into()))]), LogPosition(1));
-        tree.flush(&tree.freeze(&mut active), BTreeMap::new(), || 0.0).unwrap();
+        tree.flush(&tree.freeze(&mut active), |_| BTreeMap::new(), || 0.0).unwrap();
         assert_eq!(tree.new_runs(), 1);
         assert_eq!(tree.view().get(b"z").unwrap().unwrap(), "old");
     }

@@ -48,7 +48,21 @@ impl Range {
         Self { start: Bound::Excluded(key.to_vec()), ..self }
     }
 
+    /// Whether keys of the range may begin with the prefix.
+    pub(crate) fn meets(&self, prefix: &[u8]) -> bool {
+        let is_reached = bound_key(&self.end).is_none_or(|end| end >= prefix);
+        is_reached && bound_key(&self.start).is_none_or(|start| start < prefix || start.starts_with(prefix))
+    }
+
     pub(crate) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         (self.start.as_ref().map(Vec::as_slice), self.end.as_ref().map(Vec::as_slice))
+    }
+}
+
+/// The key of a bound, if it has one.
+pub(crate) fn bound_key(bound: &Bound<Vec<u8>>) -> Option<&[u8]> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) => Some(key),
+        Bound::Unbounded => None,
     }
 }

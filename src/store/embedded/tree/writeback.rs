@@ -23,13 +23,15 @@ impl Writeback {
         Self { dir: dir.to_owned(), written_bytes: 0 }
     }
 
-    /// Counts bytes. After each piece, this syncs the newest tables.
-    pub(crate) fn note(&mut self, bytes: usize) {
+    /// Counts bytes. After each piece, this syncs the newest tables, and returns true.
+    pub(crate) fn note(&mut self, bytes: usize) -> bool {
         self.written_bytes += bytes;
-        if self.written_bytes >= PIECE_BYTES {
+        let is_piece = self.written_bytes >= PIECE_BYTES;
+        if is_piece {
             self.written_bytes = 0;
             self.push();
         }
+        is_piece
     }
 
     fn push(&self) {

@@ -1,0 +1,267 @@
+//! Makes a damaged data directory sound.
+//!
+//! All rows that can be read go to new tables, the log is replayed on them, and an [audit](super::audit) makes the rows
+//! agree. Only then do the new tables replace the old ones, which are kept aside with the log. If a repair is cut off,
+//! the directory is as before, or it has no tables, so that a start refuses it and the next repair finishes the work.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::audit::Audit;
+use super::check::{check_files, check_rows, current_format, failed};
+use super::findings::{Observer, subject, subjects_in};
+use crate::domain::atomix::Partitions;
+use crate::receipt::StoreError;
+use crate::receipt::watermark::LogPosition;
+use crate::store::SECURITY_RECORD;
+use crate::store::embedded::directory::{self, LOG_DIR, OpenError, TABLES_DIR, remove_dir};
+use crate::store::embedded::examine::whole_log;
+use crate::store::embedded::log::{self, ExpectedLog, LogError};
+use crate::store::embedded::maps::codec::encode_state;
+use crate::store::embedded::metadata::{self, NO_LOG, NewMetadata};
+use crate::store::embedded::open::later_bound;
+use crate::store::embedded::options::EmbeddedOptions;
+use crate::store::embedded::replay::{flush, replay};
+use crate::store::embedded::tree::Tree;
+use crate::store::embedded::tree::changes::ChangedRows;
+use crate::store::embedded::tree::salvage::{Salvage, Salvaged};
+use crate::store::embedded::tree::table_files::TableFiles;
+use crate::store::embedded::tree::tables::Tables;
+use crate::store::embedded::tree::view::View;
+use crate::store::embedded::{maps, row_key, row_value, unsecured};
+
+// The new tables and the report: while they are written, and once they are complete.
+const UNFINISHED_DIR: &str = "repair.new";
+const FINISHED_DIR: &str = "repair";
+/// The old files, in a numbered directory for each repair.
+const ASIDE_DIR: &str = "damaged";
+const REPORT: &str = "REPORT";
+/// Lost writes have used versions of Atomix keys. So many are skipped, and none is used twice.
+const SKIPPED_VERSIONS: u64 = 1 << 32;
+
+/// What a repair must know besides the options of the store.
+pub(crate) struct RepairOptions {
+    /// The number of partitions of the Atomix maps, if no row tells it any more.
+    pub(crate) partitions: Partitions,
+    /// Makes a record of users and permissions that lets nobody in, from one that may be outdated.
+    pub(crate) lock_out: fn(Option<&[u8]>) -> Bytes,
+}
+
+/// The result of a repair.
+pub(crate) enum Repaired {
+    /// The directory was sound, and nothing has changed.
+    Needless,
+    /// The old files and the report are in this directory.
+    Done(PathBuf),
+}
+
+/// Repairs a directory. The observer hears of everything that is lost or may be older.
+///
+/// # Errors
+/// Those of a [check](super::check()), and when the new tables cannot be written.
+pub(crate) fn repair(
+    store: &EmbeddedOptions,
+    options: &RepairOptions,
+    observer: &dyn Observer,
+) -> Result<Repaired, OpenError> {
+    let dir = &store.dir;
+    let io = |error| OpenError::Io { dir: dir.clone(), error };
+    current_format(dir)?;
+    let lock = directory::lock(dir)?;
+    let (unfinished, finished) = (dir.join(UNFINISHED_DIR), dir.join(FINISHED_DIR));
+    if finished.join(TABLES_DIR).is_dir() && !dir.join(TABLES_DIR).try_exists().map_err(io)? {
+        return install(dir).map(Repaired::Done).map_err(io);
+    }
+    // The rename comes first, so that a part of the tables is never taken for all.
+    remove_dir(&unfinished)
+        .and_then(|_| rename(&finished, &unfinished))
+        .and_then(|()| remove_dir(&unfinished))
+        .map_err(io)?;
+    let (tables, faults) = check_files(store, observer)?;
+    let report = Report { observer, file: RefCell::new(None), error: Cell::new(None) };
+    if faults.is_empty() && check_rows(dir, &tables, options.partitions, &report)? {
+        return Ok(Repaired::Needless);
+    }
+    fs::create_dir(&unfinished).and_then(|()| report.open(&unfinished.join(REPORT))).map_err(io)?;
+    faults.iter().for_each(|fault| report.found(fault));
+    if let Err(error) = rebuild(store, options, &tables, lock.try_clone().map_err(io)?, &report) {
+        remove_dir(&unfinished).map_err(io)?;
+        return Err(match error {
+            LogError::Replay(error) if error.is_disk_full() => {
+                let needed = tables.size_bytes();
+                failed(dir, format!("a repair needs {needed} bytes of free disk space, and as much as the log has"))
+            }
+            LogError::Replay(error) => failed(dir, error),
+            error => failed(dir, error),
+        });
+    }
+    report.close().and_then(|()| File::open(&unfinished)?.sync_all()).map_err(io)?;
+    directory::write_format(dir, &*store.log_disk).map_err(io)?;
+    rename(&unfinished, &finished).and_then(|()| install(dir)).map(Repaired::Done).map_err(io)
+}
+
+/// Writes the new tables.
+fn rebuild(
+    store: &EmbeddedOptions,
+    options: &RepairOptions,
+    old: &TableFiles,
+    lock: File,
+    report: &dyn Observer,
+) -> Result<(), LogError> {
+    let salvage = Salvage::new(old)?;
+    if !old.is_listed {
+        report.found("the list of tables is lost, so all tables are used: deleted data may be back, and a missing table would go unnoticed");
+    }
+    salvage.gaps().flat_map(subjects_in).for_each(|subjects| report.found(&format!("may be lost: {subjects}")));
+    let tables = Tables::open(&store.dir.join(UNFINISHED_DIR).join(TABLES_DIR), store.cache_size_bytes)?;
+    report.begin("copying rows", old.versions());
+    let latest = copy_rows(&salvage, &tables, report)?;
+    let is_certain = |row: &Bytes| latest.contains(row) || !salvage.may_lack(row);
+    let tree = Tree::new(tables, 0, lock);
+    let (position, is_log_whole) = replay_log(store, &tree, is_certain)?;
+    if !is_log_whole {
+        report.found("may be lost or older: all that was written last, since the commit log is incomplete");
+    }
+
+    report.begin("reading objects", tree.stored().versions());
+    let mut active = tree.active();
+    let mut mend = |row, value| {
+        tree.write(&active, ChangedRows::from([(row, value)]), position);
+        let is_full = active.size_bytes() >= store.unflushed_size_bytes_max;
+        if is_full { flush(&tree, &mut active, position, false) } else { Ok(()) }
+    };
+    let gaps: Vec<_> = salvage.gaps().cloned().collect();
+    Audit::new(&tree.view_of_tables(), &gaps, report, &mut mend).run(options.partitions)?;
+    for mut state in maps::read::partitions(&tree.view())? {
+        let row = row_key::map_numbers(state.partition);
+        if !is_log_whole || !is_certain(&row) {
+            state.numbers.timestamp = state.numbers.timestamp.saturating_add(SKIPPED_VERSIONS);
+            mend(row, Some(encode_state(&state)))?;
+        }
+    }
+    let security = row_key::record(SECURITY_RECORD);
+    let record = tree.view().get(&security.row)?.map(row_value::content).transpose()?;
+    let is_unsecured = record.is_none() && unsecured::is_marked(&store.dir);
+    let is_latest = old.is_listed && is_log_whole && is_certain(&security.row);
+    if !is_unsecured && !is_latest {
+        let locked = row_value::encode_record(&security, &(options.lock_out)(record.as_deref()));
+        mend(security.row, Some(locked))?;
+        report.found(
+            "users and permissions may be lost or older, so security is enabled without sources, and nobody can log in: \
+             review them, then use `ombak security add-source`, or `ombak security disable`",
+        );
+    }
+    flush(&tree, &mut active, position, true)?;
+    // Lost writes have used times, which clients may still have in their contexts.
+    let clock_bound = Some(later_bound(metadata::clock_bound(&tree.view()).unwrap_or_default()));
+    let actor = Some(metadata::actor(&tree.view()).ok().flatten().unwrap_or(store.new_actor));
+    Ok(metadata::name_log(&tree, NO_LOG, NewMetadata { actor, clock_bound })?)
+}
+
+/// Copies the rows that can be read. Returns the keys of those metadata, records and numbers of partitions that are
+/// known to be the latest.
+fn copy_rows(salvage: &Salvage, tables: &Tables, report: &dyn Observer) -> Result<BTreeSet<Bytes>, StoreError> {
+    let mut latest = BTreeSet::new();
+    tables.load(salvage.rows(|| report.advance(1)).map(|row| {
+        let Salvaged { key, value, may_be_older } = row?;
+        if may_be_older {
+            subject(&key, &value).inspect(|subject| report.found(&format!("may be older: {subject}")));
+        } else if [row_key::own(), row_key::records(), row_key::all_map_numbers()].contains(&row_key::table(&key)) {
+            latest.insert(key.clone());
+        }
+        Ok((key, value))
+    }))?;
+    // This moves them to the last level.
+    tables.merge_some()?;
+    Ok(latest)
+}
+
+/// Replays as much of the log as can be read. Returns the last position, and whether no entry is missing.
+fn replay_log(
+    store: &EmbeddedOptions,
+    tree: &Tree,
+    is_certain: impl Fn(&Bytes) -> bool,
+) -> Result<(LogPosition, bool), LogError> {
+    let held = metadata::position_held(&tree.view()).unwrap_or_default();
+    let expected = match metadata::log_name(&tree.view()) {
+        Ok(Some(NO_LOG)) if is_certain(&row_key::own_log().row) => ExpectedLog::None,
+        Ok(Some(name)) if is_certain(&row_key::own_log().row) => ExpectedLog::Named(name),
+        _ => ExpectedLog::Any,
+    };
+    let whole = whole_log(store, held, expected);
+    let is_whole = whole.is_ok();
+    let is_held_certain = is_certain(&row_key::own_position().row);
+    let entries = whole.or_else(|_| log::salvage(&store.dir.join(LOG_DIR), held, is_held_certain, expected))?;
+    let replayed = replay(tree, entries, held, store.rows, store.unflushed_size_bytes_max)?;
+    replayed.disk_full.map_or(Ok((replayed.last, is_whole)), |error| Err(error.into()))
+}
+
+/// Moves the old files aside, and the new tables into their place. Returns the directory with the old files.
+fn install(dir: &Path) -> io::Result<PathBuf> {
+    let finished = dir.join(FINISHED_DIR);
+    let numbered = |number: u64| dir.join(ASIDE_DIR).join(number.to_string());
+    let free = (1..u64::MAX).find(|&number| !numbered(number).exists()).unwrap_or_default();
+    let is_resumed = !finished.join(REPORT).exists();
+    let aside = numbered(free - u64::from(is_resumed));
+    fs::create_dir_all(&aside)?;
+    [dir, &dir.join(ASIDE_DIR)].into_iter().try_for_each(|dir| File::open(dir)?.sync_all())?;
+    rename(&finished.join(REPORT), &aside.join(REPORT))?;
+    for name in [TABLES_DIR, LOG_DIR] {
+        rename(&dir.join(name), &aside.join(name))?;
+    }
+    rename(&finished.join(TABLES_DIR), &dir.join(TABLES_DIR))?;
+    fs::remove_dir(finished)?;
+    Ok(aside)
+}
+
+/// Renames a file or directory durably, if it exists.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        renamed => renamed?,
+    }
+    [to, from].into_iter().filter_map(Path::parent).try_for_each(|dir| File::open(dir)?.sync_all())
+}
+
+/// Passes findings on, and writes them to a file. It drops those from before the file is open, since the repair comes
+/// to them again.
+struct Report<'a> {
+    observer: &'a dyn Observer,
+    file: RefCell<Option<BufWriter<File>>>,
+    error: Cell<Option<io::Error>>,
+}
+
+impl Report<'_> {
+    fn open(&self, path: &Path) -> io::Result<()> {
+        self.file.replace(Some(BufWriter::new(File::create(path)?)));
+        Ok(())
+    }
+
+    fn close(self) -> io::Result<()> {
+        self.error.into_inner().map_or(Ok(()), Err)?;
+        self.file.into_inner().map_or(Ok(()), |file| file.into_inner()?.sync_all())
+    }
+}
+
+impl Observer for Report<'_> {
+    fn begin(&self, step: &'static str, total: u64) {
+        self.observer.begin(step, total);
+    }
+
+    fn advance(&self, units: u64) {
+        self.observer.advance(units);
+    }
+
+    fn found(&self, line: &str) {
+        let Some(file) = &mut *self.file.borrow_mut() else { return };
+        self.observer.found(line);
+        if let Err(error) = writeln!(file, "{line}") {
+            self.error.set(Some(error));
+        }
+    }
+}

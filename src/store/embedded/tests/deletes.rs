@@ -1,0 +1,64 @@
+//! Deleted data gives its space back, and scans do not step over it for ever.
+
+use super::super::reclaim::{Reclaim, Reclaimer};
+use super::model::{Item, MIB, Model, wait_until};
+
+fn started() -> Model {
+    let mut model = Model::new(1);
+    model.start().unwrap();
+    model
+}
+
+/// What the merger does if nothing more is written.
+fn decision(model: &Model) -> Option<Reclaim> {
+    let mut reclaimer = Reclaimer::default();
+    reclaimer.decide(model.tree());
+    reclaimer.decide(model.tree())
+}
+
+#[test]
+fn a_few_large_values_among_many_small_ones_give_their_space_back_also_after_a_restart() {
+    let ends: [fn(&mut Model); 2] = [Model::stop, Model::kill];
+    let cases =
+        [Item::Object, Item::Atomix].map(|family| [None, Some(ends[0]), Some(ends[1])].map(|end| (family, end)));
+    let models = cases.into_iter().flatten().map(|(family, end)| {
+        let mut model = started();
+        (0..500).for_each(|number| model.put(family(number), if number < 3 { MIB } else { 10 }));
+        model.flush();
+        assert!(model.tree().stored().size_bytes() > 3 * MIB as u64 && decision(&model).is_none());
+        (0..3).for_each(|number| model.delete(family(number)));
+        if let Some(end) = end {
+            end(&mut model);
+            model.start().unwrap();
+        }
+        model
+    });
+    for model in models.collect::<Vec<_>>() {
+        wait_until(|| model.tree().stored().size_bytes() < MIB as u64 / 4);
+        model.compare();
+        assert_eq!(decision(&model), None, "nothing is merged again");
+    }
+}
+
+#[test]
+fn an_emptied_set_in_a_large_store_is_merged_once_its_reads_have_cost_as_much() {
+    let mut model = started();
+    (0..4).for_each(|number| model.put(Item::Object(number), 2 * MIB));
+    model.put(Item::Set(0), 1000);
+    model.flush();
+    model.remove_members(Item::Set(0), 900);
+    model.flush();
+    assert_eq!(decision(&model), None);
+    (0..4).for_each(|_| model.compare());
+    wait_until(|| model.tree().stored().versions() < 200);
+    model.compare();
+}
+
+#[test]
+fn an_idle_store_drops_deleted_rows_that_never_reached_the_tables() {
+    let mut model = started();
+    (0..300).for_each(|number| model.put(Item::Object(number), 10));
+    (0..300).for_each(|number| model.delete(Item::Object(number)));
+    wait_until(|| model.tree().active().deletes() == 0);
+    model.compare();
+}

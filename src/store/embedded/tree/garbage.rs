@@ -1,0 +1,51 @@
+//! Estimates what a merge of all tables would gain, in bytes: the space of deleted data, and the work of the scans that
+//! step over it. The crate's own merges look only at the sizes of levels.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::memtable::Memtable;
+use super::table_set::TableSet;
+
+/// To step over the mark of a deleted row costs about as much as to merge this many bytes.
+pub(super) const DELETE_MARK_BYTES: u64 = 256;
+
+/// The garbage that has come about since all tables were merged, in bytes.
+#[derive(Default)]
+pub(crate) struct Garbage(AtomicU64);
+
+impl Garbage {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add(&self, bytes: u64) {
+        // Most calls add nothing, and all threads share this counter.
+        if bytes > 0 {
+            self.0.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Notes that a merge has dropped garbage that was counted before it.
+    pub(crate) fn collect(&self, bytes: u64) {
+        self.0.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Notes that a value replaces a larger one, as a tombstone does. A value of a similar size brings on a merge by
+    /// itself.
+    pub(crate) fn note_replaced(&self, before_bytes: usize, after_bytes: usize) {
+        if after_bytes < before_bytes / 2 {
+            self.add((before_bytes - after_bytes) as u64);
+        }
+    }
+}
+
+/// For each deleted row of a memtable, in order, its size in the tables. `None` if they do not have it.
+pub(super) fn deleted_sizes(memtable: &Memtable, stored: &TableSet) -> Vec<Option<u64>> {
+    if memtable.deletes() == 0 {
+        return Vec::new();
+    }
+    // A row that cannot be read may exist.
+    let size =
+        |key: &[u8]| stored.get(key).map_or(Some(0), |value| value.map(|value| (key.len() + value.len()) as u64));
+    memtable.last_versions().filter(|(_, value)| value.is_none()).map(|(key, _)| size(&key)).collect()
+}
