@@ -236,7 +236,7 @@ config_keys! {
     mapreduce_inputs_max: usize = 10_000_000,
         "Inputs that a MapReduce job may have, listed ones included.";
     mapreduce_memory_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory that the results between the phases of one MapReduce job may take, in bytes.";
+        "Memory that the results between the phases of one MapReduce job may take, in bytes. The inputs and arguments of all large jobs share as much.";
     mapreduce_terms_max: usize = 2_000_000,
         "Values that one MapReduce job may consist of, and one batch of results of a JavaScript function.";
     mapreduce_depth_max: usize = 64,
@@ -288,7 +288,7 @@ config_keys! {
     durability: Durability = Durability::Fsync,
         "When a write is answered: \"fsync\", once it is on disk; \"relaxed:MS\", at once, so that a power failure may take the writes of the last MS milliseconds.";
     store_memory_bytes_max: u64 = 0,
-        "Memory that the store may take for new rows, cached blocks, filters and indexes, in bytes. 0 means a quarter of the machine's memory, or of its control group's limit.";
+        "Memory that the store may take for new rows, cached blocks, filters and indexes, in bytes. 0 means a quarter of the machine's memory, or of the limit of its control group or of ulimit -d.";
     cache_size_bytes: u64 = 0,
         "The part of store_memory_bytes_max that caches blocks read from disk, in bytes. 0 means what the other parts leave.";
     log: String = "info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,scylla=warn,scylla::client::session_builder=error,scylla::cluster::metadata=off".to_owned(),
