@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use super::log::{FrameBuilder, FrameLimits};
 use super::log_entry::{self, LogEntry};
+use super::long_keys::LongKeys;
 use super::merge_signal::MergeSignal;
 use super::objects::change;
 use super::objects::read::{Found, StoredObject};
@@ -67,6 +68,7 @@ pub(super) struct Commits {
     /// When the log has grown by this many bytes, the memtable is flushed, even if it is small.
     log_unflushed_bytes_max: u64,
     pub(super) frame_limits: FrameLimits,
+    pub(super) long_keys: LongKeys,
     queue: CachePadded<Mutex<Queue>>,
     pub(super) wake_committer: Condvar,
     pub(super) wake_flusher: Condvar,
@@ -187,6 +189,7 @@ impl Commits {
             unflushed_size_bytes_max,
             log_unflushed_bytes_max,
             frame_limits: FrameLimits::default(),
+            long_keys: LongKeys::unlimited(),
             queue: CachePadded::new(Mutex::new(queue)),
             wake_committer: Condvar::new(),
             wake_flusher: Condvar::new(),
@@ -260,6 +263,7 @@ impl Commits {
         let base = self.find(found, &mut entry)?;
         let encoded = self.encode(&entry)?;
         let prepared = self.prepare(base, &entry)?;
+        self.long_keys.check(&self.tree, &prepared.changes)?;
         self.apply(&mut entry, encoded, prepared)
     }
 
@@ -528,6 +532,7 @@ impl Commits {
     pub(super) fn tables_changed(&self) {
         let runs = self.tree.new_runs();
         self.update_pace(runs);
+        self.long_keys.update(&self.tree);
         let queue = self.queue();
         self.merges_are_behind.store(runs >= RUNS_MAX, Ordering::Relaxed);
         self.update_budget(&queue, &self.tree.memory_use(&queue.active));

@@ -29,6 +29,7 @@ mod gathering;
 mod idleness;
 mod log;
 mod log_entry;
+mod long_keys;
 mod merge_signal;
 mod merger;
 mod pace;

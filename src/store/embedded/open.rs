@@ -29,6 +29,8 @@ use crate::telemetry::task::ThreadPool;
 
 /// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
 const LOG_KEPT_FILES: u64 = 32;
+/// [Long keys](super::long_keys) are refused once the indexes take this part of the store's memory.
+const INDEXES_PART: u64 = 8;
 
 impl EmbeddedStore {
     /// Opens a data directory, or makes a new one. This replays the commit log, and then makes a new log. If the
@@ -84,12 +86,7 @@ impl EmbeddedStore {
             }
             Err(error) => return Err(failed(&dir, &error)),
         };
-        let shares = MemoryShares {
-            unflushed_bytes: options.unflushed_size_bytes_max as u64,
-            cache_bytes: options.cache_size_bytes,
-            recent_bytes: options.recent_size_bytes_max as u64,
-            rest_bytes: options.rest_size_bytes,
-        };
+        let shares = shares_of(&options);
         let readers = ThreadPool::new("reader", shares.readers()).map_err(thread_error)?;
         Ok(Self {
             dir,
@@ -141,10 +138,20 @@ fn write_error(what: &str, error: &io::Error) -> StoreError {
     StoreError::Failed { kind: FailureKind::of(error), reason: format!("{what}: {error}") }
 }
 
+fn shares_of(options: &EmbeddedOptions) -> MemoryShares {
+    MemoryShares {
+        unflushed_bytes: options.unflushed_size_bytes_max as u64,
+        cache_bytes: options.cache_size_bytes,
+        recent_bytes: options.recent_size_bytes_max as u64,
+        rest_bytes: options.rest_size_bytes,
+    }
+}
+
 /// The commits that continue after `position`.
 fn new_commits(tree: Tree, options: &EmbeddedOptions, position: LogPosition) -> Result<Commits, StoreError> {
     let log_kept_bytes = LOG_KEPT_FILES * options.log_file_size_bytes;
-    let commits = Commits::new(tree, options.rows, options.unflushed_size_bytes_max, log_kept_bytes, position)?;
+    let mut commits = Commits::new(tree, options.rows, options.unflushed_size_bytes_max, log_kept_bytes, position)?;
+    commits.long_keys.index_bytes_max = shares_of(options).all_bytes() / INDEXES_PART;
     Ok(match options.durability {
         Durability::Relaxed(_) => commits.answering_before_sync(),
         Durability::Fsync | Durability::NoneForBenches => commits,

@@ -1,5 +1,6 @@
 //! Deleted data gives its space back, and scans do not step over it for ever.
 
+use super::super::log_entry::LogEntry;
 use super::super::reclaim::{Reclaim, Reclaimer};
 use super::model::{Item, MIB, Model, wait_until};
 
@@ -61,4 +62,24 @@ fn an_idle_store_drops_deleted_rows_that_never_reached_the_tables() {
     (0..300).for_each(|number| model.delete(Item::Object(number)));
     wait_until(|| model.tree().active().deletes() == 0);
     model.compare();
+}
+
+#[test]
+fn new_long_keys_are_refused_while_they_take_too_much_memory_and_deletes_make_room() {
+    let mut model = Model::new(1);
+    let options = &mut model.options;
+    (options.cache_size_bytes, options.recent_size_bytes_max, options.rest_size_bytes) = (0, 0, 0);
+    options.unflushed_size_bytes_max = 8 * MIB;
+    model.start().unwrap();
+    let commits = &model.store().commits;
+    let write = |number: usize, key_bytes: usize, value: Option<&'static str>| {
+        commits.write(LogEntry::Record(format!("{number:<key_bytes$}").into(), value.map(Into::into)))
+    };
+    (0..200).for_each(|number| assert!(write(number, 7000, Some("v")).is_ok()));
+    model.compact().unwrap();
+    assert!(write(200, 7000, Some("v")).unwrap_err().to_string().contains("raise store_memory_bytes_max"));
+    assert!(write(200, 1000, Some("v")).is_ok() && write(0, 7000, Some("changed")).is_ok());
+    (0..100).for_each(|number| assert!(write(number, 7000, None).is_ok()));
+    model.compact().unwrap();
+    assert!(write(200, 7000, Some("v")).is_ok());
 }

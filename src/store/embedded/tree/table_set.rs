@@ -84,6 +84,11 @@ impl TableSet {
         self.tables().map(|table| table.metadata.item_count).sum()
     }
 
+    /// The size of the upper parts of the indexes, which stay in memory, in bytes.
+    pub(crate) fn pinned_index_bytes(&self) -> u64 {
+        self.tables().map(|table| table.pinned_block_index_size() as u64).sum()
+    }
+
     /// The number of marks of deleted rows.
     pub(super) fn delete_marks(&self) -> u64 {
         self.tables().map(|table| table.metadata.tombstone_count).sum()
