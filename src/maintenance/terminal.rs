@@ -20,8 +20,10 @@ impl Terminal {
 
 impl Observer for Terminal {
     fn begin(&self, step: &'static str, total: u64) {
-        self.0.set_position(0);
-        self.0.set_length(total);
+        self.0.update(|bar| {
+            bar.set_len(total);
+            bar.set_pos(0);
+        });
         self.0.set_message(step);
     }
 

@@ -20,6 +20,8 @@ const FORMATS_MIGRATED: [&str; 2] = ["ombak 1\n", "ombak 2\n"];
 
 /// The directory of the tables in a data directory.
 pub(super) const TABLES_DIR: &str = "rows";
+/// The complete result of a repair, until it replaces the tables.
+pub(super) const REPAIRED_DIR: &str = "repair";
 /// The directory of the commit log.
 pub(super) const LOG_DIR: &str = "log";
 
@@ -182,6 +184,16 @@ pub(super) fn read_format(dir: &Path) -> Result<Format, OpenError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Format::None,
         Err(error) => return Err(OpenError::Io { dir: dir.to_owned(), error }),
     })
+}
+
+/// # Errors
+/// When a repair has moved the old tables aside, and the new ones are not in their place yet.
+pub(super) fn refuse_half_repaired(dir: &Path) -> Result<(), OpenError> {
+    if dir.join(REPAIRED_DIR).join(TABLES_DIR).is_dir() && dir.join(TABLES_DIR).try_exists().is_ok_and(|is| !is) {
+        let reason = format!("{TABLES_DIR} is missing, because a repair was cut off: run `ombak repair` again");
+        return Err(OpenError::Failed { dir: dir.to_owned(), reason });
+    }
+    Ok(())
 }
 
 /// Whether a directory has files but no format.

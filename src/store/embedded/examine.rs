@@ -55,7 +55,7 @@ pub(super) fn examine(options: &EmbeddedOptions, tables_dir: &Path, is_migrated:
     };
     let tables = TreeView::of_tables(tables);
     let damaged = |error| OpenError::Damaged { dir: dir.clone(), error };
-    for needed in [row_key::records(), row_key::all_map_numbers()] {
+    for needed in [row_key::records(), row_key::all_deferred(), row_key::all_map_numbers()] {
         tables.scan(Range::prefix(needed), &mut |_, _| Ok(ControlFlow::Continue(()))).map_err(damaged)?;
     }
     metadata::clock_bound(&tables).map_err(damaged)?;

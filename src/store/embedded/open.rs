@@ -46,6 +46,7 @@ impl EmbeddedStore {
     pub(crate) fn open_for(options: EmbeddedOptions, partitions: Option<Partitions>) -> Result<Self, OpenError> {
         let dir = options.dir.clone();
         let claim = directory::claim(&dir, &*options.log_disk)?;
+        directory::refuse_half_repaired(&dir)?;
         let is_migrated = bring_to_format(&options, claim.format, partitions)?;
         let tables_dir = dir.join(TABLES_DIR);
         let Examined { actor: known_actor, held, recovered, .. } = examine(&options, &tables_dir, is_migrated)?;

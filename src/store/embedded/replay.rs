@@ -1,7 +1,10 @@
 //! The replay: at a start, it applies the entries of the log that the tables lack.
 //!
-//! If a row that an entry needs is damaged, the entry is left out. Its object is marked as damaged, and every read of
-//! it fails. All other entries are applied.
+//! If a write needs a damaged block, it is *deferred*: it is kept in a row of its own, and every read of its object or
+//! Atomix key fails. Each start tries it again, and so does a repair. So it is made once the table is sound.
+//!
+//! If a row has its checksum but does not decode, no later try can help. The write is left out, and its object is
+//! marked as damaged. All other entries are applied.
 
 use std::sync::Arc;
 
@@ -16,17 +19,19 @@ use super::tree::batch::Batch;
 use super::tree::changes::{ChangedRows, Changes};
 use super::tree::memtable::Memtable;
 use super::tree::merges::NEW_RUNS_MERGED;
-use super::tree::view::View;
+use super::tree::view::{Range, View};
 use super::{maps, metadata, prepare, row_key, row_value};
+use crate::domain::atomix::{MapKey, Numbers};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
+use crate::store::maps::MapDelta;
 
 /// The result of a replay.
 #[derive(Debug)]
 pub(super) struct Replayed {
     /// The position of the last entry.
     pub(super) last: LogPosition,
-    /// The number of writes that were left out. Each is a write to one object, or to one key of a map.
+    /// The number of writes that were deferred or left out. Each is a write to one object, or to one key of a map.
     pub(super) left_out: u64,
     /// The error of a flush that found the disk full. The rows are in memory then, and the log is still needed.
     pub(super) disk_full: Option<StoreError>,
@@ -46,8 +51,14 @@ pub(super) fn replay(
 ) -> Result<Replayed, LogError> {
     let mut replayed = Replayed { last: held, left_out: 0, disk_full: None };
     let mut active = tree.active();
+    let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
-        let changes = change(tree, &LogEntry::decode(entry)?, position, limits, &mut replayed.left_out)?;
+        let (mut changes, deferred) = change(tree, LogEntry::decode(entry)?, position, limits, &mut replayed.left_out)?;
+        for (part, entry) in (0..).zip(deferred) {
+            let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());
+            entry.encode(&mut encoded)?;
+            changes.rows.insert(key.row.clone(), Some(row_value::encode_record(&key, &encoded)));
+        }
         tree.write(&active, changes, position);
         replayed.last = position;
         let memory_use = tree.memory_use(&active);
@@ -56,12 +67,15 @@ pub(super) fn replay(
         }
     }
     // After a clean stop, there are no entries.
-    if replayed.last > held {
+    if replayed.last > held || is_any_made {
         replayed.flush(tree, &mut active, true)?;
     }
     if replayed.left_out > 0 {
         let left_out = replayed.left_out;
-        tracing::error!(left_out, "acknowledged writes could not be made again, since rows are damaged");
+        tracing::error!(
+            left_out,
+            "acknowledged writes could not be made again, since rows are damaged: see `ombak repair --help`"
+        );
     }
     Ok(replayed)
 }
@@ -104,36 +118,71 @@ pub(super) fn merge_if_behind(tree: &Tree) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The rows that an entry changes. If damage prevents the change, these rows mark the object as damaged.
+/// Tries the writes that earlier starts have deferred. Returns whether any was made.
+fn retry_deferred(tree: &Tree, held: LogPosition, limits: RowLimits, left_out: &mut u64) -> Result<bool, StoreError> {
+    let (mut rows, mut is_any_made) = (tree.view().iter(Range::prefix(row_key::all_deferred())), false);
+    while let Some((row, value)) = rows.next()? {
+        let entry = LogEntry::decode(row_value::content(value)?)?;
+        let (mut changes, deferred) = change(tree, entry, held, limits, left_out)?;
+        if deferred.is_empty() {
+            changes.rows.insert(row, None);
+            tree.write(&tree.active(), changes, held);
+            is_any_made = true;
+        }
+    }
+    Ok(is_any_made)
+}
+
+/// The rows that an entry changes, and the parts of it that must be deferred.
 fn change(
     tree: &Tree,
-    entry: &LogEntry,
+    entry: LogEntry,
     position: LogPosition,
     limits: RowLimits,
     left_out: &mut u64,
-) -> Result<Changes, StoreError> {
+) -> Result<(Changes, Vec<LogEntry>), StoreError> {
     let mut batch = Batch::new(tree.view());
-    if let LogEntry::Map(delta) = entry {
+    let has_damaged_block = || !tree.stored().damaged_files().is_empty();
+    if let LogEntry::Map(delta) = &entry {
+        let mut deferred = Vec::new();
         maps::change::apply_but(&mut batch, delta, &mut |key, damage| {
             *left_out += 1;
-            tracing::error!(?key, position = position.0, error = %damage, "a write to a key of a map is left out");
+            if has_damaged_block() {
+                deferred.extend(writes_of_key(delta, key));
+                tree.mark_outdated(row_key::map_entry(delta.partition, key).row, damage);
+            } else {
+                tracing::error!(?key, position = position.0, error = %damage, "a write to a key of a map is left out");
+            }
             Ok(())
         })?;
-        return Ok(batch.into_prepared().changes);
+        return Ok((batch.into_prepared().changes, deferred));
     }
-    match (prepare::add_to(&mut batch, entry, None, limits), entry) {
-        (Ok(()), _) => Ok(batch.into_prepared().changes),
+    match (prepare::add_to(&mut batch, &entry, None, limits), &entry) {
+        (Ok(()), _) => Ok((batch.into_prepared().changes, Vec::new())),
         (Err(damage @ StoreError::Damaged { .. }), LogEntry::Delta(name, _)) => {
             *left_out += 1;
-            let (key, view) = (row_key::name(name), tree.view());
-            let (after, row) = (row_value::lacking(&view, &key), key.row);
+            let row = row_key::name(name).row;
+            if has_damaged_block() {
+                tree.mark_outdated(row, damage);
+                return Ok((Changes::default(), vec![entry]));
+            }
+            let before = tree.view().get(&row)?;
+            let after = row_value::encode_lacking(before.as_ref());
             // There is one line in the server's log for each object.
-            if view.get(&row).ok().flatten().as_ref() != Some(&after) {
+            if before.as_ref() != Some(&after) {
                 let position = position.0;
                 tracing::error!(?name, position, error = %damage, "an object is damaged since a write to it is left out");
             }
-            Ok(ChangedRows::from([(row, Some::<Bytes>(after))]).into())
+            Ok((ChangedRows::from([(row, Some::<Bytes>(after))]).into(), Vec::new()))
         }
         (Err(error), _) => Err(error),
     }
+}
+
+/// The writes of a delta to one key, each as an entry of its own.
+fn writes_of_key<'a>(delta: &'a MapDelta, key: &'a MapKey) -> impl Iterator<Item = LogEntry> {
+    delta.positioned().filter(move |(_, written, _)| *written == key).map(|(position, key, entry)| {
+        let (numbers, entries) = (Numbers { position, ..delta.numbers }, vec![(key.clone(), entry.clone())]);
+        LogEntry::Map(MapDelta { numbers, entries, forgotten: Vec::new(), ..*delta })
+    })
 }

@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | `m` | a record's name | the record |
 //! | `o` | `actor`, `clock`, `position`, `log`, `garbage` | what the store notes [of itself](super::metadata) |
+//! | `o` | `deferred`, log position, number | a write that the [replay](super::replay) could not make yet |
 //! | `n` | type, bucket, key | the object's [`Header`](super::objects::header::Header) |
 //! | `s` | object id, slot | one sibling, which the header lists |
 //! | `c` | data type id, path, element, actor | one cell, or a floor |
@@ -158,6 +159,16 @@ pub(super) fn own_log() -> RowKey {
 /// The key of the estimate of garbage in the tables.
 pub(super) fn own_garbage() -> RowKey {
     RowKey::of([&[OWN], &b"garbage"[..]].concat())
+}
+
+/// The prefix of the deferred writes.
+pub(super) fn all_deferred() -> &'static [u8] {
+    b"odeferred"
+}
+
+/// The key of a deferred write. It is a part of the entry at a position of the log.
+pub(super) fn deferred(position: u64, part: u64) -> RowKey {
+    RowKey::of([all_deferred(), &position.to_be_bytes(), &part.to_be_bytes()].concat())
 }
 
 /// The prefix of the store's metadata.

@@ -16,7 +16,7 @@ use crate::store::encoding::payload::{encode_payload, payload_bytes};
 const VERSION: u8 = 1;
 /// The key of the row was cut. The whole key follows, and then the value.
 const VERSION_WITH_KEY: u8 = 2;
-/// The row is the header of an object or the entry of a map, and a replay has left out a write to it. The former value follows.
+/// The row is the header of an object, and a replay has left out a write to this object. The former value follows.
 const VERSION_LACKING: u8 = 3;
 
 /// Begins a value with its version, and with the whole key if it was cut.
@@ -75,19 +75,12 @@ const LACKING: &str = "an acknowledged write could not be made again";
 
 /// The header of an object after a replay has left out a write to it. Every read of it fails. The former value stays
 /// after the version.
-fn encode_lacking(before: Option<&Bytes>) -> Bytes {
+pub(super) fn encode_lacking(before: Option<&Bytes>) -> Bytes {
     let before = before.map(|row| &row[..]).unwrap_or_default();
     if before.first() == Some(&VERSION_LACKING) {
         return Bytes::copy_from_slice(before);
     }
     [&[VERSION_LACKING], before].concat().into()
-}
-
-/// The new value of a row after a replay has left out a write to it. If the former one cannot be read, only the key
-/// stays.
-pub(super) fn lacking(view: &dyn View, key: &RowKey) -> Bytes {
-    let before = view.get(&key.row).ok().flatten();
-    encode_lacking(Some(&before.unwrap_or_else(|| begin(Some(key), 0).freeze())))
 }
 
 /// The former value, if this one says that a write was left out.

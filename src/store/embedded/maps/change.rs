@@ -6,8 +6,8 @@ use super::codec::{StoredEntry, encode_pointer, encode_state};
 use super::read::{stored_entry, stored_state};
 use crate::domain::atomix::{MapEntry, MapKey, Partition};
 use crate::receipt::StoreError;
+use crate::store::embedded::row_key;
 use crate::store::embedded::tree::batch::Batch;
-use crate::store::embedded::{row_key, row_value};
 use crate::store::maps::{MapDelta, PartitionState};
 
 /// Adds the rows of a delta to the batch. An entry that is already stored, or was replaced, changes nothing. So the
@@ -19,8 +19,7 @@ pub(crate) fn apply(batch: &mut Batch, delta: &MapDelta) -> Result<(), StoreErro
     apply_but(batch, delta, &mut |_, damage| Err(damage))
 }
 
-/// The same, but if the row of a key is damaged, this calls `leave_out`. If that returns no error, the key is left out,
-/// and every later read of it fails.
+/// The same, but if the row of a key is damaged, this calls `leave_out`. If that returns no error, the key is left out.
 ///
 /// # Errors
 /// The errors of `leave_out`, and when another row cannot be read. The batch must not be used then.
@@ -37,8 +36,6 @@ pub(crate) fn apply_but(
         let before = match stored_entry(batch, &row.row) {
             Err(damage @ StoreError::Damaged { .. }) => {
                 leave_out(key, damage)?;
-                let lacking = row_value::lacking(batch, &row);
-                batch.put(row.row, lacking);
                 continue;
             }
             before => before?,

@@ -9,6 +9,7 @@ use super::header::Header;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
+use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{row_key, row_value};
 
@@ -17,12 +18,14 @@ use crate::store::embedded::{row_key, row_value};
 /// # Errors
 /// When a row cannot be read.
 pub(crate) fn postings(
-    view: &dyn View,
+    view: &TreeView,
     bucket: &BucketName,
     range: &IndexRange,
     after: Option<&Posting>,
     limit: usize,
 ) -> Result<Vec<Posting>, StoreError> {
+    // A deferred write may change any index entry of its object.
+    view.outdated().check_all(row_key::scan_prefix(&row_key::bucket(bucket)))?;
     let mut found = Ordered::new(limit);
     let Some(bounds) = PostingBounds::new(bucket, range, after) else { return Ok(Vec::new()) };
     if limit == 0 {

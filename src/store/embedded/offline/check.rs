@@ -27,6 +27,7 @@ pub(crate) fn check(
     observer: &dyn Observer,
 ) -> Result<bool, OpenError> {
     let _lock = directory::lock_shared(&options.dir)?;
+    directory::refuse_half_repaired(&options.dir)?;
     let (tables, faults) = check_files(options, observer)?;
     if faults.is_empty() {
         return check_rows(&options.dir, &tables, partitions, observer);

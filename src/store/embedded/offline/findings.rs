@@ -33,7 +33,7 @@ pub(super) fn subject(row: &Bytes, value: &Bytes) -> Option<String> {
 /// What may have been in a range of rows, with a line for each kind.
 pub(super) fn subjects_in(range: &Range) -> impl Iterator<Item = String> {
     named_rows().into_iter().filter(|(prefix, _)| range.meets(prefix)).map(|(prefix, kind)| {
-        let name_of = |bound| bound_key(bound).filter(|key| key.starts_with(prefix)).map(name);
+        let name_of = |bound| bound_key(bound).filter(|key| key.starts_with(prefix)).map(place);
         match (name_of(&range.start), name_of(&range.end)) {
             (Some(start), Some(end)) => format!("{kind}s between {start} and {end}"),
             (Some(start), None) => format!("{kind}s from {start} on"),
@@ -41,6 +41,16 @@ pub(super) fn subjects_in(range: &Range) -> impl Iterator<Item = String> {
             (None, None) => format!("{kind}s of any name"),
         }
     })
+}
+
+/// The name at an end of a range. Atomix keys are in the order of their partitions first.
+fn place(key: &[u8]) -> String {
+    match row_key::parse_map_partition(key) {
+        Ok(partition) if key.starts_with(row_key::all_map_entries()) => {
+            format!("{} in partition {}", name(key), partition.number())
+        }
+        _ => name(key),
+    }
 }
 
 /// The name in the whole key of a row.

@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use crate::domain::atomix::Partitions;
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
 use crate::store::SECURITY_RECORD;
-use crate::store::embedded::directory::{self, LOG_DIR, OpenError, TABLES_DIR, remove_dir};
+use crate::store::embedded::directory::{self, LOG_DIR, OpenError, REPAIRED_DIR, TABLES_DIR, remove_dir};
 use crate::store::embedded::examine::whole_log;
 use crate::store::embedded::log::{self, ExpectedLog, LogError};
 use crate::store::embedded::maps::codec::encode_state;
@@ -35,9 +36,8 @@ use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::View;
 use crate::store::embedded::{maps, row_key, row_value, unsecured};
 
-// The new tables and the report: while they are written, and once they are complete.
+/// The new tables and the report, while they are written.
 const UNFINISHED_DIR: &str = "repair.new";
-const FINISHED_DIR: &str = "repair";
 /// The old files, in a numbered directory for each repair.
 const ASIDE_DIR: &str = "damaged";
 const REPORT: &str = "REPORT";
@@ -73,8 +73,8 @@ pub(crate) fn repair(
     let io = |error| OpenError::Io { dir: dir.clone(), error };
     current_format(dir)?;
     let lock = directory::lock(dir)?;
-    let (unfinished, finished) = (dir.join(UNFINISHED_DIR), dir.join(FINISHED_DIR));
-    if finished.join(TABLES_DIR).is_dir() && !dir.join(TABLES_DIR).try_exists().map_err(io)? {
+    let (unfinished, finished) = (dir.join(UNFINISHED_DIR), dir.join(REPAIRED_DIR));
+    if directory::refuse_half_repaired(dir).is_err() {
         return install(dir).map(Repaired::Done).map_err(io);
     }
     // The rename comes first, so that a part of the tables is never taken for all.
@@ -118,12 +118,19 @@ fn rebuild(
         report.found("the list of tables is lost, so all tables are used: deleted data may be back, and a missing table would go unnoticed");
     }
     salvage.gaps().flat_map(subjects_in).for_each(|subjects| report.found(&format!("may be lost: {subjects}")));
+    for (path, range) in &salvage.altered {
+        let path = path.display();
+        subjects_in(range)
+            .for_each(|subjects| report.found(&format!("may be older, if {path} is from another copy: {subjects}")));
+    }
     let tables = Tables::open(&store.dir.join(UNFINISHED_DIR).join(TABLES_DIR), store.cache_size_bytes)?;
     report.begin("copying rows", old.versions());
     let latest = copy_rows(&salvage, &tables, report)?;
     let is_certain = |row: &Bytes| latest.contains(row) || !salvage.may_lack(row);
     let tree = Tree::new(tables, 0, lock);
+    let copied = tree.view_of_tables();
     let (position, is_log_whole) = replay_log(store, &tree, is_certain)?;
+    report_partial(&salvage, &copied, &tree.view(), report)?;
     if !is_log_whole {
         report.found("may be lost or older: all that was written last, since the commit log is incomplete");
     }
@@ -147,7 +154,8 @@ fn rebuild(
     let security = row_key::record(SECURITY_RECORD);
     let record = tree.view().get(&security.row)?.map(row_value::content).transpose()?;
     let is_unsecured = record.is_none() && unsecured::is_marked(&store.dir);
-    let is_latest = old.is_listed && is_log_whole && is_certain(&security.row);
+    let is_altered = salvage.altered.iter().any(|(_, range)| range.meets(&security.row));
+    let is_latest = old.is_listed && !is_altered && is_log_whole && is_certain(&security.row);
     if !is_unsecured && !is_latest {
         let locked = row_value::encode_record(&security, &(options.lock_out)(record.as_deref()));
         mend(security.row, Some(locked))?;
@@ -181,6 +189,23 @@ fn copy_rows(salvage: &Salvage, tables: &Tables, report: &dyn Observer) -> Resul
     Ok(latest)
 }
 
+/// Names the objects that the log has made anew, although they may have had content in a gap.
+fn report_partial(
+    salvage: &Salvage,
+    copied: &dyn View,
+    replayed: &dyn View,
+    report: &dyn Observer,
+) -> Result<(), StoreError> {
+    salvage.gaps().filter(|gap| gap.meets(row_key::names())).try_for_each(|gap| {
+        replayed.scan(gap.clone(), &mut |row, value| {
+            if row.starts_with(row_key::names()) && copied.get(&row)?.is_none() && salvage.may_lack(&row) {
+                report.found(&format!("may be incomplete or older: {}", subject(&row, &value).unwrap_or_default()));
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+    })
+}
+
 /// Replays as much of the log as can be read. Returns the last position, and whether no entry is missing.
 fn replay_log(
     store: &EmbeddedOptions,
@@ -203,7 +228,7 @@ fn replay_log(
 
 /// Moves the old files aside, and the new tables into their place. Returns the directory with the old files.
 fn install(dir: &Path) -> io::Result<PathBuf> {
-    let finished = dir.join(FINISHED_DIR);
+    let finished = dir.join(REPAIRED_DIR);
     let numbered = |number: u64| dir.join(ASIDE_DIR).join(number.to_string());
     let free = (1..u64::MAX).find(|&number| !numbered(number).exists()).unwrap_or_default();
     let is_resumed = !finished.join(REPORT).exists();

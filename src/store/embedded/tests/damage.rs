@@ -83,7 +83,7 @@ fn is_listed(item: Item, findings: &[String]) -> bool {
         ("up", end) => *name <= *end.trim_start_matches("to "),
         _ => range == "of any name",
     };
-    findings.iter().any(|line| {
+    findings.iter().map(|line| line.replace(" in partition 1", "")).any(|line| {
         line.ends_with(&format!(": {kind} {name}"))
             || line.strip_prefix(&format!("may be lost: {kind}s ")).is_some_and(has)
             || line.contains("the commit log is incomplete")
@@ -217,7 +217,7 @@ fn a_repair_that_was_cut_off_is_not_served_and_the_next_one_finishes_it() {
     model.repair();
     fs::create_dir(dir.join("repair")).unwrap();
     fs::rename(dir.join("rows"), dir.join("repair/rows")).unwrap();
-    assert!(model.start().unwrap_err().contains("rows is missing"));
+    assert!(model.start().unwrap_err().contains("a repair was cut off"));
     assert_eq!(assert_repaired(&mut model), 0);
     let repaired = files(&dir);
     assert!(model.repair().is_empty() && files(&dir) == repaired, "a sound directory stays as it is");
@@ -282,4 +282,68 @@ fn a_directory_whose_maps_have_other_partitions_is_not_converted() {
     let before = files(dir);
     assert!(open(2).is_err_and(|error| error.to_string().contains("map_partitions = 1")) && files(dir) == before);
     assert!(open(1).is_ok());
+}
+
+#[test]
+fn writes_that_a_damaged_block_holds_up_are_made_once_the_table_is_restored_or_repaired() {
+    let mut model = Model::new(1);
+    model.start().unwrap();
+    let items = [Item::Object(50), Item::Set(50), Item::Atomix(50)];
+    for number in 0..100 {
+        [Item::Object(number), Item::Atomix(number)].into_iter().for_each(|item| model.put(item, 300));
+        model.put(Item::Set(number), 5);
+    }
+    model.flush();
+    let old_values = items.map(|item| {
+        model.expected[&item].iter().find(|value| value.len() > 12 || !value.contains(&0)).unwrap().clone()
+    });
+    items.repeat(2).into_iter().for_each(|item| model.put(item, 20));
+    model.kill();
+    let dir = model.options.dir.clone();
+    let table = dir.join("rows/tables/2");
+    let sound = fs::read(&table).unwrap();
+    let mut damaged = sound.clone();
+    old_values
+        .iter()
+        .for_each(|value| damaged[sound.windows(value.len()).position(|bytes| bytes == value).unwrap()] ^= 1);
+    fs::write(&table, damaged).unwrap();
+    for end in [Model::kill, Model::stop] {
+        model.start().unwrap();
+        assert_eq!((model.store().writes_left_out(), model.tree().stored().damaged_files().len()), (6, 1));
+        assert!(items.iter().all(|&item| model.read(item).is_err()) && model.postings().is_err());
+        [Item::Object(0), Item::Atomix(0)].into_iter().for_each(|item| model.put(item, 1));
+        end(&mut model);
+    }
+    let deferring = files(&dir);
+    fs::write(&table, sound).unwrap();
+    for _ in 0..2 {
+        assert_eq!(model.check(), [""; 0]);
+        model.start().unwrap();
+        model.compare();
+        model.kill();
+    }
+    lay_out(&dir, &deferring);
+    assert!(model.repair().contains(&r#"may be incomplete or older: object "default/sets" "000050""#.to_owned()));
+    model.start().unwrap();
+    assert_eq!(items.map(|item| model.read(item).unwrap() == model.expected[&item]), [true, false, true]);
+}
+
+#[test]
+fn a_wrong_byte_in_the_name_of_the_list_and_a_table_of_another_copy_are_named() {
+    let [mut model, other] = [1, 2].map(|seed| {
+        let mut model = Model::new(seed);
+        model.start().unwrap();
+        model.put(Item::Object(0), 10);
+        model.stop();
+        model
+    });
+    let current = model.options.dir.join("rows/current");
+    let sound = fs::read(&current).unwrap();
+    for at in 0..sound.len() {
+        fs::write(&current, [&sound[..at], &[sound[at] ^ 1], &sound[at + 1..]].concat()).unwrap();
+        assert!(model.start().unwrap_err().contains("current"), "{at}");
+    }
+    fs::write(&current, sound).unwrap();
+    fs::copy(other.options.dir.join("rows/tables/2"), model.options.dir.join("rows/tables/2")).unwrap();
+    assert!(model.repair().concat().contains("rows/tables/2 is from another copy: objects"));
 }

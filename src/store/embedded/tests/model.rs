@@ -14,7 +14,7 @@ use super::super::{EmbeddedOptions, EmbeddedStore};
 use super::*;
 use crate::domain::atomix::PageLimits;
 use crate::domain::content::Content;
-use crate::domain::index::{IndexRange, Term};
+use crate::domain::index::{IndexRange, Posting, Term};
 
 pub(super) const MIB: usize = 1024 * 1024;
 
@@ -277,6 +277,12 @@ impl Model {
         })
     }
 
+    pub(super) fn postings(&self) -> Result<Vec<Posting>, StoreError> {
+        let all =
+            IndexRange::Terms { index: "i_bin".into(), from: Term::Binary("0".into()), to: Term::Binary("a".into()) };
+        index::postings(&self.tree().view(), &Item::Object(0).name().bucket, &all, None, usize::MAX)
+    }
+
     /// Reads every item that was ever written, the listing, the index, and the changes of the Atomix map.
     pub(super) fn compare(&self) {
         for (&item, expected) in &self.expected {
@@ -291,9 +297,7 @@ impl Model {
         let keys = listing::keys(&view, &bucket, None, usize::MAX).unwrap();
         assert_same(keys, objects().map(|(key, _)| key).collect(), "the listing");
 
-        let all =
-            IndexRange::Terms { index: "i_bin".into(), from: Term::Binary("0".into()), to: Term::Binary("a".into()) };
-        let postings = index::postings(&view, &bucket, &all, None, usize::MAX).unwrap();
+        let postings = self.postings().unwrap();
         let postings: BTreeSet<_> = postings.into_iter().map(|posting| (posting.key, posting.term)).collect();
         assert_same(
             postings,

@@ -22,6 +22,8 @@ pub(crate) enum FaultKind {
     Missing,
     #[error("is damaged or cut short")]
     Damaged,
+    #[error("does not have the checksum in the file `current` next to it: one of the two is damaged")]
+    Mismatched,
     #[error("is older than the files next to it")]
     Outdated,
     #[error("does not belong there")]

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::counts::Counters;
 use super::garbage::{DELETE_MARK_BYTES, Garbage};
 use super::memtable::{Memtable, SequenceNumber, Version};
+use super::outdated::Outdated;
 use super::recent::Recent;
 use super::table_set::{TableRows, TableSet};
 use super::view::{Range, View, Visitor};
@@ -26,6 +27,7 @@ pub(crate) struct Layers {
     pub(crate) since: SequenceNumber,
     pub(crate) counters: Arc<Counters>,
     pub(crate) garbage: Arc<Garbage>,
+    pub(crate) outdated: Arc<Outdated>,
     pub(crate) active: Arc<Memtable>,
     pub(crate) frozen: Option<Arc<Memtable>>,
     /// Memtables that were flushed. If one of them has a row, a look-up does not need the tables.
@@ -38,8 +40,8 @@ pub(crate) struct Layers {
 impl Layers {
     /// Tables without rows in memory.
     pub(super) fn over(stored: Arc<TableSet>) -> Self {
-        let (since, counters, garbage, active, recent) = Default::default();
-        Self { since, counters, garbage, active, frozen: None, recent, stored }
+        let (since, counters, garbage, outdated, active, recent) = Default::default();
+        Self { since, counters, garbage, outdated, active, frozen: None, recent, stored }
     }
 }
 
@@ -59,6 +61,10 @@ impl TreeView {
     /// The rows of tables that belong to no tree.
     pub(crate) fn of_tables(stored: TableSet) -> Self {
         Self::new(Arc::new(Layers::over(Arc::new(stored))), SequenceNumber::default())
+    }
+
+    pub(crate) fn outdated(&self) -> &Outdated {
+        &self.layers.outdated
     }
 
     pub(crate) fn garbage(&self) -> &Garbage {
@@ -101,6 +107,7 @@ impl TreeView {
 impl View for TreeView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.layers.counters.note_read();
+        self.layers.outdated.check(key)?;
         let written = self.layers.active.get(key, self.sequence);
         let frozen = || self.layers.frozen.as_ref().and_then(|frozen| frozen.get(key, self.sequence));
         if let Some(version) = written.or_else(frozen) {
@@ -197,6 +204,7 @@ impl TreeRows {
                 }
                 None => was_stored,
             };
+            self.layers.outdated.check(&first)?;
             if let Some(value) = value {
                 return Ok(Some((first, value)));
             }

@@ -15,6 +15,7 @@ pub(crate) mod layers;
 pub(crate) mod memtable;
 pub(crate) mod merge_control;
 pub(crate) mod merges;
+pub(crate) mod outdated;
 mod recent;
 pub(crate) mod rest;
 pub(crate) mod salvage;
@@ -165,8 +166,19 @@ impl Tree {
     /// The current rows of the tables alone. Even if a reader uses this view for long, it needs no memory for old rows.
     /// On disk it holds at most the current space of the tables.
     pub(crate) fn view_of_tables(&self) -> TreeView {
-        let layers = Layers { counters: self.0.counters.clone(), ..Layers::over(self.stored()) };
+        let layers = Layers {
+            counters: self.0.counters.clone(),
+            outdated: self.layers().outdated.clone(),
+            ..Layers::over(self.stored())
+        };
         TreeView::new(Arc::new(layers), SequenceNumber::default())
+    }
+
+    /// Makes all reads of a row fail with an error, for as long as the tree is open.
+    pub(crate) fn mark_outdated(&self, row: Bytes, damage: StoreError) {
+        if self.layers().outdated.check(&row).is_ok() {
+            self.begin_generation(|layers| Arc::make_mut(&mut layers.outdated).insert(row, damage));
+        }
     }
 
     /// The tables that readers see.

@@ -27,6 +27,9 @@ type Versions<'a> = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>> + '
 pub(crate) struct Salvage<'a> {
     files: &'a [TableFile],
     gaps: Vec<Gap>,
+    /// Tables with a wrong checksum whose rows can all be read, and their keys. Either the damage is in a filter or an
+    /// index, or the file is another table with the same number.
+    pub(crate) altered: Vec<(&'a Path, Range)>,
 }
 
 /// Keys among which a table has rows that cannot be read.
@@ -50,11 +53,11 @@ impl<'a> Salvage<'a> {
     /// # Errors
     /// When a read fails for another reason than damage.
     pub(crate) fn new(tables: &'a TableFiles) -> Result<Self, StoreError> {
-        let mut gaps = Vec::new();
+        let (mut gaps, mut altered) = (Vec::new(), Vec::new());
         for (at, file) in tables.files.iter().enumerate().filter(|(_, file)| !file.is_verified) {
             let Range { mut start, end } = extent(tables, at);
             let gap = |start, end| Gap { range: Range { start, end }, run: file.listed.run, table: file.table.clone() };
-            let mut is_in_gap = false;
+            let (mut is_in_gap, gaps_before) = (false, gaps.len());
             for version in versions(file) {
                 match version {
                     Ok(version) => {
@@ -67,11 +70,14 @@ impl<'a> Salvage<'a> {
                 }
             }
             gaps.extend(is_in_gap.then(|| gap(start, end)));
+            if gaps.len() == gaps_before && file.table.is_some() && tables.is_listed {
+                altered.push((file.path.as_path(), extent(tables, at)));
+            }
         }
         if tables.files.is_empty() && !tables.is_listed {
             gaps.push(Gap { range: Range::all(), run: 0, table: None });
         }
-        Ok(Self { files: &tables.files, gaps })
+        Ok(Self { files: &tables.files, gaps, altered })
     }
 
     /// The ranges in which rows may be lost.

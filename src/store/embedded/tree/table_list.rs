@@ -54,11 +54,15 @@ impl TableList {
         let (Ok(version), Ok(checksum), [0]) = (current.try_get_u64_le(), current.try_get_u128_le(), current) else {
             return Err(FileFault::new(path, FaultKind::Damaged));
         };
-        // A crash can leave the next list, but no later one.
-        if Self::newest(dir).is_some_and(|newest| newest.version > version.saturating_add(1)) {
-            return Err(FileFault::new(path, FaultKind::Outdated));
+        let newest = Self::newest(dir).map_or(version, |newest| newest.version);
+        match Self::of_version(dir, version, Some(checksum)) {
+            Err(_) if Self::of_version(dir, newest, Some(checksum)).is_ok() => {
+                Err(FileFault::new(path, FaultKind::Damaged))
+            }
+            // A crash can leave the next list, but no later one.
+            _ if newest > version.saturating_add(1) => Err(FileFault::new(path, FaultKind::Outdated)),
+            list => list,
         }
-        Self::of_version(dir, version, Some(checksum))
     }
 
     /// The newest list that is complete, whatever `current` says. Its checksum is unknown.
@@ -73,8 +77,10 @@ impl TableList {
         let path = dir.join(format!("v{version}"));
         let bytes = verify_contents(&path).and_then(|()| fs::read(&path));
         let bytes = bytes.map_err(|error| FileFault::of_read(&path, error))?;
-        let is_sound = checksum.is_none_or(|checksum| checksum == xxh3_128(&bytes));
-        let tables = decode(&bytes).filter(|_| is_sound).ok_or_else(|| FileFault::new(path, FaultKind::Damaged))?;
+        if checksum.is_some_and(|checksum| checksum != xxh3_128(&bytes)) {
+            return Err(FileFault::new(path, FaultKind::Mismatched));
+        }
+        let tables = decode(&bytes).ok_or_else(|| FileFault::new(path, FaultKind::Damaged))?;
         Ok(Self { version, tables })
     }
 }
