@@ -32,7 +32,7 @@ fn health_and_metrics_have_a_listener_of_their_own() {
 }
 
 /// The metrics that need a standby, a certificate or a cluster.
-const ABSENT: [&str; 11] = [
+const ABSENT: [&str; 12] = [
     "ombak_cassandra_clock_offset_seconds",
     "ombak_cassandra_lease_remaining_seconds",
     "ombak_cassandra_nodes",
@@ -43,6 +43,8 @@ const ABSENT: [&str; 11] = [
     "ombak_standby_acknowledged_total",
     "ombak_standby_changes_behind",
     "ombak_standby_connected",
+    // It has a value for each damaged file: see `tests/pbc/maintenance.rs`.
+    "ombak_store_damaged",
     "ombak_tls_certificate_expiration_timestamp_seconds",
 ];
 
