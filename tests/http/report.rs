@@ -31,7 +31,7 @@ fn health_and_metrics_have_a_listener_of_their_own() {
     assert_eq!(http_get(of_report, "/stats", &[]).0, 404);
 }
 
-/// The metrics that need a standby, a certificate or a cluster.
+/// The metrics that need a standby, a certificate, a cluster or damage.
 const ABSENT: [&str; 12] = [
     "ombak_cassandra_clock_offset_seconds",
     "ombak_cassandra_lease_remaining_seconds",
