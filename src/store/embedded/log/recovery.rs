@@ -117,12 +117,7 @@ struct Span {
 /// # Errors
 /// When the log is not the expected one, is not complete, or cannot be read.
 pub(crate) fn recover(dir: &Path, held: LogPosition, expected: ExpectedLog) -> Result<Recovered, LogError> {
-    let paths = match expected {
-        ExpectedLog::None => Vec::new(),
-        ExpectedLog::Any => files(dir)?,
-        // Nothing was ever written to other files.
-        ExpectedLog::Named(log) => listed_files(dir, log)?,
-    };
+    let paths = expected_files(dir, expected)?;
     let mut found = Found::default();
     for path in paths {
         let path: Arc<Path> = path.into();
@@ -153,17 +148,23 @@ pub(crate) fn recover(dir: &Path, held: LogPosition, expected: ExpectedLog) -> R
     Ok(Recovered { spans: spans.into_iter(), reading: None, behind: held })
 }
 
+/// The files that may have entries of the expected log.
+fn expected_files(dir: &Path, expected: ExpectedLog) -> Result<Vec<PathBuf>, LogError> {
+    Ok(match expected {
+        ExpectedLog::None => Vec::new(),
+        ExpectedLog::Any => files(dir)?,
+        // Nothing was ever written to other files.
+        ExpectedLog::Named(log) => listed_files(dir, log)?,
+    })
+}
+
 /// Checks that no file was cut short, which would look like the end of the log. A file that does not tell its size must
 /// have `size_bytes`.
 ///
 /// # Errors
 /// When a file is too short, or cannot be read.
 pub(crate) fn check_sizes(dir: &Path, expected: ExpectedLog, size_bytes: u64) -> Result<(), LogError> {
-    let paths = match expected {
-        ExpectedLog::None => Vec::new(),
-        ExpectedLog::Any => files(dir)?,
-        ExpectedLog::Named(log) => listed_files(dir, log)?,
-    };
+    let paths = expected_files(dir, expected)?;
     for path in &paths {
         let mut window = Window::open(path)?;
         let told = window.at(0, FILE_HEADER_BYTES + 8)?.get(FILE_HEADER_BYTES..);
