@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path as DirPath, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -520,17 +520,20 @@ async fn a_start_reads_a_log_file_that_is_larger_than_memory() {
     let log = File::options().write(true).open(crash.join("data/log/000000.log")).unwrap();
     log.set_len(4 * 1024 * 1024 * 1024).unwrap();
     // The unit is 1,024 bytes.
-    let status = Command::new("sh")
-        .args([
-            "-c",
-            "ulimit -v 3145728; exec \"$0\" --exact durability::a_start_reads_a_log_file_that_is_larger_than_memory",
-        ])
+    run_again_after("ulimit -v 3145728", SMALL_MEMORY_DIR, &crash);
+}
+
+/// Runs the calling test in a process that a script has limited, with a directory in an environment variable.
+fn run_again_after(script: &str, variable: &str, dir: &DirPath) {
+    let output = Command::new("sh")
+        .args(["-c", &format!(r#"{script}; exec "$0" --exact "$1""#)])
         .arg(std::env::current_exe().unwrap())
-        .env(SMALL_MEMORY_DIR, &crash)
-        .stdout(Stdio::null())
-        .status()
+        .arg(std::thread::current().name().expect("the thread of a test has its name"))
+        .env(variable, dir)
+        .output()
         .unwrap();
-    assert!(status.success());
+    // A run without any test succeeds too.
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains(" 1 passed;"), "{output:?}");
 }
 
 #[test]
@@ -610,17 +613,7 @@ async fn a_store_whose_write_failed_is_read_only() {
     let dir = tempfile::tempdir().unwrap();
     // No file may be larger than 16 MiB, in units of 512 bytes. The files of the log are smaller, and the first table
     // is larger. Without the signal the write reports an error.
-    let status = Command::new("sh")
-        .args([
-            "-c",
-            "trap '' XFSZ; ulimit -f 32768; exec \"$0\" --exact durability::a_store_whose_write_failed_is_read_only",
-        ])
-        .arg(std::env::current_exe().unwrap())
-        .env(SMALL_DISK_DIR, dir.path())
-        .stdout(Stdio::null())
-        .status()
-        .unwrap();
-    assert!(status.success());
+    run_again_after("trap '' XFSZ; ulimit -f 32768", SMALL_DISK_DIR, dir.path());
     // With enough disk space everything works again, and all acknowledged writes exist.
     let acknowledged: usize = fs::read_to_string(dir.path().join("acknowledged")).unwrap().parse().unwrap();
     assert!(acknowledged > 10);
