@@ -105,7 +105,7 @@ done
 stop_server
 
 # This server needs a user and a certificate, because clients send passwords only over TLS.
-"$root/tests/security/make_certs.sh" "$work/certs" >/dev/null
+"$root/tests/suites/security/make_certs.sh" "$work/certs" >/dev/null
 export OMBAK_TLS_CERTIFICATE_FILE=$work/certs/server.pem OMBAK_TLS_KEY_FILE=$work/certs/server-key.pem OMBAK_HTTPS_LISTEN=127.0.0.1:0
 start_server "$work/secure"
 security() { "$OMBAK" --data-dir "$work/secure/data" security "$@" >/dev/null; }

@@ -4,7 +4,7 @@
 //! - `OMBAK_BENCH_SECONDS`: the time of each run (default: 5)
 //! - `OMBAK_BENCH_CLIENTS`: the number of clients, each with its own connection (default: 64)
 
-#[path = "../tests/grpc/client.rs"]
+#[path = "../tests/support/grpc_client.rs"]
 #[allow(dead_code, reason = "the bench uses its part")]
 mod client;
 #[path = "../tests/support/mod.rs"]

@@ -5,7 +5,7 @@ import json
 import pathlib
 import sys
 
-conversations = pathlib.Path(__file__).parents[1] / "tests" / "http"
+conversations = pathlib.Path(__file__).parents[1] / "tests" / "suites" / "http"
 sys.path.insert(0, str(conversations))
 from replay import content, written  # noqa: E402
 

@@ -19,13 +19,13 @@ recorder=
 stop_recorder() { [ -z "$recorder" ] || kill "$recorder" 2>/dev/null || true; recorder=; }
 trap 'stop_recorder; kill_server; rm -rf "$work"' EXIT
 start_server "$work"
-"$root/tests/clients/setup-types.sh" "$OMBAK" "$work/data"
+"$root/tests/suites/clients/setup-types.sh" "$OMBAK" "$work/data"
 python3 "$here/record.py" "$PORT" "$out" >"$work/port" &
 recorder=$!
 until [ -s "$work/port" ]; do kill -0 "$recorder"; sleep 0.05; done
 # Only the conversations matter here. The transcripts' own run checks the answers.
-"$VENV/bin/python" "$root/tests/transcripts/replay.py" 127.0.0.1 "$(cat "$work/port")" "$root/proto" \
-    "$root"/tests/transcripts/*.jsonl >"$work/replayed" 2>&1 || true
+"$VENV/bin/python" "$root/tests/suites/transcripts/replay.py" 127.0.0.1 "$(cat "$work/port")" "$root/proto" \
+    "$root"/tests/suites/transcripts/*.jsonl >"$work/replayed" 2>&1 || true
 tail -1 "$work/replayed"
 stop_recorder
 stop_server

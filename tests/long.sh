@@ -28,17 +28,17 @@ run() { # binary filter...
 }
 
 power() { run power; }
-mixed() { run crash --exact mixed::everything_is_whole_after_a_kill_at_any_time; }
-starts() { run crash starts:: mixed::everything_is_whole_after_kills_while_the_log_is_replayed; }
-set_of_members() { run crash --exact no_acknowledged_member_of_one_set_is_lost; }
-grpc() { run grpc --exact crash::the_invariants_hold_over_crashes_and_a_standby_is_equal; }
+mixed() { run server --exact crash::mixed::everything_is_whole_after_a_kill_at_any_time; }
+starts() { run server crash::starts:: crash::mixed::everything_is_whole_after_kills_while_the_log_is_replayed; }
+set_of_members() { run server --exact crash::no_acknowledged_member_of_one_set_is_lost; }
+grpc() { run server --exact grpc::crash::the_invariants_hold_over_crashes_and_a_standby_is_equal; }
 soak() {
-    # shellcheck source=tests/clients/python_env.sh
-    . tests/clients/python_env.sh
+    # shellcheck source=tests/suites/clients/python_env.sh
+    . tests/suites/clients/python_env.sh
     local memory
     for memory in 0 1073741824; do
         OMBAK_SOAK_SECONDS=${OMBAK_SOAK_SECONDS:-600} OMBAK_SOAK_BYTES=${OMBAK_SOAK_BYTES:-5000000000} \
-            OMBAK_SOAK_MEMORY_BYTES=$memory OMBAK_SOAK_PYTHON=$CLIENT_PYTHON run grpc soak::
+            OMBAK_SOAK_MEMORY_BYTES=$memory OMBAK_SOAK_PYTHON=$CLIENT_PYTHON run server grpc::soak::
     done
 }
 cassandra() {

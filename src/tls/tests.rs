@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 use super::*;
 
-/// The certificates that `tests/security/make_certs.sh` makes. That takes seconds, so tests that run at the same time
+/// The certificates that `tests/suites/security/make_certs.sh` makes. That takes seconds, so tests that run at the same time
 /// share them.
 #[derive(Clone)]
 struct Certificates(Arc<TempDir>);
@@ -23,7 +23,7 @@ impl Certificates {
         let mut made = MADE.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = made.upgrade().unwrap_or_else(|| {
             let dir = Arc::new(tempfile::tempdir().unwrap());
-            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/security/make_certs.sh");
+            let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suites/security/make_certs.sh");
             let output = Command::new("sh").arg(script).arg(dir.path()).output().unwrap();
             assert!(output.status.success(), "this test needs openssl: {output:?}");
             dir

@@ -16,10 +16,10 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use crate::cluster::{cluster_options, create_tables};
 
-#[path = "../store/contract.rs"]
+#[path = "../core/store/contract.rs"]
 #[allow(dead_code, reason = "some functions are for stores with one writer")]
 mod every_store;
-#[path = "../store/support.rs"]
+#[path = "../core/store/support.rs"]
 #[allow(dead_code, reason = "other stores need the rest")]
 mod support;
 

@@ -11,5 +11,5 @@ mod requests;
 mod setup;
 #[path = "../support/mod.rs"]
 mod support;
-#[path = "../pbc/vectors.rs"]
+#[path = "../server/pbc/vectors.rs"]
 mod vectors;

@@ -4,7 +4,7 @@
 //! writes.
 #![cfg(target_os = "linux")]
 
-#[path = "../grpc/client.rs"]
+#[path = "../support/grpc_client.rs"]
 #[allow(dead_code, reason = "this test uses its part")]
 mod client;
 mod disk;

@@ -258,7 +258,7 @@ fn unpacked(archive: &str) -> Model {
     let model = Model::new(0);
     let dir = model.options.dir.clone();
     fs::create_dir(&dir).unwrap();
-    let archive = DirPath::new(env!("CARGO_MANIFEST_DIR")).join("tests/store/fixtures").join(archive);
+    let archive = DirPath::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(archive);
     assert!(
         std::process::Command::new("tar").arg("-xzSf").arg(archive).arg("-C").arg(&dir).status().unwrap().success()
     );

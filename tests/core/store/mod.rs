@@ -1,0 +1,17 @@
+//! The stores against their contract, against the model, and against crashes.
+
+mod contract;
+mod crash_points;
+mod data_types;
+mod dropped;
+mod durability;
+mod faults;
+mod fixtures;
+mod histories;
+mod maps;
+mod relaxed;
+mod replicas;
+mod servers;
+mod slow;
+mod suites;
+mod support;

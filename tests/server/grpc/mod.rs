@@ -1,0 +1,11 @@
+//! Tests Atomix maps over gRPC with a real server: the bytes on the wire, streams, standbys and crashes.
+
+mod crash;
+mod inside;
+mod large;
+mod process;
+mod soak;
+mod standby;
+mod streams;
+mod traces;
+mod wire;

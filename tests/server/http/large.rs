@@ -1,0 +1,118 @@
+//! Objects and requests that are too large for one way to them.
+
+use ombak::message::generated::{DtUpdateReq, RpbContent, RpbPair, RpbPutReq};
+use ombak::message::{Reply, Request};
+
+use crate::http::{TEXT, ask, exchange, expect_status};
+use crate::requests::{set, update, update_req};
+use crate::support::Server;
+
+const JSON: &str = "Content-Type: application/json";
+
+#[track_caller]
+fn expect(status: u16, reason: &str, answer: &str) {
+    expect_status(status, answer);
+    assert!(answer.contains(reason), "{answer}");
+}
+
+/// A server with a set of five members that is larger than a reply.
+fn with_large_set() -> Server {
+    let server = Server::start_with(&[
+        ("OMBAK_FRAME_SIZE_BYTES_MAX", "200000"),
+        ("OMBAK_OBJECT_SIZE_BYTES_MAX", "100000"),
+        ("OMBAK_OBJECT_SIZE_BYTES_WARN", "100000"),
+    ]);
+    for digit in 0..5 {
+        let add = update("sets", "k", set(&[&digit.to_string().repeat(50_000)], &[]));
+        assert!(matches!(server.connect().ask(&add), Reply::DtUpdate(_)));
+    }
+    server
+}
+
+#[test]
+fn an_error_after_the_write_says_that_it_was_applied() {
+    let server = with_large_set();
+    let applied = "the update was applied, but its result cannot be returned: the value is larger than a reply may be";
+    let returning =
+        |op| Request::DtUpdate(Box::new(DtUpdateReq { return_body: Some(true), ..update_req("sets", "k", op) }));
+    let mut connection = server.connect();
+    assert_eq!(connection.refused(&returning(set(&["a"], &[]))), applied);
+    assert_eq!(connection.refused(&returning(set(&[], &["z"]))), r#"{precondition,{not_present,<<"z">>}}"#);
+    expect(
+        500,
+        applied,
+        &ask(&server, "POST /types/sets/buckets/b/datatypes/k?returnbody=true", &[JSON], r#"{"add":"b"}"#),
+    );
+    assert_eq!(server.printed(&["inspect", "sets/b", "k", "count"]), "{\n  \"count\": 7\n}\n");
+    expect(500, applied, &ask(&server, "PUT /types/sets/buckets/b/keys/k?returnbody=true", &[TEXT], "v"));
+}
+
+#[test]
+fn a_data_type_that_is_larger_than_a_reply_can_be_deleted() {
+    let server = with_large_set();
+    expect_status(412, &ask(&server, "DELETE /types/sets/buckets/b/keys/k", &["If-Match: \"other\""], ""));
+    expect_status(204, &ask(&server, "DELETE /types/sets/buckets/b/keys/k", &[], ""));
+    expect_status(404, &ask(&server, "GET /types/sets/buckets/b/datatypes/k", &[], ""));
+}
+
+#[test]
+fn very_many_headers_cause_no_panic() {
+    let server = Server::start_with(&[("OMBAK_HTTP_HEADERS_MAX", "100000"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let stored_and_read = |names: u32| {
+        let pair = |name: u32| RpbPair { key: Some(name.to_string().into()), value: Some("v".into()) };
+        let content = Some(RpbContent { usermeta: (0..names).map(pair).collect(), ..RpbContent::default() });
+        let put = RpbPutReq { bucket: Some("b".into()), key: Some("k".into()), content, ..RpbPutReq::default() };
+        assert!(matches!(server.connect().ask(&Request::Put(Box::new(put))), Reply::Put(_)));
+        ask(&server, "GET /buckets/b/keys/k", &[], "")
+    };
+    expect(200, "\r\nX-Riak-Meta-23999: v\r\n", &stored_and_read(24_000));
+    expect(500, "more than 24000 names of metadata and indexes", &stored_and_read(50_000));
+    expect_status(204, &ask(&server, "DELETE /buckets/b/keys/k", &[], ""));
+    expect_status(431, &ask(&server, "GET /ping", &vec!["X:"; 25_000], ""));
+}
+
+#[test]
+fn a_long_name_with_many_index_entries_is_refused() {
+    let server = Server::start();
+    let long = "n".repeat(60_000);
+    let terms = (0..10_000).map(|term| term.to_string()).collect::<Vec<_>>().join(", ");
+    for [bucket, key, index] in [[&long, "k", "a"], ["b", &long, "a"], ["b", "k", &long]] {
+        let entries = format!("X-Riak-Index-{index}_bin: {terms}");
+        let answer = ask(&server, &format!("PUT /buckets/{bucket}/keys/{key}"), &[TEXT, &entries], "v");
+        expect(413, "may have 33554432 bytes in all, counted for each index entry", &answer);
+    }
+}
+
+#[test]
+fn large_properties_are_refused() {
+    let server = Server::start();
+    let set = |bytes| {
+        let props = format!(r#"{{"props":{{"backend":"{}"}}}}"#, "x".repeat(bytes));
+        ask(&server, "PUT /buckets/b/props", &[JSON], &props)
+    };
+    expect(400, "a property may have 262144 bytes", &set(300_000));
+    expect(413, "larger than 2097152 bytes", &set(3_000_000));
+}
+
+#[test]
+fn a_head_that_is_too_large_is_refused_with_a_sentence() {
+    let server = Server::start();
+    let get = |url_bytes: usize| format!("GET /riak/b/{}", "k".repeat(url_bytes - 8));
+    expect_status(404, &ask(&server, &get(65_534), &[], ""));
+    let sentence = "\r\n\r\nThe URL is longer than 65534 bytes.";
+    let answer = ask(&server, &get(65_535), &[], "");
+    expect(414, sentence, &answer);
+    expect(414, &format!("Content-Length: {}\r\n", answer.split_once("\r\n\r\n").unwrap().1.len()), &answer);
+    expect(431, "http_headers_max", &ask(&server, "GET /ping", &vec!["X: x"; 1100], ""));
+    let second = format!("GET /ping HTTP/1.1\r\nHost: x\r\n\r\n{} HTTP/1.1\r\nHost: x\r\n\r\n", get(70_000));
+    expect(200, sentence, &exchange(&server, second.as_bytes()));
+}
+
+#[test]
+fn members_in_json_are_counted_before_they_are_parsed() {
+    let server = Server::start_with(&[("OMBAK_UPDATE_ELEMENTS_MAX", "10")]);
+    let post = |body: String| ask(&server, "POST /types/sets/buckets/b/datatypes/k", &[JSON], &body);
+    // A parser would find that the list has no end.
+    expect(413, "may name 10 members", &post(format!(r#"{{"add_all":["\\",{}"#, r#""a","#.repeat(2000))));
+    expect_status(204, &post(format!(r#"{{"add":"\"{}"}}"#, ",".repeat(2000))));
+}

@@ -1,0 +1,22 @@
+//! Tests of a running server, through its sockets, commands and signals.
+
+mod crash;
+mod doors;
+mod grpc;
+mod http;
+mod pbc;
+mod receipts;
+mod releases;
+
+#[path = "../support/examples.rs"]
+mod examples;
+#[path = "../support/grpc_client.rs"]
+mod grpc_client;
+#[path = "../support/in_process.rs"]
+mod in_process;
+#[path = "../support/load.rs"]
+mod load;
+#[path = "../support/requests.rs"]
+mod requests;
+#[path = "../support/mod.rs"]
+mod support;

@@ -1,0 +1,48 @@
+//! No reply shows a write before it is durable. In these tests, the disk stalls when it should sync. The tests then
+//! send every request whose reply, or error, would show such a write. After a failed write, the server still answers
+//! requests about durable data.
+
+mod control;
+mod failure;
+mod grpc;
+mod pbc;
+
+use std::time::Duration;
+
+use ombak::config::Config;
+use ombak::domain::key::{BucketName, ObjectName};
+use ombak::domain::props::{Property, PropsChange};
+use ombak::engine::ReadOptions;
+use ombak::receipt::Receipt;
+
+use crate::in_process::InProcess;
+
+/// An answer that waits for nothing usually arrives within this time. If it does not, the test checks less, but it does
+/// not fail.
+const A_MOMENT: Duration = Duration::from_millis(300);
+
+/// Starts a server with bucket types for data types. Its disk works.
+fn server() -> InProcess {
+    let server = InProcess::start(&Config::default());
+    server.runtime.as_ref().unwrap().block_on(async {
+        for (name, data_type) in [("counters", "counter"), ("sets", "set"), ("maps", "map")] {
+            let change = PropsChange { properties: vec![Property::Datatype(data_type.into())] };
+            server.engine.buckets().create_type(name.into(), change).await.unwrap();
+            server.engine.buckets().activate_type(name.into()).await.unwrap();
+        }
+    });
+    server
+}
+
+/// Returns when readers can see an object, whether it is durable or not.
+fn wait_until_visible(server: &InProcess, bucket: &'static str, key: &'static str) {
+    let name = ObjectName { bucket: BucketName::new(None, bucket.into()), key: key.into() };
+    server.runtime.as_ref().unwrap().block_on(async {
+        // This function tells nobody of the object, so it does not wait for the receipt.
+        let mut receipt = Receipt::default();
+        while server.engine.get(&name, ReadOptions::default(), None, &mut receipt).await.unwrap().is_deleted() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert!(!receipt.is_durable(), "the disk is not held back");
+    });
+}

@@ -1,0 +1,37 @@
+#!/usr/bin/env bash
+# run.sh : tests maps with a standard gRPC client: Python's grpcio, with stubs made from proto/. It checks every row of the specification's
+# tables of operations and errors. The script starts the server, and prints 'N passed, N failed'. The exit code is 0 only if nothing
+# failed. Then it runs the examples of docs/atomix.md.
+#   OMBAK   the program (default: target/release/ombak)
+#   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+root=$(cd "$here/../../.." && pwd)
+# shellcheck source=../../support/server.sh
+. "$root/tests/support/server.sh"
+need_program
+
+# shellcheck source=../../support/venv.sh
+if ! . "$root/tests/support/venv.sh"; then
+    echo "grpcio and grpcio-tools cannot be installed"
+    exit 1
+fi
+work=$(mktemp -d)
+trap 'kill_server; rm -rf "$work"' EXIT
+mkdir "$work/stubs"
+protos=$(cd "$root/proto" && find atomix -name '*.proto')
+# shellcheck disable=SC2086
+"$VENV/bin/python" -m grpc_tools.protoc -I "$root/proto" --python_out "$work/stubs" --grpc_python_out "$work/stubs" $protos
+
+start_server "$work"
+PYTHONPATH=$work/stubs "$VENV/bin/python" "$here/acceptance.py" "127.0.0.1:$GRPC_PORT"
+
+# This runs the examples of docs/atomix.md. grpcurl.py replaces grpcurl. tests/server/pbc/documents.rs runs the commands of
+# `ombak`.
+grpcurl() { "$VENV/bin/python" "$here/grpcurl.py" "$@"; }
+ombak() { :; }
+examples=$(awk '/^```$/ { take = 0 } take; /^```sh$/ { take = 1 }' "$root/docs/atomix.md")
+eval "${examples//127.0.0.1:5678/127.0.0.1:$GRPC_PORT}" >"$work/examples"
+grep -q '"value": "YmFy"' "$work/examples" && grep -q SERVING "$work/examples"
+stop_server
+expect_no_warnings "$work"
