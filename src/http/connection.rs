@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::answer::answer;
-use super::ask::Door;
-use super::cached::Cached;
 use super::options::HttpOptions;
 use super::request::STREAMS_MAX;
 use super::response::HEADERS_MAX;
+use super::riak::ask::Door;
+use super::riak::cached::Cached;
 use super::stranger::Guests;
 use super::token::MetricsToken;
 use super::wire::{Patience, Wire};

@@ -2,28 +2,16 @@
 //! Knows: HTTP, the engine, the domain, and Riak's error texts for HTTP.
 //! Must not know: Riak's protocol, the service behind it, stores.
 
-mod access;
 mod answer;
-mod ask;
 mod body;
-mod cached;
-mod condition;
 mod connection;
-mod decide;
-mod error;
-mod fold;
 mod framing;
-mod json;
-mod multipart;
-mod negotiate;
 mod options;
 mod oversize;
-mod parameter;
 mod receive;
 mod request;
-mod resource;
 mod response;
-mod route;
+mod riak;
 mod stranger;
 mod token;
 mod wire;

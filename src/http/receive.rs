@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, timeout_at};
 
-use super::error::Refusal;
+use super::riak::error::Refusal;
 use crate::door::{Budget, Share};
 
 /// The limits for a body.

@@ -8,9 +8,9 @@ use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode, Uri};
 
-use super::error::Refusal;
 use super::request::Head;
 use super::response::{self, Response};
+use super::riak::error::Refusal;
 
 /// Allows every origin or host in the lists of the configuration.
 const ANY: &str = "*";

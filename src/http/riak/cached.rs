@@ -1,0 +1,54 @@
+//! A value that takes time to make. It is made again when it is old.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The greatest age of a value.
+const NEW: Duration = Duration::from_secs(1);
+
+/// The last value. Clones share it.
+#[derive(Debug)]
+pub(in crate::http) struct Cached<T>(Arc<Mutex<Made<T>>>);
+
+/// A value with its creation time. `None` if there has been none yet.
+type Made<T> = Option<(Instant, Arc<T>)>;
+
+impl<T> Clone for Cached<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T> Default for Cached<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T> Cached<T> {
+    /// The last value. If it is old, `make` makes a new one, and other callers wait for it.
+    pub(in crate::http) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*last {
+            Some((made, kept)) if made.elapsed() < NEW => kept.clone(),
+            _ => {
+                let made = Arc::new(make());
+                *last = Some((Instant::now(), made.clone()));
+                made
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_old_is_made_again() {
+        let cached = Cached::default();
+        let kept = cached.get(|| 1);
+        *cached.0.lock().unwrap() = Instant::now().checked_sub(NEW).map(|made| (made, kept));
+        assert_eq!(*cached.clone().get(|| 2), 2);
+    }
+}

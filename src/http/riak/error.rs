@@ -1,0 +1,342 @@
+//! The reasons to refuse a request, each with Riak's status and text. Only this module maps errors to HTTP answers.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::{Method, StatusCode};
+use thiserror::Error;
+
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::limits::LimitError;
+use crate::domain::index::IndexFailure;
+use crate::domain::object::ObjectError;
+use crate::domain::props::{PropsError, Reason};
+use crate::domain::quorum::QuorumError;
+use crate::engine::{EngineError, TypeError};
+use crate::erlang::Term;
+use crate::erlang::json;
+use crate::http::response::{self, HEADERS_MAX, Response, set};
+use crate::mapreduce::{Busy, JobError};
+use crate::receipt::StoreError;
+use crate::riak::{FAILURES_SHOWN_MAX, Switch, applied_but, job_error, metadata_limit, update_error};
+use crate::security::NoAccess;
+use crate::telemetry::request::Severity;
+use crate::telemetry::task::Panicked;
+
+/// The reason to refuse a request. Some of Riak's texts end with a line break.
+#[derive(Debug, Error)]
+pub(in crate::http) enum Refusal {
+    #[error("There is nothing at this path.\n")]
+    NoResource,
+    #[error("This method is not known.\n")]
+    UnknownMethod,
+    #[error("This method is not for this path.\n")]
+    Method(&'static [Method]),
+    /// The request is malformed. The text has the reason.
+    #[error("{0}")]
+    Malformed(Cow<'static, str>),
+    #[error("The request names a host that this server is not: see http_hosts.\n")]
+    Misdirected,
+    #[error("A page of another origin may not ask this server: see http_allowed_origins.\n")]
+    Stranger,
+    #[error("Operation '{{riak_kv,{}}}' is not enabled", .0.name())]
+    Off(Switch),
+    /// The client accepts no form of the answer.
+    #[error("There is no answer in a form that the request accepts.\n")]
+    NotAcceptable,
+    #[error("{0}")]
+    ContentType(Cow<'static, str>),
+    #[error("The condition of the request does not hold.\n")]
+    Precondition,
+    /// The client already has the current value. This has the entity tag, if there is one.
+    #[error("not modified")]
+    NotModified(Option<HeaderValue>),
+    /// The object does not exist. If it was deleted, this has its vclock.
+    #[error("not found\n")]
+    NotFound(Option<HeaderValue>),
+    /// Clients must log in, which needs TLS.
+    #[error("Security is enabled and Riak does not accept credentials over HTTP. Try HTTPS instead.")]
+    Insecure,
+    #[error("There is no user with this password.\n")]
+    NoLogin,
+    #[error(transparent)]
+    NoAccess(#[from] NoAccess),
+    /// The data type has no value.
+    #[error("notfound")]
+    NoValue(DataType),
+    /// The default bucket type has only counters of Riak 1.4, which have another URL.
+    #[error("Counters in the default bucket-type should use the legacy URL\n")]
+    Moved(String),
+    /// There is no resource of this name.
+    #[error("{0}")]
+    Missing(Cow<'static, str>),
+    /// The data type does not exist, or the bucket has none.
+    #[error("{0}")]
+    Forbidden(&'static str),
+    #[error("Counters require bucket property 'allow_mult=true'")]
+    CounterWithoutSiblings,
+    #[error("The body is larger than {bytes_max} bytes.\n")]
+    BodyTooLarge { bytes_max: usize },
+    /// The metadata of a put exceeds a limit.
+    #[error("{}\n", metadata_limit(*.0))]
+    Metadata(LimitError),
+    #[error("The body did not arrive in time.\n")]
+    BodyTimeout,
+    #[error("The body cannot be read: {0}.\n")]
+    Body(hyper::Error),
+    /// The properties of a bucket or a type cannot be set.
+    #[error(transparent)]
+    Props(#[from] PropsError),
+    #[error(transparent)]
+    Type(#[from] TypeError),
+    #[error("the answer is larger than one may be")]
+    AnswerTooLarge,
+    #[error("The object has more than {HEADERS_MAX} names of metadata and indexes: read it with Protocol Buffers.\n")]
+    TooManyHeaders,
+    /// The quorums of a request are impossible. For a write, the answer has the media type of the written object.
+    #[error("Specified w/dw/pw/node_confirms values invalid for bucket n value of {n_val}\n")]
+    Quorum { n_val: u32, media_type: Option<Bytes> },
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Job(#[from] JobError),
+    #[error("{0}\n")]
+    Busy(#[from] Busy),
+    #[error("the metrics cannot be written: {0}")]
+    Metrics(String),
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
+}
+
+impl Refusal {
+    pub(in crate::http) fn malformed(text: impl Into<Cow<'static, str>>) -> Self {
+        Self::Malformed(text.into())
+    }
+
+    /// The refusal for a failed operation on an object.
+    pub(in crate::http) fn of_object(error: EngineError, media_type: Option<&Bytes>) -> Self {
+        match error {
+            EngineError::Quorum(QuorumError::NVal(n_val)) => Self::Quorum { n_val, media_type: media_type.cloned() },
+            EngineError::UpdateLimit(limit) => Self::Metadata(limit),
+            other => other.into(),
+        }
+    }
+
+    /// The severity for the operator of the server.
+    pub(in crate::http) fn severity(&self) -> Severity {
+        match self {
+            Self::Panicked(_) | Self::Metrics(_) | Self::Job(JobError::Interrupted) => Severity::Fault,
+            Self::Engine(error) => error.severity(),
+            Self::Type(TypeError::Store(error)) => error.severity(),
+            Self::Busy(_) => Severity::Limit,
+            _ => Severity::None,
+        }
+    }
+}
+
+/// The answer for a refusal.
+pub(in crate::http) fn response(refusal: &Refusal) -> Response {
+    let (status, text) = match refusal {
+        Refusal::Engine(error) => engine(error),
+        Refusal::Job(error) => return job(error),
+        Refusal::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
+        Refusal::Type(error) => return type_error(error),
+        Refusal::NoValue(data_type) => {
+            let found = serde_json::json!({ "type": data_type.name(), "error": refusal.to_string() });
+            return response::json(StatusCode::NOT_FOUND, found.to_string());
+        }
+        other => (status(other), other.to_string()),
+    };
+    let mut response = match refusal {
+        Refusal::NotModified(_) => response::empty(status),
+        _ => response::text(status, text),
+    };
+    let headers = response.headers_mut();
+    match refusal {
+        Refusal::Method(allowed) => {
+            let names: Vec<_> = allowed.iter().map(Method::as_str).collect();
+            headers.extend(HeaderValue::from_str(&names.join(", ")).ok().map(|names| (ALLOW, names)));
+        }
+        Refusal::NoLogin => {
+            headers.insert("www-authenticate", HeaderValue::from_static("Basic realm=\"Riak\""));
+        }
+        Refusal::Moved(location) => set(headers, "location", location.clone()),
+        Refusal::Quorum { media_type, .. } => match media_type {
+            Some(media_type) => set(headers, "content-type", media_type.clone()),
+            None => drop(headers.remove("content-type")),
+        },
+        Refusal::NotModified(Some(tag)) => drop(headers.insert("etag", tag.clone())),
+        Refusal::NotFound(Some(vclock)) => {
+            headers.insert("x-riak-deleted", HeaderValue::from_static("true"));
+            headers.insert("x-riak-vclock", vclock.clone());
+        }
+        // The rest of the body and the next request cannot be told apart.
+        Refusal::BodyTooLarge { .. } | Refusal::BodyTimeout | Refusal::Body(_) => {
+            headers.insert("connection", HeaderValue::from_static("close"));
+        }
+        _ => {}
+    }
+    response
+}
+
+/// The answer for a request that has failed after its write.
+pub(in crate::http) fn after_write(refusal: &Refusal) -> Response {
+    let text = applied_but(refusal.to_string().trim_end());
+    response::text(StatusCode::INTERNAL_SERVER_ERROR, format!("Error:\n{text}\n"))
+}
+
+fn status(refusal: &Refusal) -> StatusCode {
+    match refusal {
+        Refusal::Insecure => StatusCode::UPGRADE_REQUIRED,
+        Refusal::NoLogin => StatusCode::UNAUTHORIZED,
+        Refusal::Moved(_) => StatusCode::MOVED_PERMANENTLY,
+        Refusal::NoResource | Refusal::NotFound(_) | Refusal::NoValue(_) | Refusal::Missing(_) => StatusCode::NOT_FOUND,
+        Refusal::UnknownMethod => StatusCode::NOT_IMPLEMENTED,
+        Refusal::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
+        Refusal::Malformed(_) | Refusal::Quorum { .. } | Refusal::Body(_) => StatusCode::BAD_REQUEST,
+        Refusal::Misdirected => StatusCode::MISDIRECTED_REQUEST,
+        Refusal::NoAccess(NoAccess::Unknown) | Refusal::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
+        Refusal::Stranger | Refusal::NoAccess(_) | Refusal::Off(_) | Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
+        Refusal::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
+        Refusal::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        Refusal::Precondition => StatusCode::PRECONDITION_FAILED,
+        Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
+        Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
+        Refusal::BodyTooLarge { .. } | Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
+        Refusal::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+        Refusal::Props(_)
+        | Refusal::Type(_)
+        | Refusal::AnswerTooLarge
+        | Refusal::TooManyHeaders
+        | Refusal::Engine(_)
+        | Refusal::Job(_)
+        | Refusal::Metrics(_)
+        | Refusal::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// The status and text of a failed operation on an object.
+fn engine(error: &EngineError) -> (StatusCode, String) {
+    let other = |status, reason: String| (status, format!("Error:\n{reason}\n"));
+    match error {
+        EngineError::Quorum(QuorumError::NVal(n_val)) => {
+            let text = format!("Specified w/dw/pw/node_confirms values invalid for bucket n value of {n_val}\n");
+            (StatusCode::BAD_REQUEST, text)
+        }
+        EngineError::Quorum(QuorumError::NodeConfirms { want }) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("node_confirms-value unsatisfied: 1/{want}\n"))
+        }
+        EngineError::Quorum(error @ QuorumError::InsufficientNodes { .. }) => {
+            other(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+        }
+        EngineError::Object(ObjectError::MatchFound | ObjectError::Modified | ObjectError::NotFound) => {
+            (StatusCode::PRECONDITION_FAILED, error.to_string())
+        }
+        EngineError::Object(ObjectError::TooLarge(bytes)) => {
+            other(StatusCode::PAYLOAD_TOO_LARGE, format!("{{too_large,{bytes}}}"))
+        }
+        EngineError::Object(ObjectError::TooManySiblings(count)) => {
+            other(StatusCode::INTERNAL_SERVER_ERROR, format!("{{too_many_siblings,{count}}}"))
+        }
+        EngineError::Update(error) => other(StatusCode::INTERNAL_SERVER_ERROR, update_error(error)),
+        EngineError::Index(error) => (StatusCode::BAD_REQUEST, index_entries(&error.0)),
+        EngineError::UpdateLimit(_) => (StatusCode::PAYLOAD_TOO_LARGE, format!("{error}\n")),
+        EngineError::Context(_)
+        | EngineError::TooManyActors(_)
+        | EngineError::KeyTooLarge { .. }
+        | EngineError::BucketTooLarge { .. } => (StatusCode::BAD_REQUEST, format!("{error}\n")),
+        EngineError::Precommit(_) => (StatusCode::FORBIDDEN, format!("{error}\n")),
+        EngineError::MustAllowMult => (StatusCode::FORBIDDEN, "Bucket must be allow_mult=true\n".into()),
+        EngineError::NoDataType => {
+            (StatusCode::FORBIDDEN, "Bucket datatype 'undefined' is not a supported type.\n".into())
+        }
+        EngineError::NoSuchType => (StatusCode::NOT_FOUND, "Unknown bucket type\n".into()),
+        EngineError::Timeout | EngineError::Store(StoreError::Unanswered { .. }) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "request timed out\n".into())
+        }
+        EngineError::ConsistentUnavailable | EngineError::Store(_) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))
+        }
+        EngineError::DataTypeMismatch { .. }
+        | EngineError::ValueTooLarge
+        | EngineError::Props(_)
+        | EngineError::LaterRelease { .. }
+        | EngineError::Random(_) => other(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+    }
+}
+
+/// The invalid index entries, one per line.
+pub(in crate::http) fn index_entries(failures: &[IndexFailure]) -> String {
+    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+    let line = |failure: &IndexFailure| match failure {
+        IndexFailure::UnknownType { name } => format!("Unknown field type for field: '{}'.\n", text(name)),
+        IndexFailure::NoValue { name } => format!("Could not parse field '{}', value ''.\n", text(name)),
+        IndexFailure::Parsing { name, value } => {
+            format!("Could not parse field '{}', value '{}'.\n", text(name), text(value))
+        }
+    };
+    failures.iter().take(FAILURES_SHOWN_MAX).map(line).collect()
+}
+
+/// The refused properties, each with its reason.
+fn props(error: &PropsError) -> String {
+    let member = |error: &crate::domain::props::PropertyError| {
+        let reason = match &error.reason {
+            Reason::Atom(word) => *word,
+            Reason::Text(text) => text,
+        };
+        Term::Tuple(vec![Term::binary(error.property.as_bytes()), Term::binary(reason.as_bytes())])
+    };
+    // All parts are text, so this does not fail.
+    json::render_list(&error.0.iter().map(member).collect::<Vec<_>>()).unwrap_or_default()
+}
+
+fn type_error(error: &TypeError) -> Response {
+    let word = match error {
+        TypeError::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
+        TypeError::Store(error) => return response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+        TypeError::Undefined | TypeError::NotActive => r#""not_active""#,
+        TypeError::Default => r#""no_default_update""#,
+    };
+    response::json(StatusCode::BAD_REQUEST, word)
+}
+
+/// The answer for a job that is invalid or has failed.
+fn job(error: &JobError) -> Response {
+    let text = |text: String| response::text(StatusCode::BAD_REQUEST, text);
+    let of_field =
+        |field: &str, reason: &str| text(format!("An error occurred parsing the \"{field}\" field.\n{reason}"));
+    match error {
+        JobError::InvalidJson(error) => {
+            text(format!("The POST body was not valid JSON.\nThe error from the parser was:\n{error}\n"))
+        }
+        JobError::NotAnObject => text("The POST body was not a JSON object.\n".into()),
+        JobError::MissingField => text("The post body was missing the \"inputs\" or \"query\" field.\n".into()),
+        JobError::Inputs(error) => of_field("inputs", &job_error::inputs(error).text),
+        JobError::Query(error) => of_field("query", &job_error::query(error).text),
+        JobError::Phase { phase, reason } => {
+            let reason = job_error::phase_refusal(reason, phase.caller);
+            response::json(StatusCode::BAD_REQUEST, failure_of_phase(phase.index, &reason))
+        }
+        JobError::ErlangSource => {
+            // The Python client looks for the first word.
+            response::json(StatusCode::BAD_REQUEST, failure_of_phase(0, &format!("worker_startup_failed: {error}")))
+        }
+        other => response::json(StatusCode::INTERNAL_SERVER_ERROR, job_failure(other)),
+    }
+}
+
+/// The error of a job that failed while it ran, as a JSON object.
+pub(in crate::http) fn job_failure(error: &JobError) -> String {
+    let told = |reason: String| serde_json::json!({ "error": reason }).to_string();
+    match error {
+        JobError::Failed(failure) => job_error::failed(failure),
+        JobError::Sending(error) => told(job_error::sending(error)),
+        other => told(other.to_string()),
+    }
+}
+
+fn failure_of_phase(phase: usize, reason: &str) -> String {
+    serde_json::json!({ "phase": phase, "error": reason }).to_string()
+}

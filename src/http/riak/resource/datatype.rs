@@ -1,0 +1,150 @@
+//! Data types: `/types/TYPE/buckets/BUCKET/datatypes/KEY`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+
+use super::object::location;
+use super::operation;
+use super::value::JsonValue;
+use crate::domain::context::{CausalContext, ObjectIdentity};
+use crate::domain::datatype::DataType;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, generate_key, text_elements};
+use crate::http::request::form_encoded;
+use crate::http::response::{self, JSON, Response, set};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::condition::Found;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::http::riak::parameter::{Reader, Replicas};
+use crate::http::riak::route::Form;
+
+/// The value of a data type. Without a key, this is a new object, which gets a generated key.
+pub(in crate::http) struct Typed {
+    bucket: BucketName,
+    key: Option<Bytes>,
+    replicas: Replicas,
+    returns_body: bool,
+    tells_context: bool,
+    /// The current value.
+    shown: Vec<u8>,
+}
+
+impl Typed {
+    pub(in crate::http) fn new(bucket: BucketName, key: Option<Bytes>) -> Self {
+        let replicas = Replicas::default();
+        Self { bucket, key, replicas, returns_body: false, tells_context: true, shown: Vec::new() }
+    }
+
+    fn find_bucket(&self, ask: &Ask<'_>) -> Result<DataTypeBucket, Refusal> {
+        ask.door.engine.data_type_bucket(&self.bucket).map_err(|error| match error {
+            EngineError::NoSuchType => {
+                let name = String::from_utf8_lossy(&self.bucket.bucket_type);
+                Refusal::Missing(format!("Unknown bucket type: {name}\n").into())
+            }
+            other => other.into(),
+        })
+    }
+
+    /// Returns the value with its type and its context, if it has one.
+    fn show(
+        &self,
+        data_type: DataType,
+        value: JsonValue,
+        name: &ObjectName,
+        context: Option<CausalContext>,
+    ) -> Vec<u8> {
+        let mut shown = format!("{{\"type\":\"{}\",\"value\":", data_type.name()).into_bytes();
+        shown.extend_from_slice(&value.finish());
+        if let Some(context) = context.filter(|_| data_type.has_context() && self.tells_context) {
+            let context = BASE64.encode(context.encode(ObjectIdentity::of(name)));
+            shown.extend_from_slice(format!(",\"context\":\"{context}\"").as_bytes());
+        }
+        shown.push(b'}');
+        shown
+    }
+}
+
+impl Resource for Typed {
+    const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::POST];
+    const TAKES: Option<&'static str> = Some(JSON);
+
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+        if !self.bucket.is_default_type()
+            && let Ok(bucket) = ask.door.engine.data_type_bucket(&self.bucket)
+        {
+            bucket.check_siblings()?;
+            bucket.data_type()?;
+        }
+        let mut reader = Reader::new(ask.head);
+        self.replicas = reader.replicas();
+        self.returns_body = reader.boolean("returnbody") == Some(true);
+        self.tells_context = reader.boolean("include_context") != Some(false);
+        let patience = reader.patience();
+        (self.replicas.read.timeout, self.replicas.write.timeout) = (patience, patience);
+        reader.finish()
+    }
+
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+        if self.bucket.is_default_type() {
+            let [bucket, key] =
+                [&self.bucket.bucket, self.key.as_ref().unwrap_or(&Bytes::new())].map(|name| form_encoded(name));
+            return Err(Refusal::Moved(format!("/buckets/{bucket}/counters/{key}")));
+        }
+        let bucket = self.find_bucket(ask)?;
+        let (Some(key), true) = (&self.key, ask.head.is_read()) else { return Ok(Some(Found::default())) };
+        let data_type = bucket.data_type()?;
+        let name = ObjectName { bucket: self.bucket.clone(), key: key.clone() };
+        let mut value = JsonValue::new(data_type, ask.door.service.reply_size_bytes_max);
+        let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
+        let context = match ask.door.engine.fetch(&name, &bucket, read, &mut value, ask.receipt).await? {
+            Fetched::NotFound => return Err(Refusal::NoValue(data_type)),
+            Fetched::OtherContent => None,
+            Fetched::Found(context) => Some(context),
+        };
+        self.shown = self.show(data_type, value, &name, context);
+        Ok(Some(Found::default()))
+    }
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::of(JSON)
+    }
+
+    async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        if ask.head.is_read() {
+            return Ok(response::json(StatusCode::OK, std::mem::take(&mut self.shown)));
+        }
+        let bucket = self.find_bucket(ask)?;
+        let data_type = bucket.data_type()?;
+        let body = ask.body().await?;
+        let _turn = ask.door.engine.turn_to_decode(text_elements(&body)).await?;
+        let depth_max = ask.door.service.map_depth_max;
+        let (operation, context) = decode_aside(body.len(), || {
+            operation::check_elements(&body, ask.door.engine.update_elements_max()).map_err(EngineError::from)?;
+            operation::parse(data_type, &body, depth_max).map_err(|error| Refusal::malformed(error.to_string()))
+        })?;
+        let key = match &self.key {
+            Some(key) => key.clone(),
+            None => generate_key()?.into(),
+        };
+        let name = ObjectName { bucket: self.bucket.clone(), key };
+        let update = Update { operation, context, options: self.replicas.write };
+        let mut value = JsonValue::new(data_type, ask.door.service.reply_size_bytes_max);
+        let sink = self.returns_body.then_some(&mut value as _);
+        let context = ask.door.engine.update(&name, &bucket, update, sink, ask.receipt).await?;
+
+        let shown = if self.returns_body { self.show(data_type, value, &name, context) } else { Vec::new() };
+        let mut response = match (self.returns_body, &self.key) {
+            (false, Some(_)) => return Ok(response::empty(StatusCode::NO_CONTENT)),
+            _ => response::json(StatusCode::OK, shown),
+        };
+        if self.key.is_none() {
+            *response.status_mut() = StatusCode::CREATED;
+            set(response.headers_mut(), "location", location(&name, Form::Typed));
+        }
+        Ok(response)
+    }
+}

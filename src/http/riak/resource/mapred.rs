@@ -1,0 +1,169 @@
+//! `/mapred`: MapReduce jobs in JSON.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+use tokio::sync::mpsc::Receiver;
+
+use crate::engine::{EngineError, Turn, text_elements};
+use crate::http::body::{Body, Source};
+use crate::http::response::{self, JSON, Response, set};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::condition::Found;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::{Refusal, job_failure};
+use crate::http::riak::multipart::Multipart;
+use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::mapreduce::{self, Charge, Job, PhaseResults, Sent};
+use crate::riak::{Switch, check_job, read_guard};
+
+const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of the form:\n{\n \
+    \"inputs\":[...list of inputs...],\n \"query\":[...list of map/reduce phases...]\n}\n";
+
+/// A job.
+#[derive(Default)]
+pub(in crate::http) struct MapReduce {
+    job: Option<Job>,
+    turn: Turn,
+}
+
+impl Resource for MapReduce {
+    const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::POST];
+
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+        if ask.head.method != Method::POST {
+            return Err(Refusal::malformed(USAGE));
+        }
+        let limits = ask.door.service.map_reduce.term_limits();
+        let body = ask.body_to_check().await?;
+        self.turn = ask.door.engine.turn_to_decode(text_elements(&body)).await?;
+        self.job = Some(Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?);
+        Ok(())
+    }
+
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+        if !ask.door.service.map_reduce.enabled {
+            return Err(Refusal::Off(Switch::MapReduce));
+        }
+        if let Some(job) = &self.job {
+            check_job(ask.let_in().await?, job)?;
+        }
+        Ok(Some(Found::default()))
+    }
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::plain(JSON)
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        let Some(job) = self.job else { return Err(Refusal::malformed(USAGE)) };
+        let is_chunked = ask.head.says("chunked", "true");
+        let kept = job.phases.iter().filter(|phase| phase.keep).count();
+        let service = &ask.door.service;
+        let guard = read_guard(ask.let_in().await?);
+        let charge = mapreduce::reserve(&ask.door.engine, &job, &service.map_reduce)?;
+        let results = mapreduce::start(ask.door.engine.clone(), guard, job, &service.map_reduce)?;
+        drop(self.turn);
+        if !is_chunked {
+            let gathered = gather(results, service.reply_size_bytes_max).await?;
+            return Ok(response::json(StatusCode::OK, whole(&gathered, kept > 1)));
+        }
+        let parts = Multipart::new()?;
+        let content_type = parts.tight_content_type();
+        let stream = Stream { results, parts: Some(parts), _charge: charge };
+        let mut response = response::with_body(StatusCode::OK, JSON, Body::of(stream));
+        set(response.headers_mut(), "content-type", content_type);
+        Ok(response)
+    }
+}
+
+/// The results of each phase, in the order in which they came: lists, or objects with a part of the members.
+type Gathered = BTreeMap<u32, Vec<Bytes>>;
+
+async fn gather(mut results: Receiver<Sent>, bytes_max: usize) -> Result<Gathered, Refusal> {
+    let mut gathered = Gathered::new();
+    let mut bytes = 0;
+    while let Some((result, receipt)) = results.recv().await {
+        receipt.await.map_err(EngineError::from)?;
+        let PhaseResults { phase, response } = result?;
+        bytes += response.len();
+        if bytes > bytes_max {
+            return Err(Refusal::AnswerTooLarge);
+        }
+        gathered.entry(phase).or_default().push(response);
+    }
+    Ok(gathered)
+}
+
+/// All results as one JSON value. If several phases are kept, it is a list with a list for each.
+fn whole(gathered: &Gathered, are_several: bool) -> Vec<u8> {
+    let phases: Vec<_> = gathered.values().map(|results| joined(results)).collect();
+    match are_several {
+        true => [&b"["[..], &phases.join(&b','), b"]"].concat(),
+        false => phases.into_iter().next().unwrap_or(b"[]".into()),
+    }
+}
+
+/// Joins several lists to one. If all results are objects, they are joined to one object.
+fn joined(results: &[Bytes]) -> Vec<u8> {
+    let inside = |result: &Bytes| result.slice(1..result.len() - 1);
+    let is_object = |result: &Bytes| result.starts_with(b"{");
+    let are_objects = !results.is_empty() && results.iter().all(is_object);
+    let results =
+        results.iter().map(|result| if is_object(result) && !are_objects { result.clone() } else { inside(result) });
+    let results: Vec<_> = results.filter(|result| !result.is_empty()).collect();
+    let (begin, end) = if are_objects { (&b"{"[..], b"}") } else { (&b"["[..], b"]") };
+    [begin, &results.join(&b','), end].concat()
+}
+
+/// Results that are sent as soon as they exist.
+struct Stream {
+    results: Receiver<Sent>,
+    /// `None` at the end.
+    parts: Option<Multipart>,
+    _charge: Charge,
+}
+
+impl Source for Stream {
+    async fn next(&mut self) -> io::Result<Option<Bytes>> {
+        let Some(mut parts) = self.parts.take() else { return Ok(None) };
+        let Some((result, receipt)) = self.results.recv().await else { return Ok(Some(parts.finish())) };
+        receipt.await.map_err(io::Error::other)?;
+        Ok(Some(match result {
+            Ok(PhaseResults { phase, response }) => {
+                let json = [format!("{{\"phase\":{phase},\"data\":").as_bytes(), &response, b"}"].concat();
+                parts.push_json(&json);
+                let part = parts.take();
+                self.parts = Some(parts);
+                part
+            }
+            // The error is outside of all parts, because clients expect it there.
+            Err(error) => job_failure(&error).into(),
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(phases: &[(u32, &[&'static str])], are_several: bool) -> String {
+        let results = |texts: &[&'static str]| texts.iter().map(|&text| text.into()).collect();
+        let gathered = phases.iter().map(|&(phase, texts)| (phase, results(texts))).collect();
+        String::from_utf8(whole(&gathered, are_several)).unwrap()
+    }
+
+    #[test]
+    fn results_are_one_value() {
+        assert_eq!(shown(&[], false), "[]");
+        assert_eq!(shown(&[(1, &["[1]", "[]", "[2,\"a\"]"])], false), "[1,2,\"a\"]");
+        assert_eq!(shown(&[(0, &["[1]"]), (2, &["[2]", "[3]"])], true), "[[1],[2,3]]");
+        assert_eq!(
+            shown(&[(0, &["{\"error\":\"notfound\"}", "{\"a\":1}"])], false),
+            "{\"error\":\"notfound\",\"a\":1}"
+        );
+        assert_eq!(shown(&[(0, &["[1]", "{\"a\":1}"])], false), "[1,{\"a\":1}]");
+    }
+}

@@ -1,0 +1,26 @@
+//! `/metrics`, for Prometheus.
+
+use hyper::StatusCode;
+
+use crate::http::response::{self, Response};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::telemetry::exposition;
+
+/// The metrics.
+pub(in crate::http) struct Metrics;
+
+impl Resource for Metrics {
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        // Prometheus accepts this format even if its `Accept` header does not list it.
+        Offer::to_all()
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        let text =
+            exposition::text(&ask.door.report.measures()).map_err(|error| Refusal::Metrics(error.to_string()))?;
+        Ok(response::with_body(StatusCode::OK, exposition::TEXT, bytes::Bytes::from(text)))
+    }
+}

@@ -1,0 +1,426 @@
+//! Objects: `/buckets/BUCKET/keys/KEY` and its other forms.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use hyper::header::HeaderValue;
+use hyper::{Method, StatusCode};
+use md5::{Digest, Md5};
+
+use super::content::{self, Sibling};
+use super::link;
+use crate::domain::base62;
+use crate::domain::content::{Content, Link};
+use crate::domain::context::ObjectIdentity;
+use crate::domain::index;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::metadata::{MetadataLimits, MetadataSize};
+use crate::domain::object::PutCondition;
+use crate::domain::props::SyncOnWrite;
+use crate::engine::{DeleteRequest, ObjectView, PutRequest, generate_key};
+use crate::http::request::{Head, encoded};
+use crate::http::response::{self, MULTIPART, Response, TEXT, set};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::condition::{self, Found};
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::{Refusal, index_entries};
+use crate::http::riak::multipart::Multipart;
+use crate::http::riak::negotiate::{Chosen, Encoding, Offer, media_type};
+use crate::http::riak::parameter::{Reader, Replicas, timeout};
+use crate::http::riak::route::Form;
+use crate::riak::ReplyValue;
+
+/// An object. Without a key, this is a new object, which gets a generated key.
+pub(in crate::http) struct Object {
+    bucket: BucketName,
+    key: Option<Bytes>,
+    form: Form,
+    replicas: Replicas,
+    /// The new content for a write.
+    written: Content,
+    indexes: Vec<(Bytes, Option<Bytes>)>,
+    /// The current values, if they were read.
+    seen: Option<Seen>,
+    /// The vclock of a deleted object.
+    deleted: Option<HeaderValue>,
+}
+
+/// The values of an object, and its vclock.
+struct Seen {
+    siblings: Vec<Sibling>,
+    vclock: Bytes,
+}
+
+impl Seen {
+    fn tag(&self) -> HeaderValue {
+        let tag = match &self.siblings[..] {
+            [one] => String::from_utf8_lossy(&one.vtag).into_owned(),
+            _ => base62::encode(Md5::digest(&self.vclock).into()),
+        };
+        // Vtags consist of letters and digits, so this does not fail.
+        HeaderValue::try_from(format!("\"{tag}\"")).unwrap_or(HeaderValue::from_static("\"\""))
+    }
+
+    fn modified(&self) -> Duration {
+        self.siblings.iter().map(|sibling| sibling.content.modified).max().unwrap_or_default()
+    }
+
+    fn found(&self) -> Found {
+        Found { tag: Some(self.tag()), modified: Some(self.modified()) }
+    }
+}
+
+fn vclock_header(vclock: &[u8]) -> Bytes {
+    BASE64.encode(vclock).into()
+}
+
+impl Object {
+    pub(in crate::http) fn new(bucket: BucketName, key: Option<Bytes>, form: Form) -> Self {
+        Self {
+            bucket,
+            key,
+            form,
+            replicas: Replicas::default(),
+            written: Content::default(),
+            indexes: Vec::new(),
+            seen: None,
+            deleted: None,
+        }
+    }
+
+    /// Reads the new content from the headers.
+    fn read_content(&mut self, head: &Head, limits: MetadataLimits) -> Result<(), Refusal> {
+        let Some(media_type) = head.text("content-type").filter(|media_type| !media_type.is_empty()) else {
+            return Err(Refusal::malformed("Missing Content-Type request header\n"));
+        };
+        let mut parts = media_type.split(';').map(str::trim);
+        let owned = |text: &str| Bytes::copy_from_slice(text.as_bytes());
+        let media_type = owned(parts.next().unwrap_or_default());
+        let charset = parts.find_map(|parameter| parameter.strip_prefix("charset="));
+        let links: Vec<Link> = match head.text("link") {
+            Some(header) => link::parse(&header, &self.bucket.bucket, self.form).map_err(Refusal::malformed)?,
+            None => Vec::new(),
+        };
+        self.indexes = content::index_entries(head);
+        if !self.indexes.is_empty() {
+            // The work to normalize the entries grows with the size that this limits.
+            let name = self.name(&self.key.clone().unwrap_or_default());
+            limits.check(MetadataSize::of(&name, &Content::default(), &self.indexes)).map_err(Refusal::Metadata)?;
+        }
+        if let Err(error) = index::normalize(self.indexes.clone()) {
+            return Err(Refusal::malformed(index_entries(&error.0)));
+        }
+        self.written = Content {
+            content_type: Some(media_type),
+            charset: charset.map(|charset| owned(charset.trim_matches('"'))),
+            content_encoding: head.header("content-encoding").map(|encoding| encoding.into_owned().into()),
+            links,
+            user_metadata: content::metadata(head),
+            ..Content::default()
+        };
+        Ok(())
+    }
+
+    fn name(&self, key: &Bytes) -> ObjectName {
+        ObjectName { bucket: self.bucket.clone(), key: key.clone() }
+    }
+
+    /// Reads the object. `None` if it does not exist.
+    async fn look(&mut self, key: &Bytes, ask: &mut Ask<'_>) -> Result<Option<()>, Refusal> {
+        let name = self.name(key);
+        let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
+        let mut typed = typed_value(&name, ask)?;
+        // Writes and deletes need the tag and the time, but not the value of a data type, which can have any size.
+        let sink = ask.head.is_read().then_some(&mut typed as _);
+        let view = ask.door.engine.get(&name, read, sink, ask.receipt).await;
+        let view = view.map_err(|error| Refusal::of_object(error, None))?;
+        let vclock = view.context.encode(ObjectIdentity::of(&name));
+        if view.is_deleted() {
+            let is_tombstone = !view.siblings.is_empty();
+            self.deleted = HeaderValue::from_maybe_shared(vclock_header(&vclock)).ok().filter(|_| is_tombstone);
+            return Ok(None);
+        }
+        let mut siblings = content::siblings(view, typed);
+        if let Some(vtag) = ask.head.parameter("vtag").filter(|_| ask.head.is_read()) {
+            siblings.retain(|sibling| sibling.vtag == vtag);
+            if siblings.is_empty() {
+                return Err(Refusal::Missing("The object has no such vtag.\n".into()));
+            }
+        }
+        self.seen = Some(Seen { siblings, vclock });
+        Ok(Some(()))
+    }
+
+    async fn delete(self, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+        let (Some(key), Some(_)) = (&self.key, &self.seen) else { return Err(Refusal::NotFound(self.deleted)) };
+        let Replicas { read, write, rw, .. } = self.replicas;
+        let delete = DeleteRequest { context: context(ask.head)?, rw, read, write };
+        let deleted = ask.door.engine.delete(&self.name(key), delete, ask.receipt).await;
+        deleted.map_err(|error| Refusal::of_object(error, None))?;
+        Ok(response::empty(StatusCode::NO_CONTENT))
+    }
+
+    async fn put(self, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+        let media_type = self.written.content_type.clone().unwrap_or_default();
+        check_media_type(&media_type)?;
+        let key = match &self.key {
+            Some(key) => key.clone(),
+            None => generate_key()?.into(),
+        };
+        let name = self.name(&key);
+        let returns_body = ask.head.says("returnbody", "true");
+        let put = PutRequest {
+            content: Content { value: ask.body().await?, ..self.written },
+            indexes: self.indexes,
+            context: context(ask.head)?,
+            condition: PutCondition { if_none_match: is_only_new(ask.head), if_not_modified: false },
+            options: self.replicas.write,
+            return_view: returns_body,
+        };
+        if matches!(self.replicas.sync_on_write, Some(SyncOnWrite::One | SyncOnWrite::All)) {
+            ask.receipt.wait_for_sync();
+        }
+        let mut typed = if returns_body { Some(typed_value(&name, ask)?) } else { None };
+        let sink = typed.as_mut().map(|typed| typed as _);
+        let view = ask.door.engine.put(&name, put, sink, ask.receipt).await;
+        let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))?;
+
+        let mut response = match view.zip(typed) {
+            Some((view, typed)) => shown(view, typed, &name, self.form, ask.head)?,
+            None => response::empty(StatusCode::NO_CONTENT),
+        };
+        if self.key.is_none() {
+            if response.status() != StatusCode::MULTIPLE_CHOICES {
+                *response.status_mut() = StatusCode::CREATED;
+            }
+            let headers = response.headers_mut();
+            set(headers, "location", location(&name, self.form));
+            if !headers.contains_key("content-type") {
+                set(headers, "content-type", media_type);
+            }
+        }
+        Ok(response)
+    }
+}
+
+/// The answer with the object after a write.
+fn shown(view: ObjectView, typed: ReplyValue, name: &ObjectName, form: Form, head: &Head) -> Result<Response, Refusal> {
+    let vclock = view.context.encode(ObjectIdentity::of(name));
+    let seen = Seen { siblings: content::siblings(view, typed), vclock };
+    // Without the header `Accept`, the answer is text. With `*/*`, it has all values.
+    let preferred = head.text("accept").and_then(|accepted| media_type(&[MULTIPART, TEXT], &accepted));
+    let mut response = seen.response(&name.bucket.bucket, form, preferred.unwrap_or(TEXT))?;
+    response.headers_mut().remove("content-encoding");
+    Ok(response)
+}
+
+impl Seen {
+    /// The answer with the object's values and headers. Several values are listed as text, or sent as parts.
+    fn response(self, bucket: &[u8], form: Form, media_type: &str) -> Result<Response, Refusal> {
+        let (tag, modified) = (self.tag(), condition::http_date(self.modified()));
+        let vclock = vclock_header(&self.vclock);
+        let mut siblings = self.siblings;
+        let mut response = if siblings.len() == 1 {
+            let sibling = siblings.remove(0);
+            let headers = sibling.describe(bucket, form)?;
+            let mut response = Response::new(sibling.content.value.into());
+            *response.headers_mut() = headers;
+            response
+        } else if media_type == MULTIPART {
+            let mut parts = Multipart::new()?;
+            for sibling in &siblings {
+                let mut headers = sibling.describe(bucket, form)?;
+                set(&mut headers, "etag", sibling.vtag.clone());
+                parts.push(&headers, &sibling.content.value);
+            }
+            let content_type = parts.content_type();
+            let mut response = response::with_body(StatusCode::MULTIPLE_CHOICES, MULTIPART, parts.finish());
+            set(response.headers_mut(), "content-type", content_type);
+            response
+        } else {
+            let mut text = b"Siblings:\n".to_vec();
+            for sibling in &siblings {
+                text.extend_from_slice(&sibling.vtag);
+                text.push(b'\n');
+            }
+            response::text(StatusCode::MULTIPLE_CHOICES, text)
+        };
+        let headers = response.headers_mut();
+        headers.insert("etag", tag);
+        set(headers, "last-modified", modified);
+        set(headers, "x-riak-vclock", vclock);
+        Ok(response)
+    }
+}
+
+impl Resource for Object {
+    const METHODS: &'static [Method] = &[Method::DELETE, Method::GET, Method::HEAD, Method::POST, Method::PUT];
+
+    async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
+        let head = ask.head;
+        let is_write = head.method == Method::PUT || head.method == Method::POST;
+        let timeout = timeout(head)?;
+        let mut reader = Reader::new(head);
+        let mut replicas = reader.replicas();
+        // This has no effect. The write is an ordinary put.
+        reader.boolean("asis");
+        replicas.sync_on_write = reader.sync_on_write();
+        reader.finish()?;
+        (replicas.read.timeout, replicas.write.timeout) = (timeout, timeout);
+        self.replicas = replicas;
+        if is_write { self.read_content(head, ask.door.engine.metadata_limits()) } else { Ok(()) }
+    }
+
+    async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+        if ask.door.engine.buckets().props(&self.bucket).is_none() {
+            let name = String::from_utf8_lossy(&self.bucket.bucket_type);
+            return Err(Refusal::Missing(format!("Unknown bucket type: {name}").into()));
+        }
+        let Some(key) = self.key.clone() else { return Ok(None) };
+        let is_write = ask.head.method == Method::PUT || ask.head.method == Method::POST;
+        if is_write && (!condition::are_any(ask.head) || is_only_new(ask.head)) {
+            // The write checks all conditions itself, so nothing must be read before it.
+            return Ok(None);
+        }
+        match self.look(&key, ask).await? {
+            Some(()) => Ok(self.seen.as_ref().map(Seen::found)),
+            None if ask.head.is_read() => Err(Refusal::NotFound(self.deleted.take())),
+            None => Ok(None),
+        }
+    }
+
+    fn offer(&self, ask: &Ask<'_>) -> Offer {
+        let is_write = ask.head.method == Method::PUT || ask.head.method == Method::POST;
+        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+        match self.seen.as_ref().map(|seen| &seen.siblings[..]) {
+            _ if is_write => Offer::of(&self.written.content_type.as_ref().map(text).unwrap_or_default()),
+            Some([one]) => Offer {
+                types: vec![one.media_type()],
+                charset: one.content.charset.as_ref().map(text),
+                encoding: one
+                    .content
+                    .content_encoding
+                    .as_ref()
+                    .map_or(Encoding::Gzip, |one| Encoding::Stored(text(one))),
+            },
+            Some(_) => Offer { types: vec![TEXT.into(), MULTIPART.into()], charset: None, encoding: Encoding::Gzip },
+            None => Offer::of(TEXT),
+        }
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+        if ask.head.method == Method::DELETE {
+            return self.delete(ask).await;
+        }
+        if !ask.head.is_read() {
+            return self.put(ask).await;
+        }
+        let Some(seen) = self.seen else { return Err(Refusal::NotFound(self.deleted)) };
+        let response = seen.response(&self.bucket.bucket, self.form, &chosen.media_type)?;
+        Ok(if chosen.gzip { response } else { part(response, ask.head) })
+    }
+}
+
+/// Whether the only condition is that the object is new. The write checks this itself, so of two such writes only one
+/// succeeds.
+fn is_only_new(head: &Head) -> bool {
+    let others = ["if-match", "if-unmodified-since", "if-modified-since"];
+    head.text("if-none-match").as_deref() == Some("*") && !others.iter().any(|name| head.headers.contains_key(*name))
+}
+
+/// A sink for the value of a data type. As in Riak's protocol, requests for plain objects get this value in its stored
+/// form.
+pub(super) fn typed_value(name: &ObjectName, ask: &Ask<'_>) -> Result<ReplyValue, Refusal> {
+    let data_type = ask.door.engine.content_data_type(name)?;
+    Ok(ReplyValue::opaque(data_type, ask.door.service.reply_size_bytes_max))
+}
+
+/// The causal context in a request.
+fn context(head: &Head) -> Result<Option<Bytes>, Refusal> {
+    let Some(vclock) = head.header("x-riak-vclock") else { return Ok(None) };
+    let decoded = BASE64.decode(&vclock[..]).ok().filter(|vclock| !vclock.is_empty());
+    decoded.map(|vclock| Some(vclock.into())).ok_or(Refusal::malformed("X-Riak-Vclock is no vclock.\n"))
+}
+
+/// Checks a media type. Riak only allows lower case.
+fn check_media_type(media_type: &[u8]) -> Result<(), Refusal> {
+    let parts: Vec<_> = media_type.split(|byte| *byte == b'/').collect();
+    let text = String::from_utf8_lossy(media_type);
+    if parts.len() != 2 || parts.iter().any(|part| part.is_empty()) {
+        let text = format!("\"{text}\" is not a valid media type for the Content-type header.\n");
+        return Err(Refusal::ContentType(text.into()));
+    }
+    if media_type.iter().any(u8::is_ascii_uppercase) {
+        return Err(Refusal::ContentType("The Content-Type must be in small letters.\n".into()));
+    }
+    Ok(())
+}
+
+/// The URL of an object with a generated key.
+pub(super) fn location(name: &ObjectName, form: Form) -> String {
+    let [bucket_type, bucket, key] =
+        [&name.bucket.bucket_type, &name.bucket.bucket, &name.key].map(|part| encoded(part));
+    match form {
+        Form::Old => format!("/riak/{bucket}/{key}"),
+        Form::New => format!("/buckets/{bucket}/keys/{key}"),
+        Form::Typed => format!("/types/{bucket_type}/buckets/{bucket}/keys/{key}"),
+    }
+}
+
+/// The part of the value that the request asks for. Without a valid range, it is the whole value.
+fn part(response: Response, head: &Head) -> Response {
+    let size = response.body().held_bytes();
+    let range =
+        head.text("range").filter(|_| response.status() == StatusCode::OK).and_then(|range| bounds(&range, size));
+    let Some((first, last)) = range else { return response };
+    let (mut parts, body) = response.into_parts();
+    parts.status = StatusCode::PARTIAL_CONTENT;
+    set(&mut parts.headers, "content-range", format!("bytes {first}-{last}/{size}"));
+    Response::from_parts(parts, body.slice(first..last + 1))
+}
+
+/// The first and the last byte of a range. `None` if the range is invalid or empty.
+fn bounds(range: &str, size: usize) -> Option<(usize, usize)> {
+    let (first, last) = range.strip_prefix("bytes=")?.split_once('-')?;
+    let (first, last) = match (first, last) {
+        ("", length) => (size.saturating_sub(length.parse().ok()?), size.checked_sub(1)?),
+        (first, "") => (first.parse().ok()?, size.checked_sub(1)?),
+        (first, last) => (first.parse().ok()?, last.parse::<usize>().ok()?.min(size.checked_sub(1)?)),
+    };
+    (first <= last).then_some((first, last))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_are_within_the_value() {
+        for (range, expected) in [
+            ("bytes=2-4", Some((2, 4))),
+            ("bytes=8-99", Some((8, 9))),
+            ("bytes=7-", Some((7, 9))),
+            ("bytes=-3", Some((7, 9))),
+            ("bytes=-30", Some((0, 9))),
+            ("bytes=50-", None),
+            ("bytes=4-2", None),
+            ("bytes=-0", None),
+            ("bytes=1-2,4-5", None),
+            ("garbage", None),
+        ] {
+            assert_eq!(bounds(range, 10), expected, "{range}");
+        }
+        assert_eq!(bounds("bytes=0-", 0), None);
+    }
+
+    #[test]
+    fn a_generated_key_is_found_where_the_answer_says() {
+        let bucket = BucketName { bucket_type: "t".into(), bucket: "b c\r\n".into() };
+        let name = ObjectName { bucket, key: "k".into() };
+        assert_eq!(location(&name, Form::Old), "/riak/b%20c%0D%0A/k");
+        assert_eq!(location(&name, Form::New), "/buckets/b%20c%0D%0A/keys/k");
+        assert_eq!(location(&name, Form::Typed), "/types/t/buckets/b%20c%0D%0A/keys/k");
+    }
+}

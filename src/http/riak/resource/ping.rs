@@ -1,0 +1,24 @@
+//! `/ping`, which load balancers use.
+
+use hyper::StatusCode;
+
+use crate::http::response::{self, HTML, Response};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::negotiate::{Chosen, Offer};
+
+/// The answer `OK`.
+pub(in crate::http) struct Ping;
+
+impl Resource for Ping {
+    const IS_OPEN: bool = true;
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::plain(HTML)
+    }
+
+    async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        Ok(response::with_body(StatusCode::OK, HTML, bytes::Bytes::from_static(b"OK")))
+    }
+}

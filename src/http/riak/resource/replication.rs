@@ -1,0 +1,46 @@
+//! Requests of other clusters for replication: the members of this cluster, and the changes that wait for them.
+
+use hyper::{Method, StatusCode};
+use serde_json::json;
+
+use crate::http::response::{self, JSON, Response};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::negotiate::{Chosen, Offer};
+
+const BINARY: &str = "application/octet-stream";
+
+/// The list of nodes that are up. This server is the only one.
+pub(in crate::http) struct Membership;
+
+impl Resource for Membership {
+    const METHODS: &'static [Method] = &[Method::GET, Method::POST];
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::plain(JSON)
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        let address = ask.door.address;
+        let node = json!({ "ip": address.ip().to_string(), "port": address.port().to_string() });
+        let nodes = json!({ "up_nodes": [node] });
+        Ok(response::json(StatusCode::OK, nodes.to_string()))
+    }
+}
+
+/// A queue of changes for another cluster. It is always empty.
+pub(in crate::http) struct Queue;
+
+impl Resource for Queue {
+    const METHODS: &'static [Method] = &[Method::GET, Method::POST];
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::plain(BINARY)
+    }
+
+    async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        // This byte means that the queue is empty.
+        Ok(response::with_body(StatusCode::OK, BINARY, bytes::Bytes::from_static(&[0])))
+    }
+}

@@ -1,0 +1,53 @@
+//! `/`, the list of all resources.
+
+use hyper::StatusCode;
+
+use crate::http::response::{self, HTML, JSON, Response, set};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
+
+/// Riak's names for resources, and the beginnings of their URLs.
+const RESOURCES: [(&str, &str); 13] = [
+    ("riak_kv_wm_bucket_type", "/types"),
+    ("riak_kv_wm_buckets", "/buckets"),
+    ("riak_kv_wm_counter", "/buckets"),
+    ("riak_kv_wm_crdt", "/types"),
+    ("riak_kv_wm_index", "/buckets"),
+    ("riak_kv_wm_keylist", "/buckets"),
+    ("riak_kv_wm_link_walker", "/buckets"),
+    ("riak_kv_wm_link_walker", "/riak"),
+    ("riak_kv_wm_mapred", "/mapred"),
+    ("riak_kv_wm_object", "/buckets"),
+    ("riak_kv_wm_ping", "/ping"),
+    ("riak_kv_wm_props", "/buckets"),
+    ("riak_kv_wm_stats", "/stats"),
+];
+
+/// The list of resources.
+pub(in crate::http) struct Root;
+
+impl Resource for Root {
+    const IS_OPEN: bool = true;
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer { types: vec![HTML.into(), JSON.into()], charset: None, encoding: Encoding::Plain }
+    }
+
+    async fn answer(self, _ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+        let each = |form: &dyn Fn(&str, &str) -> String, between: &str| {
+            RESOURCES.iter().map(|(name, path)| form(name, path)).collect::<Vec<_>>().join(between)
+        };
+        let (media_type, body) = if chosen.media_type == JSON {
+            (JSON, format!("{{{}}}", each(&|name, path| format!("\"{name}\":\"{path}\""), ",")))
+        } else {
+            let items = each(&|name, path| format!("<li><a href=\"{path}\">{name}</a></li>"), "");
+            (HTML, format!("<html><body><ul>{items}</ul></body></html>"))
+        };
+        let mut response = response::with_body(StatusCode::OK, media_type, bytes::Bytes::from(body));
+        let links = each(&|name, path| format!("<{path}>; rel=\"{name}\""), ",");
+        set(response.headers_mut(), "link", links);
+        Ok(response)
+    }
+}
