@@ -1,14 +1,17 @@
 //! Job: serve Riak's HTTP API. Turns a request into operations of the engine, and their result into an answer.
+//! The server is here, and Riak's API is in `riak`. They meet in `api`, and only this file puts them together.
 //! Knows: HTTP, the engine, the domain, and Riak's error texts for HTTP.
 //! Must not know: Riak's protocol, the service behind it, stores.
 
 mod answer;
+mod api;
 mod body;
 mod connection;
+mod error;
+mod exchange;
 mod framing;
 mod options;
 mod oversize;
-mod receive;
 mod request;
 mod response;
 mod riak;
@@ -20,16 +23,84 @@ mod work;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::door::{Accepted, Accepting, Listener, accept};
+use self::connection::Server;
+use self::riak::RiakApi;
+use crate::door::{Accepted, Accepting, Budget, Listener, accept};
+use crate::engine::Engine;
+use crate::riak::ServiceOptions;
 use crate::security::Logins;
+use crate::telemetry::report::Report;
 use crate::tls::{self, Entrance, Protocols};
 
-pub use self::connection::{Client, HttpService};
+pub use self::connection::Client;
 pub use self::options::HttpOptions;
 pub use self::token::MetricsToken;
+
+/// Serves connections. Cloning gives another handle to the same service.
+#[derive(Clone)]
+pub struct HttpService {
+    server: Arc<Server>,
+    riak: Arc<RiakApi>,
+}
+
+impl HttpService {
+    /// A service on the engine, for connections to an address.
+    pub fn new(
+        engine: Engine,
+        service: ServiceOptions,
+        options: HttpOptions,
+        budget: Budget,
+        address: SocketAddr,
+    ) -> Self {
+        let (active_content, is_for_report) = (options.active_content, false);
+        let (metrics_token, report, stats) = Default::default();
+        let riak = RiakApi { engine, service, active_content, metrics_token, report, is_for_report, stats, address };
+        Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak) }
+    }
+
+    /// The same service, which checks logins if security is enabled.
+    pub fn guarded_by(mut self, logins: Logins) -> Self {
+        Arc::make_mut(&mut self.server).logins = Some(logins);
+        self
+    }
+
+    /// The same service, with the health and the metrics of the server. Clients that send the token may read the
+    /// metrics without a login.
+    pub fn reporting(mut self, report: Report, metrics_token: Option<MetricsToken>) -> Self {
+        let riak = Arc::make_mut(&mut self.riak);
+        (riak.report, riak.metrics_token) = (report, metrics_token);
+        self
+    }
+
+    /// The same service, which serves only health and metrics.
+    pub fn for_report_only(mut self) -> Self {
+        Arc::make_mut(&mut self.riak).is_for_report = true;
+        self
+    }
+
+    /// The same service behind TLS.
+    pub fn secured(mut self) -> Self {
+        Arc::make_mut(&mut self.server).guests.is_secure = true;
+        self
+    }
+
+    /// Serves a connection until it ends. When the server stops, the requests in work are completed first.
+    pub async fn serve<S>(&self, stream: S, client: Client, stopping: &CancellationToken)
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let caller = client.caller;
+        let answer = |request, at_work| {
+            let (server, riak) = (self.server.clone(), self.riak.clone());
+            async move { Ok(answer::answer(&server, &*riak, caller, request, at_work).await) }
+        };
+        self.server.serve(stream, client, stopping, answer).await;
+    }
+}
 
 /// A listener and its service.
 pub struct HttpServer {

@@ -8,15 +8,12 @@ use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode, Uri};
 
+use super::error::HttpError;
 use super::request::Head;
 use super::response::{self, Response};
-use super::riak::error::Refusal;
 
 /// Allows every origin or host in the lists of the configuration.
 const ANY: &str = "*";
-
-/// The headers of answers that pages of listed origins may read.
-const EXPOSED: &str = "ETag, Last-Modified, Link, Location, X-Riak-Deleted, X-Riak-Vclock";
 
 /// Exceptions to this protection.
 #[derive(Clone, Debug, Default)]
@@ -68,7 +65,7 @@ impl Guests {
     ///
     /// # Errors
     /// When it has a name that may belong to somebody else.
-    pub(super) fn check_host(&self, head: &Head) -> Result<(), Refusal> {
+    pub(super) fn check_host(&self, head: &Head) -> Result<(), HttpError> {
         let (Some(hosts), Some(named)) = (&self.hosts, head.text("host").or_else(|| Some(head.uri.host()?.into())))
         else {
             return Ok(());
@@ -77,14 +74,14 @@ impl Guests {
         let host = authority.as_ref().map_or(&*named, Authority::host).trim_matches(['[', ']']);
         let is_own = host.parse::<IpAddr>().is_ok() || !host.trim_end_matches('.').contains('.');
         let is_listed = || hosts.iter().any(|listed| listed == ANY || listed.eq_ignore_ascii_case(host));
-        if is_own || is_listed() { Ok(()) } else { Err(Refusal::Misdirected) }
+        if is_own || is_listed() { Ok(()) } else { Err(HttpError::Misdirected) }
     }
 
     /// Checks that the request does not come from a page of another origin.
     ///
     /// # Errors
     /// When it does.
-    pub(super) fn check_origin(&self, head: &Head) -> Result<(), Refusal> {
+    pub(super) fn check_origin(&self, head: &Head) -> Result<(), HttpError> {
         let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or("null"));
         let own = authority(head).map(|authority| Origin::new(self.is_secure, &authority));
         let is_own = |origin: &str| Origin::of(origin).is_some_and(|origin| Some(origin) == own);
@@ -97,7 +94,7 @@ impl Guests {
         let is_stranger = from.is_some_and(|from| !is_welcome(from))
             // Another site may have redirected a page of this server to this request.
             || header("sec-fetch-site") == Some("cross-site") && !self.has_listed(from.unwrap_or_default());
-        if is_stranger { Err(Refusal::Stranger) } else { Ok(()) }
+        if is_stranger { Err(HttpError::Stranger) } else { Ok(()) }
     }
 
     /// Whether an origin is in the list. `url` is this origin, or the URL of one of its pages.
@@ -123,12 +120,12 @@ impl Guests {
         Some(response)
     }
 
-    /// Allows the page to read the answer, if its origin is listed.
-    pub(super) fn admit(&self, head: &Head, response: &mut Response) {
+    /// Allows the page to read the answer and the `exposed` headers, if its origin is listed.
+    pub(super) fn admit(&self, head: &Head, exposed: &'static str, response: &mut Response) {
         let Some(origin) = self.listed_origin(head) else { return };
         let headers = response.headers_mut();
         headers.insert("access-control-allow-origin", origin.clone());
-        headers.insert("access-control-expose-headers", HeaderValue::from_static(EXPOSED));
+        headers.insert("access-control-expose-headers", HeaderValue::from_static(exposed));
         headers.append(HeaderName::from_static("vary"), HeaderValue::from_static("Origin"));
     }
 
@@ -191,10 +188,10 @@ mod tests {
         let sent_here = head(&[("host", "x"), ("referer", "http://x/page"), ("sec-fetch-site", "cross-site")]);
         assert!(guests.check_origin(&sent_here).is_err());
         let mut answer = response::empty(StatusCode::OK);
-        guests.admit(&page, &mut answer);
+        guests.admit(&page, "ETag", &mut answer);
         assert_eq!(answer.headers()["access-control-allow-origin"], "https://app.example");
         let mut answer = response::empty(StatusCode::OK);
-        guests.admit(&head(&[("host", "x"), ("origin", "https://evil.example")]), &mut answer);
+        guests.admit(&head(&[("host", "x"), ("origin", "https://evil.example")]), "ETag", &mut answer);
         assert!(answer.headers().is_empty());
     }
 

@@ -27,7 +27,7 @@ impl<T> Default for Cached<T> {
 
 impl<T> Cached<T> {
     /// The last value. If it is old, `make` makes a new one, and other callers wait for it.
-    pub(in crate::http) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
+    pub(super) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &*last {
             Some((made, kept)) if made.elapsed() < NEW => kept.clone(),

@@ -9,18 +9,18 @@ use crate::http::request::Head;
 
 /// The current state of a resource.
 #[derive(Clone, Debug, Default)]
-pub(in crate::http) struct Found {
+pub(super) struct Found {
     /// Its entity tag with quotes, if it has one.
-    pub(in crate::http) tag: Option<HeaderValue>,
+    pub(super) tag: Option<HeaderValue>,
     /// The time of its last change since 1970, if it is known.
-    pub(in crate::http) modified: Option<Duration>,
+    pub(super) modified: Option<Duration>,
 }
 
 /// The headers with conditions.
 const CONDITIONS: [&str; 4] = ["if-match", "if-none-match", "if-unmodified-since", "if-modified-since"];
 
 /// Whether the request has conditions. If so, the resource must be read first.
-pub(in crate::http) fn are_any(head: &Head) -> bool {
+pub(super) fn are_any(head: &Head) -> bool {
     CONDITIONS.iter().any(|name| head.headers.contains_key(*name))
 }
 
@@ -28,7 +28,7 @@ pub(in crate::http) fn are_any(head: &Head) -> bool {
 ///
 /// # Errors
 /// When one does not hold.
-pub(in crate::http) fn check(head: &Head, found: Option<&Found>) -> Result<(), Refusal> {
+pub(super) fn check(head: &Head, found: Option<&Found>) -> Result<(), Refusal> {
     let Some(Found { tag, modified }) = found else {
         return if head.headers.contains_key("if-match") { Err(Refusal::Precondition) } else { Ok(()) };
     };
@@ -67,7 +67,7 @@ fn date(head: &Head, name: &str) -> Option<Duration> {
 }
 
 /// A time since 1970 in the format of a header.
-pub(in crate::http) fn http_date(time: Duration) -> String {
+pub(super) fn http_date(time: Duration) -> String {
     // The format ends with the year 9999.
     httpdate::fmt_http_date(UNIX_EPOCH + time.min(Duration::from_secs(253_402_300_799)))
 }

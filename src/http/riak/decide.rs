@@ -36,7 +36,7 @@ const KNOWN: [Method; 8] = [
 ];
 
 /// The resource of a URL. These methods are called step by step.
-pub(in crate::http) trait Resource: Sized + Send {
+pub(super) trait Resource: Sized + Send {
     /// The allowed methods.
     const METHODS: &'static [Method] = &[Method::GET, Method::HEAD];
     /// The media type that the body of a PUT or POST must have. `None` allows every type.
@@ -67,7 +67,7 @@ pub(in crate::http) trait Resource: Sized + Send {
 ///
 /// # Errors
 /// When the request is refused.
-pub(in crate::http) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
     let head = ask.head;
     if !KNOWN.contains(&head.method) {
         return Err(Refusal::UnknownMethod);
@@ -78,11 +78,11 @@ pub(in crate::http) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<
     resource.read(ask).await?;
     ask.let_in().await?;
     if !R::IS_OPEN && !R::IS_FOUND_FIRST {
-        ask.door.guests.check_origin(head)?;
+        ask.exchange.server.guests.check_origin(head)?;
     }
     let found = resource.find(ask).await?;
     if R::IS_FOUND_FIRST {
-        ask.door.guests.check_origin(head)?;
+        ask.exchange.server.guests.check_origin(head)?;
     }
     if let Some(taken) = R::TAKES.filter(|_| head.method == Method::PUT || head.method == Method::POST)
         && media_type(ask).as_deref() != Some(taken)

@@ -16,6 +16,8 @@ use crate::domain::quorum::QuorumError;
 use crate::engine::{EngineError, TypeError};
 use crate::erlang::Term;
 use crate::erlang::json;
+use crate::http::api::ApiError;
+use crate::http::error::HttpError;
 use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
 use crate::receipt::StoreError;
@@ -36,10 +38,8 @@ pub(in crate::http) enum Refusal {
     /// The request is malformed. The text has the reason.
     #[error("{0}")]
     Malformed(Cow<'static, str>),
-    #[error("The request names a host that this server is not: see http_hosts.\n")]
-    Misdirected,
-    #[error("A page of another origin may not ask this server: see http_allowed_origins.\n")]
-    Stranger,
+    #[error("{0}\n")]
+    Http(#[from] HttpError),
     #[error("Operation '{{riak_kv,{}}}' is not enabled", .0.name())]
     Off(Switch),
     /// The client accepts no form of the answer.
@@ -76,15 +76,9 @@ pub(in crate::http) enum Refusal {
     Forbidden(&'static str),
     #[error("Counters require bucket property 'allow_mult=true'")]
     CounterWithoutSiblings,
-    #[error("The body is larger than {bytes_max} bytes.\n")]
-    BodyTooLarge { bytes_max: usize },
     /// The metadata of a put exceeds a limit.
     #[error("{}\n", metadata_limit(*.0))]
     Metadata(LimitError),
-    #[error("The body did not arrive in time.\n")]
-    BodyTimeout,
-    #[error("The body cannot be read: {0}.\n")]
-    Body(hyper::Error),
     /// The properties of a bucket or a type cannot be set.
     #[error(transparent)]
     Props(#[from] PropsError),
@@ -110,21 +104,30 @@ pub(in crate::http) enum Refusal {
 }
 
 impl Refusal {
-    pub(in crate::http) fn malformed(text: impl Into<Cow<'static, str>>) -> Self {
+    pub(super) fn malformed(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Malformed(text.into())
     }
 
     /// The refusal for a failed operation on an object.
-    pub(in crate::http) fn of_object(error: EngineError, media_type: Option<&Bytes>) -> Self {
+    pub(super) fn of_object(error: EngineError, media_type: Option<&Bytes>) -> Self {
         match error {
             EngineError::Quorum(QuorumError::NVal(n_val)) => Self::Quorum { n_val, media_type: media_type.cloned() },
             EngineError::UpdateLimit(limit) => Self::Metadata(limit),
             other => other.into(),
         }
     }
+}
 
-    /// The severity for the operator of the server.
-    pub(in crate::http) fn severity(&self) -> Severity {
+impl ApiError for Refusal {
+    fn response(&self, is_applied: bool) -> Response {
+        if !is_applied {
+            return response(self);
+        }
+        let text = applied_but(self.to_string().trim_end());
+        response::text(StatusCode::INTERNAL_SERVER_ERROR, format!("Error:\n{text}\n"))
+    }
+
+    fn severity(&self) -> Severity {
         match self {
             Self::Panicked(_) | Self::Metrics(_) | Self::Job(JobError::Interrupted) => Severity::Fault,
             Self::Engine(error) => error.severity(),
@@ -136,7 +139,7 @@ impl Refusal {
 }
 
 /// The answer for a refusal.
-pub(in crate::http) fn response(refusal: &Refusal) -> Response {
+fn response(refusal: &Refusal) -> Response {
     let (status, text) = match refusal {
         Refusal::Engine(error) => engine(error),
         Refusal::Job(error) => return job(error),
@@ -171,19 +174,9 @@ pub(in crate::http) fn response(refusal: &Refusal) -> Response {
             headers.insert("x-riak-deleted", HeaderValue::from_static("true"));
             headers.insert("x-riak-vclock", vclock.clone());
         }
-        // The rest of the body and the next request cannot be told apart.
-        Refusal::BodyTooLarge { .. } | Refusal::BodyTimeout | Refusal::Body(_) => {
-            headers.insert("connection", HeaderValue::from_static("close"));
-        }
         _ => {}
     }
     response
-}
-
-/// The answer for a request that has failed after its write.
-pub(in crate::http) fn after_write(refusal: &Refusal) -> Response {
-    let text = applied_but(refusal.to_string().trim_end());
-    response::text(StatusCode::INTERNAL_SERVER_ERROR, format!("Error:\n{text}\n"))
 }
 
 fn status(refusal: &Refusal) -> StatusCode {
@@ -194,17 +187,16 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::NoResource | Refusal::NotFound(_) | Refusal::NoValue(_) | Refusal::Missing(_) => StatusCode::NOT_FOUND,
         Refusal::UnknownMethod => StatusCode::NOT_IMPLEMENTED,
         Refusal::Method(_) => StatusCode::METHOD_NOT_ALLOWED,
-        Refusal::Malformed(_) | Refusal::Quorum { .. } | Refusal::Body(_) => StatusCode::BAD_REQUEST,
-        Refusal::Misdirected => StatusCode::MISDIRECTED_REQUEST,
+        Refusal::Malformed(_) | Refusal::Quorum { .. } => StatusCode::BAD_REQUEST,
+        Refusal::Http(error) => error.status(),
         Refusal::NoAccess(NoAccess::Unknown) | Refusal::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
-        Refusal::Stranger | Refusal::NoAccess(_) | Refusal::Off(_) | Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
+        Refusal::NoAccess(_) | Refusal::Off(_) | Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
         Refusal::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
         Refusal::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         Refusal::Precondition => StatusCode::PRECONDITION_FAILED,
         Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
         Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
-        Refusal::BodyTooLarge { .. } | Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
-        Refusal::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+        Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
         Refusal::Props(_)
         | Refusal::Type(_)
         | Refusal::AnswerTooLarge
@@ -221,8 +213,7 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
     let other = |status, reason: String| (status, format!("Error:\n{reason}\n"));
     match error {
         EngineError::Quorum(QuorumError::NVal(n_val)) => {
-            let text = format!("Specified w/dw/pw/node_confirms values invalid for bucket n value of {n_val}\n");
-            (StatusCode::BAD_REQUEST, text)
+            (StatusCode::BAD_REQUEST, Refusal::Quorum { n_val: *n_val, media_type: None }.to_string())
         }
         EngineError::Quorum(QuorumError::NodeConfirms { want }) => {
             (StatusCode::SERVICE_UNAVAILABLE, format!("node_confirms-value unsatisfied: 1/{want}\n"))
@@ -267,7 +258,7 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
 }
 
 /// The invalid index entries, one per line.
-pub(in crate::http) fn index_entries(failures: &[IndexFailure]) -> String {
+pub(super) fn index_entries(failures: &[IndexFailure]) -> String {
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let line = |failure: &IndexFailure| match failure {
         IndexFailure::UnknownType { name } => format!("Unknown field type for field: '{}'.\n", text(name)),
@@ -328,7 +319,7 @@ fn job(error: &JobError) -> Response {
 }
 
 /// The error of a job that failed while it ran, as a JSON object.
-pub(in crate::http) fn job_failure(error: &JobError) -> String {
+pub(super) fn job_failure(error: &JobError) -> String {
     let told = |reason: String| serde_json::json!({ "error": reason }).to_string();
     match error {
         JobError::Failed(failure) => job_error::failed(failure),

@@ -37,16 +37,16 @@ pub(in crate::http) enum Told {
 /// A fold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::http) struct Fold {
-    pub(in crate::http) told: Told,
+    pub(super) told: Told,
     /// The bucket of the fold. `None` means all buckets.
-    pub(in crate::http) bucket: Option<BucketName>,
+    pub(super) bucket: Option<BucketName>,
     /// The last part of the path: a number or a size.
-    pub(in crate::http) argument: Bytes,
+    pub(super) argument: Bytes,
 }
 
 impl Fold {
     /// The fold for a path, if there is one.
-    pub(in crate::http) fn of(segments: &[&str]) -> Option<Self> {
+    pub(super) fn of(segments: &[&str]) -> Option<Self> {
         let (first, rest) = segments.split_first()?;
         let of_all = |told, argument: &str| Some(Self { told, bucket: None, argument: decoded(argument) });
         match (*first, rest) {

@@ -7,17 +7,17 @@ use crate::http::request::Head;
 
 /// The possible forms of an answer.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct Offer {
+pub(super) struct Offer {
     /// The media types. The first one is the default. Without any, all clients get the same form.
-    pub(in crate::http) types: Vec<String>,
+    pub(super) types: Vec<String>,
     /// The character set, if it has one.
-    pub(in crate::http) charset: Option<String>,
-    pub(in crate::http) encoding: Encoding,
+    pub(super) charset: Option<String>,
+    pub(super) encoding: Encoding,
 }
 
 /// The possible encodings of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Encoding {
+pub(super) enum Encoding {
     /// The answer is never encoded.
     Plain,
     /// The answer may be compressed with gzip.
@@ -28,24 +28,24 @@ pub(in crate::http) enum Encoding {
 
 /// The form of the answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::http) struct Chosen {
-    pub(in crate::http) media_type: String,
-    pub(in crate::http) gzip: bool,
+pub(super) struct Chosen {
+    pub(super) media_type: String,
+    pub(super) gzip: bool,
 }
 
 impl Offer {
     /// An answer with one media type, which may be compressed.
-    pub(in crate::http) fn of(media_type: &str) -> Self {
+    pub(super) fn of(media_type: &str) -> Self {
         Self { types: vec![media_type.to_owned()], charset: None, encoding: Encoding::Gzip }
     }
 
     /// An answer with one media type, which is never compressed.
-    pub(in crate::http) fn plain(media_type: &str) -> Self {
+    pub(super) fn plain(media_type: &str) -> Self {
         Self { encoding: Encoding::Plain, ..Self::of(media_type) }
     }
 
     /// An answer in one form for all clients, whatever they accept. It may be compressed.
-    pub(in crate::http) fn to_all() -> Self {
+    pub(super) fn to_all() -> Self {
         Self { types: Vec::new(), charset: None, encoding: Encoding::Gzip }
     }
 
@@ -53,7 +53,7 @@ impl Offer {
     ///
     /// # Errors
     /// [`Refusal::NotAcceptable`] when the client accepts none of them.
-    pub(in crate::http) fn choose(&self, head: &Head) -> Result<Chosen, Refusal> {
+    pub(super) fn choose(&self, head: &Head) -> Result<Chosen, Refusal> {
         let types: Vec<&str> = self.types.iter().map(String::as_str).collect();
         let media_type = match (types.first(), head.text("accept")) {
             (None, _) => "",
@@ -97,7 +97,7 @@ fn accepted(header: &str) -> impl Iterator<Item = Accepted<'_>> {
 
 /// The media type that fits best. If several entries are equally good, the last one counts. A quality of 0 does not
 /// exclude a type.
-pub(in crate::http) fn media_type<'a>(types: &[&'a str], header: &str) -> Option<&'a str> {
+pub(super) fn media_type<'a>(types: &[&'a str], header: &str) -> Option<&'a str> {
     let mut wishes: Vec<_> = accepted(header).collect();
     wishes.sort_by(|a, b| a.quality.partial_cmp(&b.quality).unwrap_or(Ordering::Equal));
     let fits = |wish: &Accepted<'_>, offered: &str| {

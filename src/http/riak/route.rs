@@ -54,7 +54,7 @@ pub(in crate::http) enum Route {
 
 impl Route {
     /// The resource for a URL. `None` if there is none.
-    pub(in crate::http) fn of(head: &Head) -> Option<Self> {
+    pub(super) fn of(head: &Head) -> Option<Self> {
         let segments = head.segments();
         let in_default = |bucket: &str| BucketName::new(None, decoded(bucket));
         Some(match segments[..] {
@@ -120,12 +120,12 @@ impl Route {
     }
 
     /// Whether the resource is the state of the server, for operators and their tools.
-    pub(in crate::http) fn is_of_server(&self) -> bool {
+    pub(super) fn is_of_server(&self) -> bool {
         matches!(self, Self::Livez | Self::Readyz { .. } | Self::Metrics)
     }
 
     /// The names of all resources in logs, spans and metrics.
-    pub(in crate::http) const NAMES: [&str; 19] = [
+    pub(super) const NAMES: [&str; 19] = [
         "root",
         "ping",
         "stats",
@@ -148,7 +148,7 @@ impl Route {
     ];
 
     /// The name of the resource. It is one of [`NAMES`](Self::NAMES).
-    pub(in crate::http) fn name(&self) -> &'static str {
+    pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Root => "root",
             Self::Ping => "ping",
@@ -173,7 +173,7 @@ impl Route {
     }
 
     /// The bucket of the resource, if it has one.
-    pub(in crate::http) fn bucket(&self) -> Option<&BucketName> {
+    pub(super) fn bucket(&self) -> Option<&BucketName> {
         match self {
             Self::Keys(bucket, _)
             | Self::Props(bucket, _)

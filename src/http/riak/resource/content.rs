@@ -25,13 +25,13 @@ const TYPE_DEFAULT: &str = "application/octet-stream";
 
 /// One of the values of an object.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct Sibling {
-    pub(in crate::http) vtag: Bytes,
-    pub(in crate::http) content: Content,
+pub(super) struct Sibling {
+    pub(super) vtag: Bytes,
+    pub(super) content: Content,
 }
 
 /// The values of an object. If it has a data type, `typed` has the value of that.
-pub(in crate::http) fn siblings(view: ObjectView, typed: ReplyValue) -> Vec<Sibling> {
+pub(super) fn siblings(view: ObjectView, typed: ReplyValue) -> Vec<Sibling> {
     let typed = view.typed.map(|found| Sibling {
         vtag: found.dot.vtag(),
         content: Content {
@@ -46,13 +46,13 @@ pub(in crate::http) fn siblings(view: ObjectView, typed: ReplyValue) -> Vec<Sibl
 }
 
 impl Sibling {
-    pub(in crate::http) fn media_type(&self) -> String {
+    pub(super) fn media_type(&self) -> String {
         let media_type = self.content.content_type.as_deref().filter(|media_type| !media_type.is_empty());
         media_type.map_or(TYPE_DEFAULT.into(), |media_type| String::from_utf8_lossy(media_type).into_owned())
     }
 
     /// The headers for the value, without its entity tag.
-    pub(in crate::http) fn describe(&self, bucket: &[u8], form: Form) -> Result<HeaderMap, Refusal> {
+    pub(super) fn describe(&self, bucket: &[u8], form: Form) -> Result<HeaderMap, Refusal> {
         let Content { charset, content_encoding, links, user_metadata, indexes, modified, deleted, .. } = &self.content;
         let mut headers = HeaderMap::with_capacity(8);
         let charset = charset.as_ref().map(|charset| format!("; charset={}", String::from_utf8_lossy(charset)));
@@ -100,14 +100,14 @@ fn append(headers: &mut HeaderMap<Vec<u8>>, prefix: &str, name: &[u8], value: &B
 }
 
 /// The metadata in a request. It is stored under Riak's names, so that clients of the other protocol find it.
-pub(in crate::http) fn metadata(head: &Head) -> Vec<(Bytes, Bytes)> {
+pub(super) fn metadata(head: &Head) -> Vec<(Bytes, Bytes)> {
     let names = head.headers.keys().filter(|name| name.as_str().starts_with(METADATA));
     let pair = |name: &HeaderName| (title_case(name.as_str()).into(), joined(head, name));
     names.map(pair).collect()
 }
 
 /// The index entries in a request. A header can have several of them, separated by a comma and a blank.
-pub(in crate::http) fn index_entries(head: &Head) -> Vec<(Bytes, Option<Bytes>)> {
+pub(super) fn index_entries(head: &Head) -> Vec<(Bytes, Option<Bytes>)> {
     let names = head.headers.keys().filter(|name| name.as_str().starts_with(INDEX));
     let of_name = |name: &HeaderName| {
         let index = Bytes::copy_from_slice(&name.as_str().as_bytes()[INDEX.len()..]);

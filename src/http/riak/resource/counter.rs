@@ -15,7 +15,7 @@ use crate::http::riak::parameter::{Reader, Replicas};
 use crate::riak::Sum;
 
 /// A counter.
-pub(in crate::http) struct Counter {
+pub(super) struct Counter {
     name: ObjectName,
     replicas: Replicas,
     /// The amount to add.
@@ -24,7 +24,7 @@ pub(in crate::http) struct Counter {
 }
 
 impl Counter {
-    pub(in crate::http) fn new(name: ObjectName) -> Self {
+    pub(super) fn new(name: ObjectName) -> Self {
         Self { name, replicas: Replicas::default(), amount: 0, sum: Sum::default() }
     }
 }
@@ -48,7 +48,7 @@ impl Resource for Counter {
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         if ask.head.method == Method::GET {
-            let engine = &ask.door.engine;
+            let engine = &ask.api.engine;
             let bucket = engine.data_type_bucket(&self.name.bucket)?;
             let read = self.replicas.of_read(ask.props(&self.name.bucket)?.n_val);
             let fetched = engine.fetch(&self.name, &bucket, read, &mut self.sum, ask.receipt).await;
@@ -67,7 +67,7 @@ impl Resource for Counter {
         if ask.head.method == Method::GET {
             return Ok(response::text(StatusCode::OK, self.sum.0.to_string()));
         }
-        let engine = &ask.door.engine;
+        let engine = &ask.api.engine;
         let bucket = engine.data_type_bucket(&self.name.bucket)?;
         bucket.check_siblings().map_err(|error| match error {
             EngineError::MustAllowMult => Refusal::CounterWithoutSiblings,

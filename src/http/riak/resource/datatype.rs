@@ -23,7 +23,7 @@ use crate::http::riak::parameter::{Reader, Replicas};
 use crate::http::riak::route::Form;
 
 /// The value of a data type. Without a key, this is a new object, which gets a generated key.
-pub(in crate::http) struct Typed {
+pub(super) struct Typed {
     bucket: BucketName,
     key: Option<Bytes>,
     replicas: Replicas,
@@ -34,13 +34,13 @@ pub(in crate::http) struct Typed {
 }
 
 impl Typed {
-    pub(in crate::http) fn new(bucket: BucketName, key: Option<Bytes>) -> Self {
+    pub(super) fn new(bucket: BucketName, key: Option<Bytes>) -> Self {
         let replicas = Replicas::default();
         Self { bucket, key, replicas, returns_body: false, tells_context: true, shown: Vec::new() }
     }
 
     fn find_bucket(&self, ask: &Ask<'_>) -> Result<DataTypeBucket, Refusal> {
-        ask.door.engine.data_type_bucket(&self.bucket).map_err(|error| match error {
+        ask.api.engine.data_type_bucket(&self.bucket).map_err(|error| match error {
             EngineError::NoSuchType => {
                 let name = String::from_utf8_lossy(&self.bucket.bucket_type);
                 Refusal::Missing(format!("Unknown bucket type: {name}\n").into())
@@ -74,7 +74,7 @@ impl Resource for Typed {
 
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
         if !self.bucket.is_default_type()
-            && let Ok(bucket) = ask.door.engine.data_type_bucket(&self.bucket)
+            && let Ok(bucket) = ask.api.engine.data_type_bucket(&self.bucket)
         {
             bucket.check_siblings()?;
             bucket.data_type()?;
@@ -98,9 +98,9 @@ impl Resource for Typed {
         let (Some(key), true) = (&self.key, ask.head.is_read()) else { return Ok(Some(Found::default())) };
         let data_type = bucket.data_type()?;
         let name = ObjectName { bucket: self.bucket.clone(), key: key.clone() };
-        let mut value = JsonValue::new(data_type, ask.door.service.reply_size_bytes_max);
+        let mut value = JsonValue::new(data_type, ask.api.service.reply_size_bytes_max);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
-        let context = match ask.door.engine.fetch(&name, &bucket, read, &mut value, ask.receipt).await? {
+        let context = match ask.api.engine.fetch(&name, &bucket, read, &mut value, ask.receipt).await? {
             Fetched::NotFound => return Err(Refusal::NoValue(data_type)),
             Fetched::OtherContent => None,
             Fetched::Found(context) => Some(context),
@@ -120,10 +120,10 @@ impl Resource for Typed {
         let bucket = self.find_bucket(ask)?;
         let data_type = bucket.data_type()?;
         let body = ask.body().await?;
-        let _turn = ask.door.engine.turn_to_decode(text_elements(&body)).await?;
-        let depth_max = ask.door.service.map_depth_max;
+        let _turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
+        let depth_max = ask.api.service.map_depth_max;
         let (operation, context) = decode_aside(body.len(), || {
-            operation::check_elements(&body, ask.door.engine.update_elements_max()).map_err(EngineError::from)?;
+            operation::check_elements(&body, ask.api.engine.update_elements_max()).map_err(EngineError::from)?;
             operation::parse(data_type, &body, depth_max).map_err(|error| Refusal::malformed(error.to_string()))
         })?;
         let key = match &self.key {
@@ -132,9 +132,9 @@ impl Resource for Typed {
         };
         let name = ObjectName { bucket: self.bucket.clone(), key };
         let update = Update { operation, context, options: self.replicas.write };
-        let mut value = JsonValue::new(data_type, ask.door.service.reply_size_bytes_max);
+        let mut value = JsonValue::new(data_type, ask.api.service.reply_size_bytes_max);
         let sink = self.returns_body.then_some(&mut value as _);
-        let context = ask.door.engine.update(&name, &bucket, update, sink, ask.receipt).await?;
+        let context = ask.api.engine.update(&name, &bucket, update, sink, ask.receipt).await?;
 
         let shown = if self.returns_body { self.show(data_type, value, &name, context) } else { Vec::new() };
         let mut response = match (self.returns_body, &self.key) {

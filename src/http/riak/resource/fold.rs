@@ -25,7 +25,7 @@ const NO_HASH: [u8; 4] = [0; 4];
 const NO_BRANCH: &str = "eJwDAAAAAAE=";
 
 /// A fold without any data.
-pub(in crate::http) struct Empty(pub(in crate::http) Fold);
+pub(super) struct Empty(pub(super) Fold);
 
 impl Empty {
     /// The number of branches in the requested tree. `None` if the size is unknown.

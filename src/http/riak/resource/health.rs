@@ -14,7 +14,7 @@ fn offer() -> Offer {
 
 /// Whether the process can answer. The state of the store does not matter: if it has failed, the server still answers
 /// reads.
-pub(in crate::http) struct Livez;
+pub(super) struct Livez;
 
 impl Resource for Livez {
     const IS_OPEN: bool = true;
@@ -29,9 +29,9 @@ impl Resource for Livez {
 }
 
 /// Whether the server is ready for requests.
-pub(in crate::http) struct Readyz {
+pub(super) struct Readyz {
     /// Whether the answer has a line for each check.
-    pub(in crate::http) is_verbose: bool,
+    pub(super) is_verbose: bool,
 }
 
 impl Resource for Readyz {
@@ -42,7 +42,7 @@ impl Resource for Readyz {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let checked = ask.door.report.health.check();
+        let checked = ask.api.report.health.check();
         let is_ready = checked.iter().all(|checked| checked.problem.is_none());
         let mut text = String::new();
         for checked in checked.iter().filter(|_| self.is_verbose) {

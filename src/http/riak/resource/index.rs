@@ -29,7 +29,7 @@ use crate::riak::{Switch, continuation, index_failure};
 const PAGE_MAX: usize = 512;
 
 /// A query of an index.
-pub(in crate::http) struct Query {
+pub(super) struct Query {
     bucket: BucketName,
     index: Bytes,
     values: Vec<Bytes>,
@@ -53,7 +53,7 @@ struct Form {
 }
 
 impl Query {
-    pub(in crate::http) fn new(bucket: BucketName, index: Bytes, values: Vec<Bytes>) -> Self {
+    pub(super) fn new(bucket: BucketName, index: Bytes, values: Vec<Bytes>) -> Self {
         let index = lower_case(&index);
         let form = Form::default();
         Self { bucket, index, values, range: None, pattern: None, after: None, patience: None, form }
@@ -124,7 +124,7 @@ impl Resource for Query {
             results_max: results_max(head)?,
         };
         self.patience = match head.parameter("timeout") {
-            None => ask.door.service.index_queries.timeout_default,
+            None => ask.api.service.index_queries.timeout_default,
             Some(value) => match integer(value).map(u64::try_from) {
                 // Clients send zero for "no timeout".
                 Some(Ok(ms)) => Some(Duration::from_millis(ms)).filter(|patience| !patience.is_zero()),
@@ -143,7 +143,7 @@ impl Resource for Query {
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        let queries = ask.door.service.index_queries;
+        let queries = ask.api.service.index_queries;
         let (is_allowed, switch) = match self.form.is_stream {
             true => (queries.stream, Switch::StreamIndex),
             false => (queries.whole, Switch::Index),
@@ -165,7 +165,7 @@ impl Resource for Query {
         }
         let Some(range) = range else { return Ok(response::json(StatusCode::OK, r#"{"keys":[]}"#)) };
         let query = IndexQuery { bucket, range, after, pattern, results_max: form.results_max, patience };
-        let mut postings = ask.door.engine.query_index(query, PAGE_MAX)?;
+        let mut postings = ask.api.engine.query_index(query, PAGE_MAX)?;
         // The first page is read now. If this fails, the error still decides the status. A stream always has the status 200.
         let first = postings.next(ask.receipt).await;
         let first = if form.is_stream { first } else { Ok(first?) };

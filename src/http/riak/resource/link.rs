@@ -5,7 +5,7 @@ use crate::http::request::{decoded, form_encoded};
 use crate::http::riak::route::Form;
 
 /// The header `Link` for an object. The first link is that to its bucket.
-pub(in crate::http) fn header(bucket: &[u8], links: &[Link], form: Form) -> String {
+pub(super) fn header(bucket: &[u8], links: &[Link], form: Form) -> String {
     let mut header = format!("<{}>; rel=\"up\"", bucket_path(bucket, form));
     for link in links {
         let [bucket, key, tag] = [&link.bucket, &link.key, &link.tag].map(|part| part.as_deref().unwrap_or_default());
@@ -15,7 +15,7 @@ pub(in crate::http) fn header(bucket: &[u8], links: &[Link], form: Form) -> Stri
 }
 
 /// The URL of the target of a link. Links have no bucket type, so the target has the default type.
-pub(in crate::http) fn path(bucket: &[u8], key: &[u8], form: Form) -> String {
+pub(super) fn path(bucket: &[u8], key: &[u8], form: Form) -> String {
     let between = if form == Form::Old { "" } else { "/keys" };
     format!("{}{between}/{}", bucket_path(bucket, form), form_encoded(key))
 }
@@ -29,7 +29,7 @@ fn bucket_path(bucket: &[u8], form: Form) -> String {
 ///
 /// # Errors
 /// When a part of the header is not a link. The error shows the correct format.
-pub(in crate::http) fn parse(header: &str, bucket: &[u8], form: Form) -> Result<Vec<Link>, String> {
+pub(super) fn parse(header: &str, bucket: &[u8], form: Form) -> Result<Vec<Link>, String> {
     let mut links = Vec::new();
     for text in split(header) {
         match link(text, bucket, form) {

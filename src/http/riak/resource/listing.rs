@@ -24,7 +24,7 @@ use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switc
 use super::props;
 
 /// The names to list.
-pub(in crate::http) enum Listed {
+pub(super) enum Listed {
     /// The keys of a bucket. With the old form of the URL, the answer also has the bucket's properties.
     Keys(BucketName, Form),
     /// The buckets of a type.
@@ -43,14 +43,14 @@ enum Manner {
 }
 
 /// A listing.
-pub(in crate::http) struct Names {
+pub(super) struct Names {
     listed: Listed,
     manner: Manner,
     patience: Option<Duration>,
 }
 
 impl Names {
-    pub(in crate::http) fn new(listed: Listed) -> Self {
+    pub(super) fn new(listed: Listed) -> Self {
         Self { listed, manner: Manner::Not, patience: None }
     }
 
@@ -63,7 +63,7 @@ impl Names {
     }
 
     fn open(&self, ask: &Ask<'_>) -> Result<Listing, EngineError> {
-        let (engine, options) = (&ask.door.engine, &ask.door.service);
+        let (engine, options) = (&ask.api.engine, &ask.api.service);
         match &self.listed {
             Listed::Keys(bucket, _) => {
                 let patience = self.patience.unwrap_or(LIST_KEYS_TIMEOUT_DEFAULT);
@@ -89,7 +89,7 @@ impl Resource for Names {
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        let listings = ask.door.service.listings;
+        let listings = ask.api.service.listings;
         let (is_allowed, switch) = match (&self.listed, self.manner) {
             (_, Manner::Not) => (true, Switch::ListBuckets),
             (Listed::Keys(..), _) => (listings.keys, Switch::StreamListKeys),
@@ -127,7 +127,7 @@ impl Resource for Names {
         let first = if is_stream { first } else { Ok(first?) };
         let shown = match &self.listed {
             Listed::Keys(bucket, Form::Old) if !ask.head.says("props", "false") => {
-                Some(props::of_bucket(bucket, &*ask.props(bucket)?, &ask.door.service.node_name))
+                Some(props::of_bucket(bucket, &*ask.props(bucket)?, &ask.api.service.node_name))
             }
             _ => None,
         };

@@ -24,7 +24,7 @@ const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of 
 
 /// A job.
 #[derive(Default)]
-pub(in crate::http) struct MapReduce {
+pub(super) struct MapReduce {
     job: Option<Job>,
     turn: Turn,
 }
@@ -36,15 +36,15 @@ impl Resource for MapReduce {
         if ask.head.method != Method::POST {
             return Err(Refusal::malformed(USAGE));
         }
-        let limits = ask.door.service.map_reduce.term_limits();
+        let limits = ask.api.service.map_reduce.term_limits();
         let body = ask.body_to_check().await?;
-        self.turn = ask.door.engine.turn_to_decode(text_elements(&body)).await?;
+        self.turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
         self.job = Some(Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?);
         Ok(())
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        if !ask.door.service.map_reduce.enabled {
+        if !ask.api.service.map_reduce.enabled {
             return Err(Refusal::Off(Switch::MapReduce));
         }
         if let Some(job) = &self.job {
@@ -61,10 +61,10 @@ impl Resource for MapReduce {
         let Some(job) = self.job else { return Err(Refusal::malformed(USAGE)) };
         let is_chunked = ask.head.says("chunked", "true");
         let kept = job.phases.iter().filter(|phase| phase.keep).count();
-        let service = &ask.door.service;
+        let service = &ask.api.service;
         let guard = read_guard(ask.let_in().await?);
-        let charge = mapreduce::reserve(&ask.door.engine, &job, &service.map_reduce)?;
-        let results = mapreduce::start(ask.door.engine.clone(), guard, job, &service.map_reduce)?;
+        let charge = mapreduce::reserve(&ask.api.engine, &job, &service.map_reduce)?;
+        let results = mapreduce::start(ask.api.engine.clone(), guard, job, &service.map_reduce)?;
         drop(self.turn);
         if !is_chunked {
             let gathered = gather(results, service.reply_size_bytes_max).await?;

@@ -10,7 +10,7 @@ use crate::http::riak::negotiate::{Chosen, Offer};
 use crate::telemetry::exposition;
 
 /// The metrics.
-pub(in crate::http) struct Metrics;
+pub(super) struct Metrics;
 
 impl Resource for Metrics {
     fn offer(&self, _ask: &Ask<'_>) -> Offer {
@@ -19,8 +19,7 @@ impl Resource for Metrics {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let text =
-            exposition::text(&ask.door.report.measures()).map_err(|error| Refusal::Metrics(error.to_string()))?;
+        let text = exposition::text(&ask.api.report.measures()).map_err(|error| Refusal::Metrics(error.to_string()))?;
         Ok(response::with_body(StatusCode::OK, exposition::TEXT, bytes::Bytes::from(text)))
     }
 }

@@ -1,21 +1,54 @@
 //! The resources of URLs, with a file for each.
 
 mod content;
-pub(in crate::http) mod counter;
-pub(in crate::http) mod datatype;
-pub(in crate::http) mod fold;
-pub(in crate::http) mod health;
-pub(in crate::http) mod index;
+mod counter;
+mod datatype;
+mod fold;
+mod health;
+mod index;
 mod link;
-pub(in crate::http) mod listing;
-pub(in crate::http) mod mapred;
-pub(in crate::http) mod metrics;
-pub(in crate::http) mod object;
+mod listing;
+mod mapred;
+mod metrics;
+mod object;
 mod operation;
-pub(in crate::http) mod ping;
-pub(in crate::http) mod props;
-pub(in crate::http) mod replication;
-pub(in crate::http) mod root;
-pub(in crate::http) mod stats;
+mod ping;
+mod props;
+mod replication;
+mod root;
+mod stats;
 mod value;
-pub(in crate::http) mod walk;
+mod walk;
+
+use self::listing::{Listed, Names};
+use super::ask::Ask;
+use super::decide::decide;
+use super::error::Refusal;
+use super::route::{Form, Route};
+use crate::http::response::Response;
+
+/// Passes a request to the resource of its URL.
+pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+    match route {
+        Route::Root => decide(root::Root, ask).await,
+        Route::Ping => decide(ping::Ping, ask).await,
+        Route::Stats => decide(stats::Stats, ask).await,
+        Route::Livez => decide(health::Livez, ask).await,
+        Route::Readyz { is_verbose } => decide(health::Readyz { is_verbose }, ask).await,
+        Route::Metrics => decide(metrics::Metrics, ask).await,
+        Route::MapReduce => decide(mapred::MapReduce::default(), ask).await,
+        Route::Buckets(bucket_type) => decide(Names::new(Listed::Buckets(bucket_type)), ask).await,
+        Route::Keys(bucket, form) => decide(Names::new(Listed::Keys(bucket, form)), ask).await,
+        Route::Props(bucket, Form::Old) => decide(props::Props::<false>::new(bucket), ask).await,
+        Route::Props(bucket, _) => decide(props::Props::<true>::new(bucket), ask).await,
+        Route::TypeProps(bucket_type) => decide(props::TypeProps::new(bucket_type), ask).await,
+        Route::Object(bucket, key, form) => decide(object::Object::new(bucket, key, form), ask).await,
+        Route::Walk(start, steps, form) => decide(walk::Walk::new(start, steps, form), ask).await,
+        Route::Index(bucket, index, values) => decide(index::Query::new(bucket, index, values), ask).await,
+        Route::Counter(name) => decide(counter::Counter::new(name), ask).await,
+        Route::DataType(bucket, key) => decide(datatype::Typed::new(bucket, key), ask).await,
+        Route::Membership => decide(replication::Membership, ask).await,
+        Route::Queue => decide(replication::Queue, ask).await,
+        Route::Fold(fold) => decide(fold::Empty(fold), ask).await,
+    }
+}

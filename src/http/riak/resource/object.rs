@@ -33,7 +33,7 @@ use crate::http::riak::route::Form;
 use crate::riak::ReplyValue;
 
 /// An object. Without a key, this is a new object, which gets a generated key.
-pub(in crate::http) struct Object {
+pub(super) struct Object {
     bucket: BucketName,
     key: Option<Bytes>,
     form: Form,
@@ -77,7 +77,7 @@ fn vclock_header(vclock: &[u8]) -> Bytes {
 }
 
 impl Object {
-    pub(in crate::http) fn new(bucket: BucketName, key: Option<Bytes>, form: Form) -> Self {
+    pub(super) fn new(bucket: BucketName, key: Option<Bytes>, form: Form) -> Self {
         Self {
             bucket,
             key,
@@ -134,7 +134,7 @@ impl Object {
         let mut typed = typed_value(&name, ask)?;
         // Writes and deletes need the tag and the time, but not the value of a data type, which can have any size.
         let sink = ask.head.is_read().then_some(&mut typed as _);
-        let view = ask.door.engine.get(&name, read, sink, ask.receipt).await;
+        let view = ask.api.engine.get(&name, read, sink, ask.receipt).await;
         let view = view.map_err(|error| Refusal::of_object(error, None))?;
         let vclock = view.context.encode(ObjectIdentity::of(&name));
         if view.is_deleted() {
@@ -157,7 +157,7 @@ impl Object {
         let (Some(key), Some(_)) = (&self.key, &self.seen) else { return Err(Refusal::NotFound(self.deleted)) };
         let Replicas { read, write, rw, .. } = self.replicas;
         let delete = DeleteRequest { context: context(ask.head)?, rw, read, write };
-        let deleted = ask.door.engine.delete(&self.name(key), delete, ask.receipt).await;
+        let deleted = ask.api.engine.delete(&self.name(key), delete, ask.receipt).await;
         deleted.map_err(|error| Refusal::of_object(error, None))?;
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
@@ -184,7 +184,7 @@ impl Object {
         }
         let mut typed = if returns_body { Some(typed_value(&name, ask)?) } else { None };
         let sink = typed.as_mut().map(|typed| typed as _);
-        let view = ask.door.engine.put(&name, put, sink, ask.receipt).await;
+        let view = ask.api.engine.put(&name, put, sink, ask.receipt).await;
         let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))?;
 
         let mut response = match view.zip(typed) {
@@ -270,11 +270,11 @@ impl Resource for Object {
         reader.finish()?;
         (replicas.read.timeout, replicas.write.timeout) = (timeout, timeout);
         self.replicas = replicas;
-        if is_write { self.read_content(head, ask.door.engine.metadata_limits()) } else { Ok(()) }
+        if is_write { self.read_content(head, ask.api.engine.metadata_limits()) } else { Ok(()) }
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        if ask.door.engine.buckets().props(&self.bucket).is_none() {
+        if ask.api.engine.buckets().props(&self.bucket).is_none() {
             let name = String::from_utf8_lossy(&self.bucket.bucket_type);
             return Err(Refusal::Missing(format!("Unknown bucket type: {name}").into()));
         }
@@ -333,8 +333,8 @@ fn is_only_new(head: &Head) -> bool {
 /// A sink for the value of a data type. As in Riak's protocol, requests for plain objects get this value in its stored
 /// form.
 pub(super) fn typed_value(name: &ObjectName, ask: &Ask<'_>) -> Result<ReplyValue, Refusal> {
-    let data_type = ask.door.engine.content_data_type(name)?;
-    Ok(ReplyValue::opaque(data_type, ask.door.service.reply_size_bytes_max))
+    let data_type = ask.api.engine.content_data_type(name)?;
+    Ok(ReplyValue::opaque(data_type, ask.api.service.reply_size_bytes_max))
 }
 
 /// The causal context in a request.

@@ -9,7 +9,7 @@ use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::{Chosen, Offer};
 
 /// The answer `OK`.
-pub(in crate::http) struct Ping;
+pub(super) struct Ping;
 
 impl Resource for Ping {
     const IS_OPEN: bool = true;

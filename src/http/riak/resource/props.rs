@@ -9,6 +9,7 @@ use crate::domain::props::{BucketProps, Hook, ModFun, Property, PropertyError, P
 use crate::engine::EngineError;
 use crate::erlang::print::binary;
 use crate::erlang::{Term, json};
+use crate::http::error::HttpError;
 use crate::http::response::{self, JSON, Response};
 use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
@@ -22,13 +23,13 @@ use crate::riak::parse_props;
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The properties of a bucket. With the old form of the URL, they cannot be reset.
-pub(in crate::http) struct Props<const CAN_RESET: bool> {
+pub(super) struct Props<const CAN_RESET: bool> {
     bucket: BucketName,
     change: Vec<(String, Term)>,
 }
 
 impl<const CAN_RESET: bool> Props<CAN_RESET> {
-    pub(in crate::http) fn new(bucket: BucketName) -> Self {
+    pub(super) fn new(bucket: BucketName) -> Self {
         Self { bucket, change: Vec::new() }
     }
 }
@@ -59,9 +60,9 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let buckets = ask.door.engine.buckets();
+        let buckets = ask.api.engine.buckets();
         if ask.head.is_read() {
-            let props = of_bucket(&self.bucket, &*ask.props(&self.bucket)?, &ask.door.service.node_name);
+            let props = of_bucket(&self.bucket, &*ask.props(&self.bucket)?, &ask.api.service.node_name);
             return Ok(response::json(StatusCode::OK, format!("{{\"props\":{props}}}")));
         }
         if ask.head.method == Method::DELETE {
@@ -81,13 +82,13 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
 }
 
 /// The properties of a bucket type.
-pub(in crate::http) struct TypeProps {
+pub(super) struct TypeProps {
     bucket_type: Bytes,
     change: Vec<(String, Term)>,
 }
 
 impl TypeProps {
-    pub(in crate::http) fn new(bucket_type: Bytes) -> Self {
+    pub(super) fn new(bucket_type: Bytes) -> Self {
         Self { bucket_type, change: Vec::new() }
     }
 }
@@ -102,7 +103,7 @@ impl Resource for TypeProps {
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        if ask.door.engine.buckets().type_props(&self.bucket_type).is_none() {
+        if ask.api.engine.buckets().type_props(&self.bucket_type).is_none() {
             if ask.head.is_read() {
                 return Err(Refusal::Missing("There is no such bucket type.\n".into()));
             }
@@ -120,10 +121,10 @@ impl Resource for TypeProps {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let buckets = ask.door.engine.buckets();
+        let buckets = ask.api.engine.buckets();
         let props = buckets.type_props(&self.bucket_type);
         if ask.head.is_read() {
-            let props = props.map(|props| shown(&props, &self.bucket_type, &ask.door.service.node_name, None));
+            let props = props.map(|props| shown(&props, &self.bucket_type, &ask.api.service.node_name, None));
             return Ok(response::json(StatusCode::OK, format!("{{\"props\":{}}}", props.unwrap_or("{}".into()))));
         }
         let change = change(self.change, &props.unwrap_or_default())?;
@@ -139,7 +140,7 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
     }
     let body = ask.body_to_check().await?;
     if body.len() > BODY_BYTES_MAX {
-        return Err(Refusal::BodyTooLarge { bytes_max: BODY_BYTES_MAX });
+        return Err(HttpError::BodyTooLarge { bytes_max: BODY_BYTES_MAX }.into());
     }
     let text = String::from_utf8_lossy(&body);
     parse_props(&text).map_err(|_| {

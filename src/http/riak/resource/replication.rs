@@ -12,7 +12,7 @@ use crate::http::riak::negotiate::{Chosen, Offer};
 const BINARY: &str = "application/octet-stream";
 
 /// The list of nodes that are up. This server is the only one.
-pub(in crate::http) struct Membership;
+pub(super) struct Membership;
 
 impl Resource for Membership {
     const METHODS: &'static [Method] = &[Method::GET, Method::POST];
@@ -22,7 +22,7 @@ impl Resource for Membership {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let address = ask.door.address;
+        let address = ask.api.address;
         let node = json!({ "ip": address.ip().to_string(), "port": address.port().to_string() });
         let nodes = json!({ "up_nodes": [node] });
         Ok(response::json(StatusCode::OK, nodes.to_string()))
@@ -30,7 +30,7 @@ impl Resource for Membership {
 }
 
 /// A queue of changes for another cluster. It is always empty.
-pub(in crate::http) struct Queue;
+pub(super) struct Queue;
 
 impl Resource for Queue {
     const METHODS: &'static [Method] = &[Method::GET, Method::POST];

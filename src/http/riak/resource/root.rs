@@ -26,7 +26,7 @@ const RESOURCES: [(&str, &str); 13] = [
 ];
 
 /// The list of resources.
-pub(in crate::http) struct Root;
+pub(super) struct Root;
 
 impl Resource for Root {
     const IS_OPEN: bool = true;

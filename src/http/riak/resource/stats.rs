@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use serde_json::{Map, Value, json};
 
 use crate::http::response::{self, JSON, Response, TEXT};
-use crate::http::riak::ask::{Ask, Door};
+use crate::http::riak::ask::{Ask, RiakApi};
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
@@ -137,7 +137,7 @@ const ALONE: &str = "clusteraae_fsm_active clusteraae_fsm_create clusteraae_fsm_
     worker_vnode_pool_worktime_100 worker_vnode_pool_worktime_mean write_once_merge";
 
 /// The statistics.
-pub(in crate::http) struct Stats;
+pub(super) struct Stats;
 
 impl Resource for Stats {
     fn offer(&self, _ask: &Ask<'_>) -> Offer {
@@ -145,7 +145,7 @@ impl Resource for Stats {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
-        let stats = ask.door.stats.get(|| stats(ask.door));
+        let stats = ask.api.stats.get(|| stats(ask.api));
         Ok(match chosen.media_type == JSON {
             true => response::json(StatusCode::OK, json!(*stats).to_string()),
             false => response::text(StatusCode::OK, format!("{:#}", json!(*stats))),
@@ -153,14 +153,14 @@ impl Resource for Stats {
     }
 }
 
-fn stats(door: &Door) -> Map<String, Value> {
+fn stats(api: &RiakApi) -> Map<String, Value> {
     let since_start = Tally::since_start();
     let mut stats = numbers(&since_start, &since_start.of_last_minute());
-    let service = &door.service;
+    let service = &api.service;
     let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
     let (node, version) = (text(&service.node_name), text(&service.server_version));
     let processors = std::thread::available_parallelism().map_or(0, usize::from);
-    let measures = door.report.measures();
+    let measures = api.report.measures();
     let measured = |metric| {
         let found = measures.iter().find(|measure| measure.metric == metric);
         found.map_or(0, |measure| if let measure::Value::Number(number) = measure.value { number } else { 0 })

@@ -45,7 +45,7 @@ struct Step {
 }
 
 /// A walk.
-pub(in crate::http) struct Walk {
+pub(super) struct Walk {
     start: ObjectName,
     segments: Vec<String>,
     form: Form,
@@ -61,7 +61,7 @@ struct Seen {
 }
 
 impl Walk {
-    pub(in crate::http) fn new(start: ObjectName, segments: Vec<String>, form: Form) -> Self {
+    pub(super) fn new(start: ObjectName, segments: Vec<String>, form: Form) -> Self {
         Self { start, segments, form, steps: Vec::new(), links: Vec::new() }
     }
 }
@@ -94,7 +94,7 @@ impl Step {
 
 async fn read(name: &ObjectName, ask: &mut Ask<'_>) -> Result<Option<Seen>, Refusal> {
     let mut typed = typed_value(name, ask)?;
-    let view = ask.door.engine.get(name, ReadOptions::default(), Some(&mut typed), ask.receipt).await?;
+    let view = ask.api.engine.get(name, ReadOptions::default(), Some(&mut typed), ask.receipt).await?;
     let vclock = view.context.encode(ObjectIdentity::of(name));
     // A deleted object is shown until it is reaped.
     let siblings = content::siblings(view, typed);
@@ -128,7 +128,7 @@ impl Resource for Walk {
             return Ok(response::empty(StatusCode::NO_CONTENT));
         }
         let Self { steps, form, mut links, .. } = self;
-        let bytes_max = ask.door.service.reply_size_bytes_max;
+        let bytes_max = ask.api.service.reply_size_bytes_max;
         let mut kept = Multipart::new()?;
         let mut objects = 0;
         for step in steps {

@@ -1,0 +1,56 @@
+//! What the server needs of an API. The API chooses its routes, the order of its checks, its errors and its headers.
+
+use std::fmt::Display;
+
+use super::error::HttpError;
+use super::exchange::Exchange;
+use super::request::Head;
+use super::response::Response;
+use crate::domain::key::BucketName;
+use crate::engine::EngineError;
+use crate::receipt::Receipt;
+use crate::telemetry::request::Severity;
+use crate::telemetry::requests::RequestKind;
+use crate::telemetry::task::Panicked;
+
+/// An API over HTTP.
+pub(super) trait Api {
+    /// What a URL names.
+    type Route;
+    type Error: ApiError;
+    /// The headers of answers that pages of listed origins may read.
+    const EXPOSED_HEADERS: &'static str;
+
+    fn route(&self, head: &Head) -> Self::Route;
+
+    fn label<'a>(head: &Head, route: &'a Self::Route) -> Label<'a>;
+
+    /// Checks the origin and the login, and carries out the request. A read is repeated if its answer finds no memory.
+    fn answer(
+        &self,
+        route: &Self::Route,
+        exchange: Exchange<'_>,
+        receipt: &mut Receipt,
+    ) -> impl Future<Output = Result<Response, Self::Error>> + Send;
+
+    /// Adds the headers that all answers have, errors too.
+    fn add_headers(&self, response: &mut Response);
+}
+
+/// The error of an API. It also words the failures that the server finds.
+pub(super) trait ApiError: Display + From<HttpError> + From<EngineError> + From<Panicked> {
+    /// The severity for the operator of the server.
+    fn severity(&self) -> Severity;
+
+    /// The answer. If the request's write `is_applied`, it must say so.
+    fn response(&self, is_applied: bool) -> Response;
+}
+
+/// How a request is logged and counted.
+pub(super) struct Label<'a> {
+    pub(super) kind: RequestKind,
+    pub(super) route: &'static str,
+    pub(super) bucket: Option<&'a BucketName>,
+    /// Whether it asks for the state of the server. Then it needs no part of the budget.
+    pub(super) is_of_server: bool,
+}

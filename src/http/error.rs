@@ -1,0 +1,32 @@
+//! The reasons for which the server refuses a request to any API.
+
+use hyper::StatusCode;
+use thiserror::Error;
+
+#[derive(Debug, Error)]
+pub(super) enum HttpError {
+    #[error("The request names a host that this server is not: see http_hosts.")]
+    Misdirected,
+    #[error("A page of another origin may not ask this server: see http_allowed_origins.")]
+    Stranger,
+    #[error("The body is larger than {bytes_max} bytes.")]
+    BodyTooLarge { bytes_max: usize },
+    #[error("The body did not arrive in time.")]
+    BodyTimeout,
+    #[error("The body cannot be read: {0}.")]
+    Body(hyper::Error),
+    #[error("The body does not have the Content-MD5 of the request.")]
+    Checksum,
+}
+
+impl HttpError {
+    pub(super) fn status(&self) -> StatusCode {
+        match self {
+            Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
+            Self::Stranger => StatusCode::FORBIDDEN,
+            Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
+            Self::Body(_) | Self::Checksum => StatusCode::BAD_REQUEST,
+        }
+    }
+}

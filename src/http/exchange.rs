@@ -1,0 +1,130 @@
+//! A request that is being answered: its body, which is read within limits, and its parts of the budget.
+
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use md5::{Digest, Md5};
+use tokio::time::{Instant, timeout_at};
+
+use super::connection::Server;
+use super::error::HttpError;
+use super::request::Head;
+use super::work::AtWork;
+use crate::door::Share;
+
+/// The server's side of a request.
+pub(super) struct Exchange<'a> {
+    pub(super) head: &'a Head,
+    pub(super) server: &'a Server,
+    pub(super) at_work: &'a AtWork,
+    pub(super) held: &'a mut Held,
+}
+
+/// What a request holds until its answer may leave.
+#[derive(Default)]
+pub(super) struct Held {
+    body: Option<Incoming>,
+    /// The body's part of the budget.
+    share: Share,
+    /// The request's part of the budget. The request gets it after the login, and gives it back while the body arrives.
+    /// So slow clients, and clients without a login, do not delay others.
+    pub(super) in_flight: Share,
+    /// Whether the connection ends with the answer, because the rest of a body stays unread.
+    pub(super) closes: bool,
+}
+
+impl Held {
+    pub(super) fn new(head: &Head, body: Incoming) -> Self {
+        // Nobody reads the body of a request that should have none.
+        Self { closes: head.is_read() && !body.is_end_stream(), body: Some(body), ..Self::default() }
+    }
+
+    /// Frees the body and its part of the budget, once the answer is made.
+    pub(super) fn drop_body(&mut self) {
+        (self.body, self.share) = (None, Share::default());
+    }
+}
+
+impl Exchange<'_> {
+    /// Waits until the server can take one more request. An API calls this after the login.
+    pub(super) async fn admit(&mut self) {
+        self.held.in_flight = self.server.budget.request().await;
+    }
+
+    /// Reads the body of a client that may make the request.
+    pub(super) async fn body(&mut self) -> Result<Bytes, HttpError> {
+        self.held.in_flight = Share::default();
+        let body = self.receive(self.server.options.body_size_bytes_max, self.server.options.request_timeout).await;
+        let body = body.inspect_err(|error| self.held.closes |= !matches!(error, HttpError::Checksum))?;
+        self.admit().await;
+        Ok(body)
+    }
+
+    /// Reads the body within the limits for a client without a login.
+    pub(super) async fn small_body(&mut self) -> Result<Bytes, HttpError> {
+        self.receive(self.head.small_bytes_max, self.server.options.login_timeout).await
+    }
+
+    /// Reads a small body that no step has read. Many clients send their whole body before they read the answer.
+    pub(super) async fn skip_body(&mut self) {
+        // Others must not wait for a client that sends its body slowly.
+        self.held.in_flight = Share::default();
+        let has_length = self.held.body.as_ref().is_some_and(|body| body.size_hint().upper().is_some());
+        // With this header, clients send the body only after the server has asked for it.
+        if has_length && !self.head.headers.contains_key("expect") {
+            let _ = self.small_body().await;
+        }
+    }
+
+    /// Reads the body at the first call. A large body waits for its part of the budget.
+    async fn receive(&mut self, bytes_max: usize, timeout: Duration) -> Result<Bytes, HttpError> {
+        let Some(mut body) = self.held.body.take() else { return Ok(Bytes::new()) };
+        let (small_bytes_max, budget) = (self.head.small_bytes_max, &self.server.budget);
+        let announced = body.size_hint().upper();
+        if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
+            return Err(HttpError::BodyTooLarge { bytes_max });
+        }
+        // Without a known length, only a small part of the body is read at first. Then it waits for the budget of
+        // the largest body.
+        let mut free = small_bytes_max;
+        if let Some(bytes) = announced.map(|bytes| bytes as usize).filter(|bytes| *bytes > small_bytes_max) {
+            self.held.share = budget.bytes(bytes).await;
+            free = bytes;
+        }
+        let mut deadline = Instant::now() + timeout;
+        let mut first = Bytes::new();
+        let mut more = BytesMut::new();
+        loop {
+            let Some(frame) = timeout_at(deadline, body.frame()).await.map_err(|_| HttpError::BodyTimeout)? else {
+                break;
+            };
+            let Ok(data) = frame.map_err(HttpError::Body)?.into_data() else { continue };
+            let bytes = first.len().max(more.len()) + data.len();
+            if bytes > bytes_max {
+                return Err(HttpError::BodyTooLarge { bytes_max });
+            }
+            if bytes > free {
+                self.held.share = budget.bytes(bytes_max).await;
+                free = bytes_max;
+                // The client is not responsible for this wait.
+                deadline = Instant::now() + timeout;
+            }
+            if first.is_empty() {
+                // Most bodies arrive in one piece, which needs no copy.
+                first = data;
+                continue;
+            }
+            if more.is_empty() {
+                more.reserve(announced.map_or(bytes, |bytes| bytes as usize));
+                more.extend_from_slice(&first);
+            }
+            more.extend_from_slice(&data);
+        }
+        let bytes = if more.is_empty() { first } else { more.freeze() };
+        let differs = |sum| BASE64_STANDARD.decode(sum).ok().as_deref() != Some(&Md5::digest(&bytes)[..]);
+        if self.head.headers.get("content-md5").is_some_and(differs) { Err(HttpError::Checksum) } else { Ok(bytes) }
+    }
+}
