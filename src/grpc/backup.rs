@@ -19,7 +19,7 @@ use super::streams::{self, Streams};
 use crate::domain::atomix::{MapEntry, MapKey, MapName, Partition};
 use crate::engine::atomix::{Entries, Maps};
 use crate::receipt::Receipt;
-use crate::security::Access;
+use crate::security::{Access, Permission};
 
 /// The size in bytes at which a group of requests takes no further one.
 const TOGETHER_SIZE_BYTES_MAX: usize = 1024 * 1024;
@@ -136,7 +136,7 @@ impl Backup {
         let (number, map) = header::parse(header);
         // The permission is checked for each request, so that a revoke ends the stream.
         if !is_bare || !entries.is_empty() {
-            permit(&self.sender, "atomix.backup", &map)?;
+            permit(&self.sender, Permission::ATOMIX_BACKUP, &map)?;
         }
         if entries.is_empty() {
             // A barrier concerns the whole stream. If it names a map, that must exist.

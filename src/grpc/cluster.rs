@@ -9,7 +9,7 @@ use super::generated::atomix::cluster::{JoinClusterRequest, JoinClusterResponse,
 use super::login::{permit_at, sender};
 use super::member::Member;
 use super::streams::Streams;
-use crate::security::Place;
+use crate::security::{Permission, Place};
 
 pub(super) struct ClusterServer {
     pub(super) member: Member,
@@ -28,7 +28,11 @@ impl ClusterService for ClusterServer {
         let Member { name, namespace, host, port } = self.member.clone();
         let member = WireMember { id: Some(MemberId { name, namespace }), host, port };
         let cluster_id = request.into_inner().cluster_id.unwrap_or_default();
-        permit_at(&sender, "atomix.admin", Place::Bucket(cluster_id.namespace.as_bytes(), cluster_id.name.as_bytes()))?;
+        permit_at(
+            &sender,
+            Permission::ATOMIX_ADMIN,
+            Place::Bucket(cluster_id.namespace.as_bytes(), cluster_id.name.as_bytes()),
+        )?;
         // The list of members never changes.
         let (_, members) = watch::channel(vec![member]);
         let answer = move |members: &Vec<_>| JoinClusterResponse {

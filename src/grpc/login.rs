@@ -12,7 +12,7 @@ use tower::{Layer, ServiceExt};
 
 use super::connection::Peer;
 use crate::domain::atomix::MapName;
-use crate::security::{Access, Credentials, Logins, Place, lower_case, parse_authorization};
+use crate::security::{Access, Credentials, Logins, Permission, Place, lower_case, parse_authorization};
 
 /// Services that need no login: health and reflection.
 const OPEN: [&str; 2] = ["/grpc.health.", "/grpc.reflection."];
@@ -98,11 +98,11 @@ pub(super) fn sender(extensions: &Extensions) -> Result<Access, Status> {
 }
 
 /// Checks that a client has a permission on a map. Only the map's own name counts, not its protocol.
-pub(super) fn permit(access: &Access, permission: &'static str, map: &MapName) -> Result<(), Status> {
+pub(super) fn permit(access: &Access, permission: Permission, map: &MapName) -> Result<(), Status> {
     permit_at(access, permission, Place::Bucket(&map.primitive_namespace, &map.primitive_name))
 }
 
 /// Checks that a client has a permission.
-pub(super) fn permit_at(access: &Access, permission: &'static str, place: Place<'_>) -> Result<(), Status> {
-    access.check(permission, place).map_err(|error| Status::permission_denied(error.to_string()))
+pub(super) fn permit_at(access: &Access, permission: Permission, place: Place<'_>) -> Result<(), Status> {
+    access.require(permission, place).map_err(|error| Status::permission_denied(error.to_string()))
 }

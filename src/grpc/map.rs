@@ -21,7 +21,7 @@ use super::streams::Streams;
 use crate::domain::atomix::{Condition, MapKey, Partition};
 use crate::engine::atomix::{MapError, Maps};
 use crate::receipt::{Receipt, StoreError};
-use crate::security::Access;
+use crate::security::{Access, Permission};
 
 pub(super) struct MapServer {
     pub(super) maps: Maps,
@@ -35,7 +35,7 @@ impl MapServer {
     fn locate(
         &self,
         sender: &Access,
-        permission: &'static str,
+        permission: Permission,
         header: Option<RequestHeader>,
         key: String,
     ) -> Result<(Partition, MapKey), Status> {
@@ -66,7 +66,7 @@ impl MapService for MapServer {
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let sender = sender(request.extensions())?;
         let PutRequest { header, key, value } = request.into_inner();
-        let (partition, key) = self.locate(&sender, "atomix.put", header, key)?;
+        let (partition, key) = self.locate(&sender, Permission::ATOMIX_PUT, header, key)?;
         // A missing value counts as empty (`atomix.md#operations`).
         let value = value.unwrap_or_default();
         let condition = Condition::of_version(value.version);
@@ -82,7 +82,7 @@ impl MapService for MapServer {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let sender = sender(request.extensions())?;
         let GetRequest { header, key } = request.into_inner();
-        let (partition, key) = self.locate(&sender, "atomix.get", header, key)?;
+        let (partition, key) = self.locate(&sender, Permission::ATOMIX_GET, header, key)?;
         let mut receipt = Receipt::default();
         let found = self.maps.get(partition, &key, &mut receipt).await;
         let found = settled(found, receipt).await.map_err(|error| read_status(&error))?;
@@ -92,7 +92,7 @@ impl MapService for MapServer {
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
         let sender = sender(request.extensions())?;
         let RemoveRequest { header, key, value } = request.into_inner();
-        let (partition, key) = self.locate(&sender, "atomix.remove", header, key)?;
+        let (partition, key) = self.locate(&sender, Permission::ATOMIX_REMOVE, header, key)?;
         let condition = Condition::of_version(value.unwrap_or_default().version);
         let mut receipt = Receipt::default();
         let removed = self.maps.remove(partition, key, condition, &mut receipt).await;

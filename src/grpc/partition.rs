@@ -16,7 +16,7 @@ use super::member::Member;
 use super::options::GrpcOptions;
 use super::streams::Streams;
 use crate::engine::atomix::Maps;
-use crate::security::Place;
+use crate::security::{Permission, Place};
 
 pub(super) struct PartitionServer {
     pub(super) maps: Maps,
@@ -39,7 +39,7 @@ impl PartitionService for PartitionServer {
         if id.name.is_empty() {
             id.name.clone_from(&self.options.group_name);
         }
-        permit_at(&sender, "atomix.admin", Place::Bucket(id.namespace.as_bytes(), id.name.as_bytes()))?;
+        permit_at(&sender, Permission::ATOMIX_ADMIN, Place::Bucket(id.namespace.as_bytes(), id.name.as_bytes()))?;
         // A partition group has the name of its protocol.
         if !self.maps.knows_protocol(id.namespace.as_bytes(), id.name.as_bytes()) {
             return Err(Status::not_found("partition group not found"));

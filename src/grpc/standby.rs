@@ -13,7 +13,7 @@ use super::header;
 use super::login::{permit_at, sender};
 use crate::domain::atomix::{Digest, KeyState, MapKey, MapName, PageLimits, Partition};
 use crate::engine::atomix::Maps;
-use crate::security::Place;
+use crate::security::{Permission, Place};
 
 /// The limits of a page of keys. A page is smaller than the largest message.
 pub(super) const KEY_PAGE: PageLimits = PageLimits { entries_max: 1000, size_bytes_max: 1024 * 1024 };
@@ -33,7 +33,7 @@ impl StandbyServer {
 
 /// A comparison covers all maps, so the permission must be on `any`.
 fn permit<T>(request: &Request<T>) -> Result<(), Status> {
-    permit_at(&sender(request.extensions())?, "atomix.backup", Place::Any)
+    permit_at(&sender(request.extensions())?, Permission::ATOMIX_BACKUP, Place::Any)
 }
 
 #[tonic::async_trait]

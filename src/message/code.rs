@@ -1,6 +1,8 @@
 //! The table of message codes. For each message it has the number, the name, the direction and whether Ombak serves it.
 //! For requests it also has the permission that they need.
 
+use crate::security::Permission;
+
 /// The direction in which a message is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
@@ -27,7 +29,7 @@ pub enum Resource {
 }
 
 macro_rules! codes {
-    ($($number:literal $name:ident $direction:ident $service:ident $($permission:literal $resource:ident)?,)+) => {
+    ($($number:literal $name:ident $direction:ident $service:ident $($permission:ident $resource:ident)?,)+) => {
         /// A message code with Riak's name for it. The variants carry their number.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[repr(u8)]
@@ -84,7 +86,7 @@ macro_rules! codes {
         }
     };
     (@permission) => { None };
-    (@permission $permission:literal $resource:ident) => { Some(($permission, Resource::$resource)) };
+    (@permission $permission:ident $resource:ident) => { Some((Permission::$permission.name(), Resource::$resource)) };
     (@served) => { true };
     (@unserved) => { false };
 }
@@ -99,38 +101,38 @@ codes! {
       6 RpbSetClientIdResp Reply served,
       7 RpbGetServerInfoReq Request served,
       8 RpbGetServerInfoResp Reply served,
-      9 RpbGetReq Request served "riak_kv.get" Bucket,
+      9 RpbGetReq Request served GET Bucket,
      10 RpbGetResp Reply served,
-     11 RpbPutReq Request served "riak_kv.put" Bucket,
+     11 RpbPutReq Request served PUT Bucket,
      12 RpbPutResp Reply served,
-     13 RpbDelReq Request served "riak_kv.delete" Bucket,
+     13 RpbDelReq Request served DELETE Bucket,
      14 RpbDelResp Reply served,
-     15 RpbListBucketsReq Request served "riak_kv.list_buckets" Type,
+     15 RpbListBucketsReq Request served LIST_BUCKETS Type,
      16 RpbListBucketsResp Reply served,
-     17 RpbListKeysReq Request served "riak_kv.list_keys" Bucket,
+     17 RpbListKeysReq Request served LIST_KEYS Bucket,
      18 RpbListKeysResp Reply served,
-     19 RpbGetBucketReq Request served "riak_core.get_bucket" Bucket,
+     19 RpbGetBucketReq Request served GET_BUCKET Bucket,
      20 RpbGetBucketResp Reply served,
-     21 RpbSetBucketReq Request served "riak_core.set_bucket" Bucket,
+     21 RpbSetBucketReq Request served SET_BUCKET Bucket,
      22 RpbSetBucketResp Reply served,
-     23 RpbMapRedReq Request served "riak_kv.mapreduce" Any,
+     23 RpbMapRedReq Request served MAPREDUCE Any,
      24 RpbMapRedResp Reply served,
-     25 RpbIndexReq Request served "riak_kv.index" Bucket,
+     25 RpbIndexReq Request served INDEX Bucket,
      26 RpbIndexResp Reply served,
      27 RpbSearchQueryReq Request unserved,
      28 RpbSearchQueryResp Reply unserved,
-     29 RpbResetBucketReq Request served "riak_core.set_bucket" Bucket,
+     29 RpbResetBucketReq Request served SET_BUCKET Bucket,
      30 RpbResetBucketResp Reply served,
-     31 RpbGetBucketTypeReq Request served "riak_core.get_bucket_type" Type,
-     32 RpbSetBucketTypeReq Request served "riak_core.set_bucket_type" Type,
-     33 RpbGetBucketKeyPreflistReq Request served "riak_kv.get_preflist" Bucket,
+     31 RpbGetBucketTypeReq Request served GET_BUCKET_TYPE Type,
+     32 RpbSetBucketTypeReq Request served SET_BUCKET_TYPE Type,
+     33 RpbGetBucketKeyPreflistReq Request served GET_PREFLIST Bucket,
      34 RpbGetBucketKeyPreflistResp Reply served,
-     40 RpbCSBucketReq Request served "riak_kv.index" Bucket,
+     40 RpbCSBucketReq Request served INDEX Bucket,
      41 RpbCSBucketResp Reply served,
      42 RpbIndexBodyResp Reply unserved,
-     50 RpbCounterUpdateReq Request served "riak_kv.put" DefaultBucket,
+     50 RpbCounterUpdateReq Request served PUT DefaultBucket,
      51 RpbCounterUpdateResp Reply served,
-     52 RpbCounterGetReq Request served "riak_kv.get" DefaultBucket,
+     52 RpbCounterGetReq Request served GET DefaultBucket,
      53 RpbCounterGetResp Reply served,
      54 RpbYokozunaIndexGetReq Request unserved,
      55 RpbYokozunaIndexGetResp Reply unserved,
@@ -141,9 +143,9 @@ codes! {
      60 RpbYokozunaSchemaPutReq Request unserved,
      70 RpbCoverageReq Request unserved,
      71 RpbCoverageResp Reply unserved,
-     80 DtFetchReq Request served "riak_kv.get" Bucket,
+     80 DtFetchReq Request served GET Bucket,
      81 DtFetchResp Reply served,
-     82 DtUpdateReq Request served "riak_kv.put" Bucket,
+     82 DtUpdateReq Request served PUT Bucket,
      83 DtUpdateResp Reply served,
      90 TsQueryReq Request unserved,
      91 TsQueryResp Reply unserved,

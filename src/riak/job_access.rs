@@ -2,7 +2,7 @@
 
 use crate::domain::key::BucketName;
 use crate::mapreduce::{Inputs, Job, ReadGuard};
-use crate::security::{Access, NoAccess, Place};
+use crate::security::{Access, NoAccess, Permission, Place};
 
 /// Checks that a client may run a job. One permission is for finding the inputs, and another for running functions on
 /// them. As in Riak, a job reads values without `riak_kv.get`.
@@ -13,16 +13,17 @@ pub fn check_job(access: &Access, job: &Job) -> Result<(), NoAccess> {
     if access.is_unlimited() {
         return Ok(());
     }
-    let on =
-        |permission, bucket: &BucketName| access.check(permission, Place::Bucket(&bucket.bucket_type, &bucket.bucket));
-    let run = |bucket| on("riak_kv.mapreduce", bucket);
+    let on = |permission, bucket: &BucketName| {
+        access.require(permission, Place::Bucket(&bucket.bucket_type, &bucket.bucket))
+    };
+    let run = |bucket| on(Permission::MAPREDUCE, bucket);
     match &job.inputs {
         Inputs::Keys(_) => job.buckets_of_keys().iter().try_for_each(run),
         Inputs::Bucket(bucket) | Inputs::Filtered { bucket, .. } => {
-            on("riak_kv.list_keys", bucket).and_then(|()| run(bucket))
+            on(Permission::LIST_KEYS, bucket).and_then(|()| run(bucket))
         }
-        Inputs::Index(input) => on("riak_kv.index", &input.bucket).and_then(|()| run(&input.bucket)),
-        Inputs::Function { .. } => access.check("riak_kv.mapreduce", Place::Any),
+        Inputs::Index(input) => on(Permission::INDEX, &input.bucket).and_then(|()| run(&input.bucket)),
+        Inputs::Function { .. } => access.require(Permission::MAPREDUCE, Place::Any),
         // Search needs no permission, because there is none.
         Inputs::Search => Ok(()),
     }
@@ -37,6 +38,6 @@ pub fn read_guard(access: &Access) -> ReadGuard {
     let access = access.clone();
     ReadGuard::new(move |bucket| {
         let place = Place::Bucket(&bucket.bucket_type, &bucket.bucket);
-        access.check("riak_kv.mapreduce", place).err().map(|refused| refused.to_string())
+        access.require(Permission::MAPREDUCE, place).err().map(|refused| refused.to_string())
     })
 }

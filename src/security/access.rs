@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use super::{Denied, Place, Security};
+use super::{Denied, Permission, Place, Security};
 
 /// The rights of a client. Grants and revokes take effect at once. Clones share the same rights.
 #[derive(Clone, Default)]
@@ -42,6 +42,11 @@ impl Access {
     /// Whether the client has all rights.
     pub fn is_unlimited(&self) -> bool {
         self.0.is_none()
+    }
+
+    /// [`check`](Self::check) for a permission that is known to exist.
+    pub(crate) fn require(&self, permission: Permission, place: Place<'_>) -> Result<(), NoAccess> {
+        self.check(permission.name(), place)
     }
 
     /// Checks that the client has a permission on the place itself, on its bucket type, or on `any`. Nobody has an

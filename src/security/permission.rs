@@ -4,26 +4,39 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The names of Riak's permissions and of those for Atomix maps, sorted.
-const NAMES: [&str; 17] = [
-    "atomix.admin",
-    "atomix.backup",
-    "atomix.get",
-    "atomix.put",
-    "atomix.remove",
-    "riak_core.get_bucket",
-    "riak_core.get_bucket_type",
-    "riak_core.set_bucket",
-    "riak_core.set_bucket_type",
-    "riak_kv.delete",
-    "riak_kv.get",
-    "riak_kv.get_preflist",
-    "riak_kv.index",
-    "riak_kv.list_buckets",
-    "riak_kv.list_keys",
-    "riak_kv.mapreduce",
-    "riak_kv.put",
-];
+macro_rules! permissions {
+    ($($constant:ident $name:literal,)+) => {
+        const NAMES: &[&str] = &[$($name),+];
+
+        #[allow(non_camel_case_types, clippy::upper_case_acronyms, reason = "it numbers the constants")]
+        enum Index { $($constant),+ }
+
+        impl Permission {
+            $(pub(crate) const $constant: Self = Self(Index::$constant as u8);)+
+        }
+    };
+}
+
+// Riak's permissions and those for Atomix maps, sorted by name.
+permissions! {
+    ATOMIX_ADMIN "atomix.admin",
+    ATOMIX_BACKUP "atomix.backup",
+    ATOMIX_GET "atomix.get",
+    ATOMIX_PUT "atomix.put",
+    ATOMIX_REMOVE "atomix.remove",
+    GET_BUCKET "riak_core.get_bucket",
+    GET_BUCKET_TYPE "riak_core.get_bucket_type",
+    SET_BUCKET "riak_core.set_bucket",
+    SET_BUCKET_TYPE "riak_core.set_bucket_type",
+    DELETE "riak_kv.delete",
+    GET "riak_kv.get",
+    GET_PREFLIST "riak_kv.get_preflist",
+    INDEX "riak_kv.index",
+    LIST_BUCKETS "riak_kv.list_buckets",
+    LIST_KEYS "riak_kv.list_keys",
+    MAPREDUCE "riak_kv.mapreduce",
+    PUT "riak_kv.put",
+}
 
 /// A known permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,8 +56,8 @@ impl Permission {
 
     /// The name.
     #[expect(clippy::indexing_slicing, reason = "a permission is an index of this table")]
-    pub fn name(self) -> &'static str {
-        NAMES[usize::from(self.0)]
+    pub const fn name(self) -> &'static str {
+        NAMES[self.0 as usize]
     }
 }
 

@@ -34,16 +34,3 @@ pub(super) fn check_job(service: &Service, access: &Access, job: &Job) -> Result
     // This also holds for connections from before security was switched on.
     if follows_links && service.asks_for_logins() { Err(Refusal::Links) } else { Ok(()) }
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::message::code::Code;
-    use crate::security::Permission;
-
-    #[test]
-    fn the_table_of_codes_knows_permissions_that_there_are() {
-        for (permission, _) in Code::ALL.iter().filter_map(|code| code.permission()) {
-            assert!(Permission::named(permission).is_some(), "{permission}");
-        }
-    }
-}
