@@ -1,7 +1,8 @@
-//! Riak's texts for invalid index entries and bounds.
+//! Riak's texts for invalid index entries, bounds and patterns.
 
 use crate::domain::index::IndexFailure;
-use crate::erlang::print::binary;
+use crate::domain::pattern::PatternError;
+use crate::erlang::print::{binary, string};
 
 /// The number of invalid index entries that an error lists.
 pub(crate) const FAILURES_SHOWN_MAX: usize = 100;
@@ -15,4 +16,9 @@ pub fn index_failure(failure: &IndexFailure) -> String {
             format!("{{field_parsing_failed,{{{},{}}}}}", binary(name), binary(value))
         }
     }
+}
+
+/// The text for a pattern that does not compile. Each protocol prints the pattern in its own way.
+pub(crate) fn pattern_failure(printed: &str, error: &PatternError) -> String {
+    format!("Invalid term regular expression {printed} : {{{},{}}}", string(&error.to_string()), error.offset())
 }

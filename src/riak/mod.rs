@@ -1,11 +1,12 @@
-//! Job: what the two front ends for Riak clients share: continuations, error texts, the values of data types for plain
-//! requests, and the operations and jobs that are allowed.
-//! Knows: the domain, jobs, permissions, the messages that hold values.
-//! Must not know: connections, requests, the engine.
+//! Job: what the two front ends for Riak clients share: the rules of index queries and data types, error texts, the
+//! values of data types for plain requests, and the operations and jobs that are allowed.
+//! Knows: the domain, the engine, jobs, permissions, the messages that hold values.
+//! Must not know: connections, how a request is encoded, stores.
 #![deny(clippy::indexing_slicing)]
 
 pub mod continuation;
 mod index_failure;
+pub(crate) mod index_query;
 mod job_access;
 pub mod job_error;
 mod metadata_limit;
@@ -16,13 +17,14 @@ mod switch;
 mod update_error;
 mod value;
 
-pub(crate) use index_failure::FAILURES_SHOWN_MAX;
 pub use index_failure::index_failure;
+pub(crate) use index_failure::{FAILURES_SHOWN_MAX, pattern_failure};
 pub use job_access::{check_job, read_guard};
 pub(crate) use metadata_limit::metadata_limit;
 pub use options::ServiceOptions;
 pub use props::{PropsProblem, parse_props};
 pub use sum::Sum;
+pub(crate) use switch::Off;
 pub use switch::{IndexQueries, LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Listings, Switch};
 pub(crate) use update_error::applied_but;
 pub use update_error::update_error;

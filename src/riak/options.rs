@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::switch::{IndexQueries, Listings};
+use super::switch::{IndexQueries, Listings, Off, Switch};
 use crate::mapreduce::MapReduceOptions;
 use crate::message::map_op::MapOpLayoutOption;
 
@@ -32,4 +32,19 @@ pub struct ServiceOptions {
     pub index_queries: IndexQueries,
     /// Limits on MapReduce jobs.
     pub map_reduce: MapReduceOptions,
+}
+
+impl ServiceOptions {
+    /// Checks that an operation is allowed.
+    pub(crate) fn check(&self, switch: Switch) -> Result<(), Off> {
+        let is_on = match switch {
+            Switch::ListBuckets => self.listings.buckets,
+            Switch::StreamListBuckets => self.listings.buckets_stream,
+            Switch::StreamListKeys => self.listings.keys,
+            Switch::MapReduce => self.map_reduce.enabled,
+            Switch::Index => self.index_queries.whole,
+            Switch::StreamIndex => self.index_queries.stream,
+        };
+        if is_on { Ok(()) } else { Err(Off(switch)) }
+    }
 }

@@ -29,6 +29,18 @@ pub struct IndexQueries {
     pub timeout_default: Option<Duration>,
 }
 
+impl IndexQueries {
+    /// The timeout of a query for which a client names this one. Clients send zero for none.
+    pub(crate) fn timeout(self, named: Option<Duration>) -> Option<Duration> {
+        named.map_or(self.timeout_default, |timeout| (!timeout.is_zero()).then_some(timeout))
+    }
+}
+
+/// The configuration does not allow an operation. The text is Riak's.
+#[derive(Debug, thiserror::Error)]
+#[error("Operation '{{riak_kv,{}}}' is not enabled", .0.name())]
+pub(crate) struct Off(pub(super) Switch);
+
 /// An operation that the configuration can switch off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the operation of its name")]

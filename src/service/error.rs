@@ -7,13 +7,13 @@ use crate::domain::index::IndexFailure;
 use crate::domain::object::ObjectError;
 use crate::domain::props::Hook;
 use crate::engine::{EngineError, TypeError};
-use crate::erlang::print::{self, atom, binary, string};
+use crate::erlang::print::{self, atom, binary};
 use crate::mapreduce::{JobError, SendingError};
 use crate::message::generated::RpbErrorResp;
 use crate::message::map_op::MapOpError;
 use crate::message::{MessageError, Reply};
 use crate::receipt::StoreError;
-use crate::riak::{FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, update_error};
+use crate::riak::{FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, pattern_failure, update_error};
 use crate::security::NoAccess;
 
 /// The reply for an error.
@@ -59,7 +59,7 @@ pub(super) fn text(refusal: &Refusal) -> String {
         Refusal::EmptyName(Name::Type) => "Type cannot be zero-length".into(),
         Refusal::EmptyName(Name::Bucket) => "Bucket cannot be zero-length".into(),
         Refusal::EmptyName(Name::Key) => "Key cannot be zero-length".into(),
-        Refusal::Off(switch) => format!("Operation '{{riak_kv,{}}}' is not enabled", switch.name()),
+        Refusal::Off(off) => off.to_string(),
         Refusal::NoBucketType { bucket_type, asked_by } => no_bucket_type(bucket_type.as_ref(), *asked_by),
         Refusal::Type(TypeError::Undefined | TypeError::NotActive) => "Invalid bucket properties: not_active".into(),
         Refusal::Type(TypeError::Default) => "Invalid bucket properties: no_default_update".into(),
@@ -107,10 +107,7 @@ fn query(fault: &QueryFault) -> String {
             let bound = |bound: &Option<Bytes>| bound.as_ref().map_or("undefined".into(), |bound| binary(bound));
             format!("Invalid range query: {} -> {}", bound(from), bound(to))
         }
-        QueryFault::Pattern { pattern, error } => {
-            let (reason, offset) = (string(&error.to_string()), error.offset());
-            format!("Invalid term regular expression {} : {{{reason},{offset}}}", binary(pattern))
-        }
+        QueryFault::Pattern { pattern, error } => pattern_failure(&binary(pattern), error),
         QueryFault::PatternOfIntegers => "Can not use term regular expression in integer query".into(),
         QueryFault::Continuation(token) => format!("{{invalid_continuation,{}}}", binary(token)),
         QueryFault::TooLarge => fault.to_string(),

@@ -10,7 +10,7 @@ use crate::engine::{EngineError, TypeError};
 use crate::mapreduce::{Busy, JobError};
 use crate::message::MessageError;
 use crate::message::map_op::MapOpError;
-use crate::riak::{Switch, metadata_limit};
+use crate::riak::{Off, metadata_limit};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -67,8 +67,8 @@ pub(super) enum Refusal {
     #[error("the name of the {0:?} is empty")]
     EmptyName(Name),
     /// The configuration does not allow the operation.
-    #[error("{} is off", .0.name())]
-    Off(Switch),
+    #[error(transparent)]
+    Off(#[from] Off),
     /// The bucket type does not exist, is not active, or is missing in the request.
     #[error("there is no bucket type {bucket_type:?}")]
     NoBucketType {

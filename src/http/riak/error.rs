@@ -21,7 +21,7 @@ use crate::http::error::HttpError;
 use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
 use crate::receipt::StoreError;
-use crate::riak::{FAILURES_SHOWN_MAX, Switch, applied_but, job_error, metadata_limit, update_error};
+use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but, job_error, metadata_limit, update_error};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -40,8 +40,8 @@ pub(in crate::http) enum Refusal {
     Malformed(Cow<'static, str>),
     #[error("{0}\n")]
     Http(#[from] HttpError),
-    #[error("Operation '{{riak_kv,{}}}' is not enabled", .0.name())]
-    Off(Switch),
+    #[error(transparent)]
+    Off(#[from] Off),
     /// The client accepts no form of the answer.
     #[error("There is no answer in a form that the request accepts.\n")]
     NotAcceptable,

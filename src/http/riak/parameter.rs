@@ -127,15 +127,15 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The timeout of a request for an object or a listing.
+/// The timeout of a request for an object, a listing or a query.
 ///
 /// # Errors
-/// When it is not a number.
-pub(super) fn timeout(head: &Head) -> Result<Option<Duration>, Refusal> {
+/// When it is not a number. Each resource has its own `ending` for the text.
+pub(super) fn timeout(head: &Head, ending: &str) -> Result<Option<Duration>, Refusal> {
     let Some(value) = head.parameter("timeout") else { return Ok(None) };
     match integer(value).map(u64::try_from) {
         Some(Ok(ms)) => Ok(Some(Duration::from_millis(ms))),
-        _ => Err(Refusal::malformed(format!("Bad timeout value {}\n", printed(value)))),
+        _ => Err(Refusal::malformed(format!("Bad timeout value {}{ending}", printed(value)))),
     }
 }
 
@@ -197,9 +197,9 @@ mod tests {
 
     #[test]
     fn times_are_printed_back_where_they_are_none() {
-        assert_eq!(timeout(&head("timeout=5")).unwrap(), Some(Duration::from_millis(5)));
+        assert_eq!(timeout(&head("timeout=5"), "\n").unwrap(), Some(Duration::from_millis(5)));
         for (value, printed) in [("x", "\"x\""), ("", "[]"), ("1.5", "\"1.5\""), ("-1", "\"-1\"")] {
-            let text = timeout(&head(&format!("timeout={value}"))).unwrap_err().to_string();
+            let text = timeout(&head(&format!("timeout={value}")), "\n").unwrap_err().to_string();
             assert_eq!(text, format!("Bad timeout value {printed}\n"));
         }
     }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::query::{patience, stream_refusal};
+use super::query::stream_refusal;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{IndexQuery, Postings};
@@ -14,7 +14,7 @@ use crate::message::generated::{RpbContent, RpbCsBucketReq, RpbCsBucketResp, Rpb
 use crate::receipt::Receipt;
 use crate::riak::continuation;
 use crate::service::Service;
-use crate::service::fields::required;
+use crate::service::fields::{required, timeout};
 use crate::service::kv::content::{self, typed_value};
 use crate::service::kv::name::listing_refusal;
 use crate::service::refusal::{QueryFault, Refusal};
@@ -42,7 +42,7 @@ pub(in crate::service) fn fold(service: &Service, request: RpbCsBucketReq) -> Re
         Some(end) => Bound::Excluded(end),
     };
     let query = IndexQuery {
-        patience: patience(request.timeout, service.options.index_queries.timeout_default),
+        patience: service.options.index_queries.timeout(timeout(request.timeout)),
         ..IndexQuery::new(bucket.clone(), IndexRange::Keys { from, to })
     };
     let keys = service.engine.query_index(query, PAGE_MAX);

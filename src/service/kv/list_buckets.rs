@@ -22,14 +22,7 @@ pub(in crate::service) async fn list_buckets(
     receipt: &mut Receipt,
 ) -> Result<Outcome, Refusal> {
     let streams = request.stream == Some(true);
-    let listings = service.options.listings;
-    let (enabled, switch) = match streams {
-        true => (listings.buckets_stream, Switch::StreamListBuckets),
-        false => (listings.buckets, Switch::ListBuckets),
-    };
-    if !enabled {
-        return Err(Refusal::Off(switch));
-    }
+    service.options.check(if streams { Switch::StreamListBuckets } else { Switch::ListBuckets })?;
     let bucket_type = request.r#type.unwrap_or(Bytes::from_static(DEFAULT_TYPE));
     let patience = timeout(request.timeout).unwrap_or(LIST_BUCKETS_TIMEOUT_DEFAULT);
     let listing = service.engine.list_buckets(bucket_type.clone(), patience, service.options.list_buckets_chunk);

@@ -12,9 +12,7 @@ use crate::service::refusal::Refusal;
 use crate::service::stream::ReplyStream;
 
 pub(in crate::service) fn list_keys(service: &Service, request: RpbListKeysReq) -> Result<ReplyStream, Refusal> {
-    if !service.options.listings.keys {
-        return Err(Refusal::Off(Switch::StreamListKeys));
-    }
+    service.options.check(Switch::StreamListKeys)?;
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     let patience = timeout(request.timeout).unwrap_or(LIST_KEYS_TIMEOUT_DEFAULT);
     let bucket_type = bucket.bucket_type.clone();

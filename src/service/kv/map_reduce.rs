@@ -19,9 +19,7 @@ pub(in crate::service) fn map_reduce(
     request: RpbMapRedReq,
 ) -> Result<ReplyStream, Refusal> {
     let options = &service.options.map_reduce;
-    if !options.enabled {
-        return Err(Refusal::Off(Switch::MapReduce));
-    }
+    service.options.check(Switch::MapReduce)?;
     let job = Job::parse(&required(request.request), &required(request.content_type), options.term_limits())?;
     check_job(service, &state.access, &job)?;
     let guard = read_guard(&state.access);

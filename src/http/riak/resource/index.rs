@@ -1,16 +1,15 @@
 //! Queries of secondary indexes: `/buckets/BUCKET/index/INDEX/VALUE` or `…/FROM/TO`.
 
 use std::io;
-use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
+use serde_json::json;
 
-use crate::domain::index::{BUCKET_INDEX, IndexRange, Posting, TermKind, lower_case};
+use crate::domain::index::{BUCKET_INDEX, IndexRange, Posting, lower_case};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
-use crate::engine::{EngineError, IndexQuery, Postings};
-use crate::erlang::print::string;
+use crate::engine::EngineError;
 use crate::http::body::{Body, Source};
 use crate::http::request::Head;
 use crate::http::response::{self, JSON, Response, set};
@@ -18,45 +17,27 @@ use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
-use crate::http::riak::json::{push_text, push_texts};
+use crate::http::riak::json::push_text;
 use crate::http::riak::multipart::Multipart;
 use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::http::riak::parameter::{integer, printed};
+use crate::http::riak::parameter::{integer, printed, timeout};
 use crate::receipt::Receipt;
-use crate::riak::{Switch, continuation, index_failure};
-
-/// The number of postings that are read and sent together.
-const PAGE_MAX: usize = 512;
+use crate::riak::index_query::{Query, Results, allows_pattern};
+use crate::riak::{Switch, continuation, index_failure, pattern_failure};
 
 /// A query of an index.
-pub(super) struct Query {
+pub(super) struct Index {
     bucket: BucketName,
     index: Bytes,
     values: Vec<Bytes>,
-    /// The requested range. `None` if the query has no value, and then nothing is found.
-    range: Option<IndexRange>,
-    pattern: Option<Pattern>,
-    after: Option<Posting>,
-    patience: Option<Duration>,
-    form: Form,
-}
-
-/// The form of the answer.
-#[derive(Clone, Copy, Debug, Default)]
-struct Form {
+    /// `None` if the path has no value, and then nothing is found.
+    query: Option<Query>,
     is_stream: bool,
-    /// Whether the answer has terms as well as keys.
-    has_terms: bool,
-    /// Whether the query is for a single term. If so, a continuation has only a key.
-    is_exact: bool,
-    results_max: Option<usize>,
 }
 
-impl Query {
+impl Index {
     pub(super) fn new(bucket: BucketName, index: Bytes, values: Vec<Bytes>) -> Self {
-        let index = lower_case(&index);
-        let form = Form::default();
-        Self { bucket, index, values, range: None, pattern: None, after: None, patience: None, form }
+        Self { bucket, index: lower_case(&index), values, query: None, is_stream: false }
     }
 
     /// The range of the index in the path.
@@ -94,63 +75,35 @@ fn results_max(head: &Head) -> Result<Option<usize>, Refusal> {
     }
 }
 
-impl Resource for Query {
+impl Resource for Index {
     /// Checks the parameters in Riak's order, since the first error decides the answer.
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
         let head = ask.head;
         // This has no effect, since postings are always sorted.
         boolean(head, "pagination_sort")?;
-        let wants_terms = boolean(head, "return_terms")?;
+        let return_terms = boolean(head, "return_terms")?;
         let range = self.read_range();
-        let kind = range.as_ref().ok().and_then(|range| range.as_ref()?.term_kind());
-        if let Some(pattern) = head.parameter("term_regex") {
-            if kind == Some(TermKind::Integer) {
+        let compile = |pattern: &Bytes| {
+            if matches!(&range, Ok(Some(range)) if !allows_pattern(range)) {
                 return Err(Refusal::malformed("Can not use term regular expressions on integer queries"));
             }
-            let compiled = Pattern::compile(pattern).map_err(|error| {
-                let (reason, offset) = (string(&error.to_string()), error.offset());
-                let pattern = printed(pattern);
-                Refusal::malformed(format!("Invalid term regular expression {pattern} : {{{reason},{offset}}}"))
-            })?;
-            // A query for all keys of a bucket ignores the pattern.
-            self.pattern = Some(compiled).filter(|_| self.index != BUCKET_INDEX);
-        }
-        self.range = range?;
-        let is_exact = self.values.len() == 1;
-        self.form = Form {
-            is_stream: head.says("stream", "true"),
-            has_terms: wants_terms && !is_exact && kind.is_some(),
-            is_exact,
-            results_max: results_max(head)?,
+            Pattern::compile(pattern).map_err(|error| Refusal::malformed(pattern_failure(&printed(pattern), &error)))
         };
-        self.patience = match head.parameter("timeout") {
-            None => ask.api.service.index_queries.timeout_default,
-            Some(value) => match integer(value).map(u64::try_from) {
-                // Clients send zero for "no timeout".
-                Some(Ok(ms)) => Some(Duration::from_millis(ms)).filter(|patience| !patience.is_zero()),
-                _ => {
-                    let value = printed(value);
-                    let text = format!("Bad timeout value {value}. Must be a non-negative integer");
-                    return Err(Refusal::malformed(text));
-                }
-            },
-        };
-        if let (Some(token), Some(range)) = (head.parameter("continuation"), &self.range) {
-            let position = continuation::position(token, range, is_exact);
-            self.after = Some(position.ok_or(Refusal::malformed("The continuation belongs to another query.\n"))?);
-        }
+        let pattern = head.parameter("term_regex").map(compile).transpose()?;
+        let (range, results_max) = (range?, results_max(head)?);
+        let timeout = timeout(head, ". Must be a non-negative integer")?;
+        self.is_stream = head.says("stream", "true");
+        let Some(range) = range else { return Ok(()) };
+        let (bucket, is_exact) = (self.bucket.clone(), self.values.len() == 1);
+        let foreign = Refusal::malformed("The continuation belongs to another query.\n");
+        let position = |token: &Bytes| continuation::position(token, &range, is_exact).ok_or(foreign);
+        let after = head.parameter("continuation").map(position).transpose()?;
+        self.query = Some(Query { bucket, range, is_exact, return_terms, pattern, after, results_max, timeout });
         Ok(())
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        let queries = ask.api.service.index_queries;
-        let (is_allowed, switch) = match self.form.is_stream {
-            true => (queries.stream, Switch::StreamIndex),
-            false => (queries.whole, Switch::Index),
-        };
-        if !is_allowed {
-            return Err(Refusal::Off(switch));
-        }
+        ask.api.service.check(if self.is_stream { Switch::StreamIndex } else { Switch::Index })?;
         ask.props(&self.bucket).map(|_| Some(Found::default()))
     }
 
@@ -159,18 +112,17 @@ impl Resource for Query {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let Self { bucket, range, pattern, after, patience, form, .. } = self;
         if ask.head.method == Method::HEAD {
             return Ok(response::json(StatusCode::OK, Bytes::new()));
         }
-        let Some(range) = range else { return Ok(response::json(StatusCode::OK, r#"{"keys":[]}"#)) };
-        let query = IndexQuery { bucket, range, after, pattern, results_max: form.results_max, patience };
-        let mut postings = ask.api.engine.query_index(query, PAGE_MAX)?;
+        let Some(query) = self.query else { return Ok(response::json(StatusCode::OK, r#"{"keys":[]}"#)) };
+        let opening = if query.has_terms() { r#"{"results":["# } else { r#"{"keys":["# };
+        let mut results = query.start(&ask.api.engine, &ask.api.service)?;
         // The first page is read now. If this fails, the error still decides the status. A stream always has the status 200.
-        let first = postings.next(ask.receipt).await;
-        let first = if form.is_stream { first } else { Ok(first?) };
-        let mut pages = Pages { postings, form, next: Some(first), count: 0, last: None, parts: None, is_over: false };
-        if !form.is_stream {
+        let first = results.next(ask.receipt).await;
+        let first = if self.is_stream { first } else { Ok(first?) };
+        let mut pages = Pages { results, opening, next: Some(first), is_first: true, parts: None, is_over: false };
+        if !self.is_stream {
             return Ok(response::with_body(StatusCode::OK, JSON, Body::of(pages)));
         }
         let parts = Multipart::new()?;
@@ -184,101 +136,64 @@ impl Resource for Query {
 
 /// The result of a query, page by page.
 struct Pages {
-    postings: Postings,
-    form: Form,
+    results: Results,
+    /// The text before a list of results.
+    opening: &'static str,
     /// The next page, if it was already read.
     next: Option<Result<Option<Vec<Posting>>, EngineError>>,
-    /// The number of postings that were sent, and the last one.
-    count: usize,
-    last: Option<Posting>,
+    is_first: bool,
     /// The parts, if the answer is a stream.
     parts: Option<Multipart>,
     is_over: bool,
 }
 
-impl Pages {
-    fn member(&self) -> &'static str {
-        if self.form.has_terms { "results" } else { "keys" }
-    }
-
-    fn push(&self, out: &mut Vec<u8>, page: &[Posting]) {
-        if !self.form.has_terms {
-            return push_texts(out, page.iter().map(|posting| &posting.key[..]));
-        }
-        for (index, Posting { term, key }) in page.iter().enumerate() {
-            out.extend_from_slice(if index > 0 { b",{" } else { b"{" });
-            push_text(out, term.as_ref().map(|term| &term.as_bytes()[..]).unwrap_or_default());
+/// A text, followed by the postings with commas between them.
+fn listed(before: &str, page: &[Posting]) -> Vec<u8> {
+    let mut out = Vec::from(before);
+    for Posting { term, key } in page {
+        if let Some(term) = term {
+            out.push(b'{');
+            push_text(&mut out, term.as_bytes());
             out.push(b':');
-            push_text(out, key);
-            out.push(b'}');
         }
+        push_text(&mut out, key);
+        out.extend_from_slice(if term.is_some() { b"}," } else { b"," });
     }
+    // A page is never empty.
+    out.pop();
+    out
+}
 
-    /// The continuation after a full page. There is one even if no postings follow.
-    fn continuation(&mut self) -> Option<String> {
-        let last = self.last.take().filter(|_| self.form.results_max == Some(self.count))?;
-        let token = continuation::of_page(last, self.form.is_exact);
-        // The token is base64 text.
-        Some(format!("\"continuation\":\"{}\"", String::from_utf8_lossy(&token)))
+impl Pages {
+    /// The continuation as a member of an object. The token is base64 text.
+    fn continuation(&self) -> Option<String> {
+        Some(format!("\"continuation\":\"{}\"", String::from_utf8_lossy(self.results.continuation.as_ref()?)))
     }
 
     /// The next part of a stream.
     fn part(&mut self, page: Result<Option<Vec<Posting>>, EngineError>, mut parts: Multipart) -> Bytes {
-        match page {
-            Ok(Some(page)) => {
-                let mut json = format!("{{\"{}\":[", self.member()).into_bytes();
-                self.push(&mut json, &page);
+        match (page, self.continuation()) {
+            (Ok(Some(page)), _) => {
+                let mut json = listed(self.opening, &page);
                 json.extend_from_slice(b"]}");
-                self.note(page);
                 parts.push_json(&json);
-                let part = parts.take();
-                self.parts = Some(parts);
-                return part;
+                return self.parts.insert(parts).take();
             }
-            Ok(None) => {
-                if let Some(continuation) = self.continuation() {
-                    parts.push_json(format!("{{{continuation}}}").as_bytes());
-                }
-            }
-            Err(error) => {
-                let reason = if matches!(error, EngineError::Timeout) { "timeout".into() } else { error.to_string() };
-                parts.push_json(serde_json::json!({ "error": reason }).to_string().as_bytes());
-            }
+            (Ok(None), Some(continuation)) => parts.push_json(format!("{{{continuation}}}").as_bytes()),
+            (Ok(None), None) => {}
+            (Err(error), _) => parts.push_json(json!({ "error": error.to_string() }).to_string().as_bytes()),
         }
-        self.is_over = true;
         parts.finish()
-    }
-
-    fn note(&mut self, mut page: Vec<Posting>) {
-        self.count += page.len();
-        self.last = page.pop().or(self.last.take());
     }
 
     /// The next piece of a single JSON object.
     fn piece(&mut self, page: Option<Vec<Posting>>) -> Bytes {
-        let mut out = Vec::new();
-        if self.count == 0 {
-            out = format!("{{\"{}\":[", self.member()).into_bytes();
+        let opening = std::mem::take(&mut self.is_first).then_some(self.opening);
+        match (page, self.continuation()) {
+            (Some(page), _) => listed(opening.unwrap_or(","), &page).into(),
+            (None, Some(continuation)) => format!("],{continuation}}}").into(),
+            (None, None) => format!("{}]}}", opening.unwrap_or_default()).into(),
         }
-        match page {
-            Some(page) => {
-                if self.count > 0 {
-                    out.push(b',');
-                }
-                self.push(&mut out, &page);
-                self.note(page);
-            }
-            None => {
-                out.push(b']');
-                if let Some(continuation) = self.continuation() {
-                    out.push(b',');
-                    out.extend_from_slice(continuation.as_bytes());
-                }
-                out.push(b'}');
-                self.is_over = true;
-            }
-        }
-        out.into()
     }
 }
 
@@ -290,9 +205,10 @@ impl Source for Pages {
         let mut receipt = Receipt::default();
         let page = match self.next.take() {
             Some(page) => page,
-            None => self.postings.next(&mut receipt).await,
+            None => self.results.next(&mut receipt).await,
         };
         receipt.await.map_err(io::Error::other)?;
+        self.is_over = !matches!(page, Ok(Some(_)));
         Ok(Some(match self.parts.take() {
             Some(parts) => self.part(page, parts),
             // The answer is a single JSON object. An error must cut it off, or else the client would take it for

@@ -79,7 +79,7 @@ impl Names {
 
 impl Resource for Names {
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
-        self.patience = timeout(ask.head)?;
+        self.patience = timeout(ask.head, "\n")?;
         self.manner = match ask.head.parameter(self.member()).map(|value| &value[..]) {
             Some(b"true") => Manner::Whole,
             Some(b"stream") => Manner::Stream,
@@ -89,15 +89,11 @@ impl Resource for Names {
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        let listings = ask.api.service.listings;
-        let (is_allowed, switch) = match (&self.listed, self.manner) {
-            (_, Manner::Not) => (true, Switch::ListBuckets),
-            (Listed::Keys(..), _) => (listings.keys, Switch::StreamListKeys),
-            (Listed::Buckets(_), Manner::Whole) => (listings.buckets, Switch::ListBuckets),
-            (Listed::Buckets(_), Manner::Stream) => (listings.buckets_stream, Switch::StreamListBuckets),
-        };
-        if !is_allowed {
-            return Err(Refusal::Off(switch));
+        match (&self.listed, self.manner) {
+            (_, Manner::Not) => {}
+            (Listed::Keys(..), _) => ask.api.service.check(Switch::StreamListKeys)?,
+            (Listed::Buckets(_), Manner::Whole) => ask.api.service.check(Switch::ListBuckets)?,
+            (Listed::Buckets(_), Manner::Stream) => ask.api.service.check(Switch::StreamListBuckets)?,
         }
         let bucket = match &self.listed {
             Listed::Keys(bucket, _) => bucket.clone(),
@@ -171,8 +167,7 @@ impl Source for Pages {
             // complete.
             Err(error) if !self.is_stream => return Err(io::Error::other(error)),
             Err(error) => {
-                let reason = if matches!(error, EngineError::Timeout) { "timeout".into() } else { error.to_string() };
-                out.extend_from_slice(serde_json::json!({ "error": reason }).to_string().as_bytes());
+                out.extend_from_slice(serde_json::json!({ "error": error.to_string() }).to_string().as_bytes());
                 self.member = "";
                 return Ok(Some(out.into()));
             }

@@ -44,9 +44,7 @@ impl Resource for MapReduce {
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
-        if !ask.api.service.map_reduce.enabled {
-            return Err(Refusal::Off(Switch::MapReduce));
-        }
+        ask.api.service.check(Switch::MapReduce)?;
         if let Some(job) = &self.job {
             check_job(ask.let_in().await?, job)?;
         }

@@ -44,7 +44,7 @@ pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response
         Route::TypeProps(bucket_type) => decide(props::TypeProps::new(bucket_type), ask).await,
         Route::Object(bucket, key, form) => decide(object::Object::new(bucket, key, form), ask).await,
         Route::Walk(start, steps, form) => decide(walk::Walk::new(start, steps, form), ask).await,
-        Route::Index(bucket, index, values) => decide(index::Query::new(bucket, index, values), ask).await,
+        Route::Index(bucket, index, values) => decide(index::Index::new(bucket, index, values), ask).await,
         Route::Counter(name) => decide(counter::Counter::new(name), ask).await,
         Route::DataType(bucket, key) => decide(datatype::Typed::new(bucket, key), ask).await,
         Route::Membership => decide(replication::Membership, ask).await,

@@ -261,7 +261,7 @@ impl Resource for Object {
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
         let head = ask.head;
         let is_write = head.method == Method::PUT || head.method == Method::POST;
-        let timeout = timeout(head)?;
+        let timeout = timeout(head, "\n")?;
         let mut reader = Reader::new(head);
         let mut replicas = reader.replicas();
         // This has no effect. The write is an ordinary put.
