@@ -50,6 +50,7 @@ pub use self::inspect::{CausalState, InspectError, MemberRange, Members, Sibling
 pub use self::large::decode_aside;
 pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_elements};
 pub use self::listing::Listing;
+pub(crate) use self::objects::name_to_write;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
 pub use self::options::{DeleteMode, EngineOptions};
 pub use self::replicas::{ReadOptions, WriteOptions};

@@ -390,6 +390,11 @@ pub fn generate_key() -> Result<String, EngineError> {
     Ok(base62::encode(number))
 }
 
+/// The name of the object that a request writes. Without a key, it is a new object with a generated one.
+pub(crate) fn name_to_write(bucket: BucketName, key: Option<Bytes>) -> Result<ObjectName, EngineError> {
+    Ok(ObjectName { bucket, key: key.map_or_else(|| generate_key().map(Bytes::from), Ok)? })
+}
+
 /// Counts what a write changes in indexes.
 fn count_entries(written: &Written) {
     let Written { entries_added, entries_removed, .. } = *written;

@@ -5,6 +5,7 @@
 #![deny(clippy::indexing_slicing)]
 
 pub mod continuation;
+pub(crate) mod datatype;
 mod index_failure;
 pub(crate) mod index_query;
 mod job_access;

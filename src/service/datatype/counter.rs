@@ -1,13 +1,12 @@
 //! RpbCounterUpdateReq and RpbCounterGetReq: counters of the default type, which are older than data types
 //! (`riak-behaviour.md#old-counters`).
 
-use crate::domain::datatype::Operation;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, Fetched, ReadOptions, Update, WriteOptions};
+use crate::engine::{EngineError, ReadOptions, WriteOptions};
 use crate::message::Reply;
 use crate::message::generated::{RpbCounterGetReq, RpbCounterGetResp, RpbCounterUpdateReq, RpbCounterUpdateResp};
 use crate::receipt::Receipt;
-use crate::riak::Sum;
+use crate::riak::datatype;
 use crate::service::Service;
 use crate::service::fields::quorum;
 use crate::service::refusal::{Defect, Refusal};
@@ -50,12 +49,7 @@ pub(in crate::service) async fn get(
         notfound_ok: request.notfound_ok,
         ..ReadOptions::default()
     };
-    let bucket = service.engine.data_type_bucket(&name.bucket)?;
-    let mut sum = Sum::default();
-    let value = match service.engine.fetch(&name, &bucket, options, &mut sum, receipt).await? {
-        Fetched::Found(_) | Fetched::OtherContent => Some(sum.0),
-        Fetched::NotFound => None,
-    };
+    let value = datatype::counter(&service.engine, &name, options, receipt).await?;
     Ok(Reply::CounterGet(RpbCounterGetResp { value }))
 }
 
@@ -68,13 +62,10 @@ pub(super) async fn increment(
     return_value: bool,
     receipt: &mut Receipt,
 ) -> Result<Option<i64>, Refusal> {
-    let bucket = service.engine.data_type_bucket(&name.bucket)?;
-    bucket.check_siblings().map_err(|error| match error {
+    let bucket = datatype::bucket(&service.engine, &name.bucket)?;
+    let value = datatype::increment(&service.engine, name, &bucket, amount, options, return_value, receipt).await;
+    value.map_err(|error| match error {
         EngineError::MustAllowMult => Refusal::CounterWithoutSiblings,
         other => other.into(),
-    })?;
-    let update = Update { operation: Operation::Counter(amount), context: None, options };
-    let mut sum = Sum::default();
-    service.engine.update(name, &bucket, update, return_value.then_some(&mut sum as _), receipt).await?;
-    Ok(return_value.then_some(sum.0))
+    })
 }

@@ -1,13 +1,12 @@
 //! DtFetchReq (`riak-behaviour.md#fetch`).
 
-use crate::domain::context::ObjectIdentity;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, Fetched, ReadOptions};
 use crate::message::Reply;
 use crate::message::generated::{DtFetchReq, DtFetchResp};
 use crate::message::value::{EncodedReply, ValueReply};
 use crate::receipt::Receipt;
-use crate::riak::{ReplyValue, type_number};
+use crate::riak::{ReplyValue, datatype, type_number};
 use crate::service::Service;
 use crate::service::fields::{quorum, required, timeout};
 use crate::service::refusal::Refusal;
@@ -25,12 +24,9 @@ pub(in crate::service) async fn fetch(
     let bucket = BucketName { bucket_type, bucket: required(request.bucket) };
     let name = ObjectName { bucket, key: required(request.key) };
     let refusal = |error: EngineError| refusal(error, &name.bucket.bucket_type);
-    let bucket = service.engine.data_type_bucket(&name.bucket).map_err(refusal)?;
+    let bucket = datatype::bucket(&service.engine, &name.bucket).map_err(refusal)?;
     // For the default type, Riak reads an old counter, which has fewer options.
     let is_default_type = name.bucket.is_default_type();
-    if !is_default_type {
-        bucket.check_siblings().map_err(refusal)?;
-    }
     let data_type = bucket.data_type().map_err(refusal)?;
     let options = ReadOptions {
         r: quorum(request.r),
@@ -48,10 +44,7 @@ pub(in crate::service) async fn fetch(
     let context = match service.engine.fetch(&name, &bucket, options, &mut value, receipt).await.map_err(refusal)? {
         Fetched::NotFound => return Ok(Reply::DtFetch(not_found().into())),
         Fetched::OtherContent => None,
-        Fetched::Found(context) => {
-            let tells_context = data_type.has_context() && request.include_context != Some(false);
-            tells_context.then(|| context.encode(ObjectIdentity::of(&name)))
-        }
+        Fetched::Found(seen) => datatype::context(&name, data_type, &seen, request.include_context),
     };
     let head = DtFetchResp { context, ..not_found() };
     Ok(Reply::Value(EncodedReply::fetch(&head, value.finish())))

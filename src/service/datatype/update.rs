@@ -5,17 +5,16 @@ use bytes::Bytes;
 use super::counter::increment;
 use super::{refusal, untyped};
 use crate::domain::cell::{FieldKind, FieldName};
-use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, Update, WriteOptions, generate_key};
+use crate::engine::{EngineError, Update, WriteOptions, name_to_write};
 use crate::message::Reply;
 use crate::message::generated::map_field::MapFieldType;
 use crate::message::generated::{CounterOp, DtOp, DtUpdateReq, DtUpdateResp, SetOp};
 use crate::message::map_op::{self, MapOp, MapOpOptions};
 use crate::message::value::{EncodedReply, ValueReply};
 use crate::receipt::Receipt;
-use crate::riak::ReplyValue;
+use crate::riak::{ReplyValue, datatype};
 use crate::service::fields::{quorum, timeout};
 use crate::service::refusal::{Defect, Refusal};
 use crate::service::{ClientState, Service};
@@ -47,24 +46,19 @@ pub(in crate::service) async fn update(
         EngineError::NoDataType => Refusal::UpdateWithoutDataType,
         other => refusal(other, &bucket_name.bucket_type),
     };
-    let bucket = service.engine.data_type_bucket(&bucket_name).map_err(refusal)?;
-    bucket.check_siblings().map_err(refusal)?;
+    let bucket = datatype::bucket(&service.engine, &bucket_name).map_err(refusal)?;
     let operation = operation(service, state, op)?;
     let data_type = bucket.data_type().map_err(refusal)?;
 
-    let generated = match &request.key {
-        Some(_) => None,
-        None => Some(Bytes::from(generate_key()?)),
-    };
-    let key = request.key.or_else(|| generated.clone()).unwrap_or_default();
-    let name = ObjectName { bucket: bucket_name.clone(), key };
+    let is_new = request.key.is_none();
+    let name = name_to_write(bucket_name.clone(), request.key)?;
+    let generated = is_new.then(|| name.key.clone());
     let update = Update { operation, context: request.context, options };
     let mut value = ReplyValue::new(data_type, ValueReply::Update, service.options.reply_size_bytes_max);
     let sink = return_body.then_some(&mut value as _);
     let context = service.engine.update(&name, &bucket, update, sink, receipt).await.map_err(refusal)?;
 
-    let tells_context = data_type.has_context() && request.include_context != Some(false);
-    let context = context.filter(|_| tells_context).map(|context| context.encode(ObjectIdentity::of(&name)));
+    let context = context.and_then(|seen| datatype::context(&name, data_type, &seen, request.include_context));
     let reply = DtUpdateResp { key: generated, context, ..DtUpdateResp::default() };
     Ok(if return_body {
         Reply::Value(EncodedReply::update(&reply, value.finish()))

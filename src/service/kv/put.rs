@@ -1,12 +1,9 @@
 //! RpbPutReq (`riak-behaviour.md#put`). The option `asis` has no effect, because it is for replication between Riak
 //! clusters.
 
-use bytes::Bytes;
-
 use crate::domain::dot::Dot;
-use crate::domain::key::ObjectName;
 use crate::domain::object::PutCondition;
-use crate::engine::{EngineError, PutRequest, WriteOptions, generate_key};
+use crate::engine::{EngineError, PutRequest, WriteOptions, name_to_write};
 use crate::message::Reply;
 use crate::message::generated::{RpbPutReq, RpbPutResp};
 use crate::receipt::Receipt;
@@ -24,12 +21,9 @@ pub(in crate::service) async fn put(
 ) -> Result<Reply, Refusal> {
     let Some(content) = request.content else { return Err(Defect::PutWithoutContent.into()) };
     let bucket = name::checked(request.r#type, request.bucket, request.key.as_ref())?;
-    let generated = match &request.key {
-        Some(_) => None,
-        None => Some(Bytes::from(generate_key()?)),
-    };
-    let key = request.key.or_else(|| generated.clone()).unwrap_or_default();
-    let name = ObjectName { bucket, key };
+    let is_new = request.key.is_none();
+    let name = name_to_write(bucket, request.key)?;
+    let generated = is_new.then(|| name.key.clone());
     let head = request.return_head == Some(true);
     let is_said_live = content.deleted == Some(false);
     let (content, indexes) = content::from_message(content);

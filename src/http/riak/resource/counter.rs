@@ -2,9 +2,8 @@
 
 use hyper::{Method, StatusCode};
 
-use crate::domain::datatype::Operation;
 use crate::domain::key::ObjectName;
-use crate::engine::{EngineError, Fetched, Update};
+use crate::engine::EngineError;
 use crate::http::response::{self, Response, TEXT};
 use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
@@ -12,20 +11,19 @@ use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::{Chosen, Offer};
 use crate::http::riak::parameter::{Reader, Replicas};
-use crate::riak::Sum;
+use crate::riak::datatype;
 
 /// A counter.
 pub(super) struct Counter {
     name: ObjectName,
     replicas: Replicas,
-    /// The amount to add.
+    /// The amount to add, or the value that was read.
     amount: i64,
-    sum: Sum,
 }
 
 impl Counter {
     pub(super) fn new(name: ObjectName) -> Self {
-        Self { name, replicas: Replicas::default(), amount: 0, sum: Sum::default() }
+        Self { name, replicas: Replicas::default(), amount: 0 }
     }
 }
 
@@ -48,13 +46,9 @@ impl Resource for Counter {
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         if ask.head.method == Method::GET {
-            let engine = &ask.api.engine;
-            let bucket = engine.data_type_bucket(&self.name.bucket)?;
             let read = self.replicas.of_read(ask.props(&self.name.bucket)?.n_val);
-            let fetched = engine.fetch(&self.name, &bucket, read, &mut self.sum, ask.receipt).await;
-            if fetched.map_err(|error| Refusal::of_object(error, None))? == Fetched::NotFound {
-                return Err(Refusal::NotFound(None));
-            }
+            let value = datatype::counter(&ask.api.engine, &self.name, read, ask.receipt).await;
+            self.amount = value.map_err(|error| Refusal::of_object(error, None))?.ok_or(Refusal::NotFound(None))?;
         }
         Ok(Some(Found::default()))
     }
@@ -63,23 +57,18 @@ impl Resource for Counter {
         Offer::plain(TEXT)
     }
 
-    async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
         if ask.head.method == Method::GET {
-            return Ok(response::text(StatusCode::OK, self.sum.0.to_string()));
+            return Ok(response::text(StatusCode::OK, self.amount.to_string()));
         }
-        let engine = &ask.api.engine;
-        let bucket = engine.data_type_bucket(&self.name.bucket)?;
-        bucket.check_siblings().map_err(|error| match error {
-            EngineError::MustAllowMult => Refusal::CounterWithoutSiblings,
-            other => other.into(),
-        })?;
-        let update = Update { operation: Operation::Counter(self.amount), context: None, options: self.replicas.write };
+        let (engine, options) = (&ask.api.engine, self.replicas.write);
+        let bucket = datatype::bucket(engine, &self.name.bucket)?;
         let returns_value = ask.head.says("returnvalue", "true");
-        let sink = returns_value.then_some(&mut self.sum as _);
-        engine.update(&self.name, &bucket, update, sink, ask.receipt).await?;
-        Ok(match returns_value {
-            true => response::text(StatusCode::OK, self.sum.0.to_string()),
-            false => response::empty(StatusCode::NO_CONTENT),
-        })
+        match datatype::increment(engine, &self.name, &bucket, self.amount, options, returns_value, ask.receipt).await {
+            Ok(Some(value)) => Ok(response::text(StatusCode::OK, value.to_string())),
+            Ok(None) => Ok(response::empty(StatusCode::NO_CONTENT)),
+            Err(EngineError::MustAllowMult) => Err(Refusal::CounterWithoutSiblings),
+            Err(other) => Err(other.into()),
+        }
     }
 }

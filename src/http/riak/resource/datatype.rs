@@ -8,10 +8,10 @@ use hyper::{Method, StatusCode};
 use super::object::location;
 use super::operation;
 use super::value::JsonValue;
-use crate::domain::context::{CausalContext, ObjectIdentity};
+use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, generate_key, text_elements};
+use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, name_to_write, text_elements};
 use crate::http::request::form_encoded;
 use crate::http::response::{self, JSON, Response, set};
 use crate::http::riak::ask::Ask;
@@ -21,6 +21,7 @@ use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::{Chosen, Offer};
 use crate::http::riak::parameter::{Reader, Replicas};
 use crate::http::riak::route::Form;
+use crate::riak::datatype;
 
 /// The value of a data type. Without a key, this is a new object, which gets a generated key.
 pub(super) struct Typed {
@@ -28,7 +29,7 @@ pub(super) struct Typed {
     key: Option<Bytes>,
     replicas: Replicas,
     returns_body: bool,
-    tells_context: bool,
+    include_context: Option<bool>,
     /// The current value.
     shown: Vec<u8>,
 }
@@ -36,11 +37,11 @@ pub(super) struct Typed {
 impl Typed {
     pub(super) fn new(bucket: BucketName, key: Option<Bytes>) -> Self {
         let replicas = Replicas::default();
-        Self { bucket, key, replicas, returns_body: false, tells_context: true, shown: Vec::new() }
+        Self { bucket, key, replicas, returns_body: false, include_context: None, shown: Vec::new() }
     }
 
     fn find_bucket(&self, ask: &Ask<'_>) -> Result<DataTypeBucket, Refusal> {
-        ask.api.engine.data_type_bucket(&self.bucket).map_err(|error| match error {
+        datatype::bucket(&ask.api.engine, &self.bucket).map_err(|error| match error {
             EngineError::NoSuchType => {
                 let name = String::from_utf8_lossy(&self.bucket.bucket_type);
                 Refusal::Missing(format!("Unknown bucket type: {name}\n").into())
@@ -59,8 +60,9 @@ impl Typed {
     ) -> Vec<u8> {
         let mut shown = format!("{{\"type\":\"{}\",\"value\":", data_type.name()).into_bytes();
         shown.extend_from_slice(&value.finish());
-        if let Some(context) = context.filter(|_| data_type.has_context() && self.tells_context) {
-            let context = BASE64.encode(context.encode(ObjectIdentity::of(name)));
+        if let Some(context) = context.and_then(|seen| datatype::context(name, data_type, &seen, self.include_context))
+        {
+            let context = BASE64.encode(context);
             shown.extend_from_slice(format!(",\"context\":\"{context}\"").as_bytes());
         }
         shown.push(b'}');
@@ -73,16 +75,15 @@ impl Resource for Typed {
     const TAKES: Option<&'static str> = Some(JSON);
 
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
-        if !self.bucket.is_default_type()
-            && let Ok(bucket) = ask.api.engine.data_type_bucket(&self.bucket)
-        {
-            bucket.check_siblings()?;
-            bucket.data_type()?;
+        match datatype::bucket(&ask.api.engine, &self.bucket).and_then(|bucket| bucket.data_type()) {
+            // A missing type is told after the login.
+            Ok(_) | Err(EngineError::NoSuchType) => {}
+            Err(error) => return Err(error.into()),
         }
         let mut reader = Reader::new(ask.head);
         self.replicas = reader.replicas();
         self.returns_body = reader.boolean("returnbody") == Some(true);
-        self.tells_context = reader.boolean("include_context") != Some(false);
+        self.include_context = reader.boolean("include_context");
         let patience = reader.patience();
         (self.replicas.read.timeout, self.replicas.write.timeout) = (patience, patience);
         reader.finish()
@@ -126,11 +127,7 @@ impl Resource for Typed {
             operation::check_elements(&body, ask.api.engine.update_elements_max()).map_err(EngineError::from)?;
             operation::parse(data_type, &body, depth_max).map_err(|error| Refusal::malformed(error.to_string()))
         })?;
-        let key = match &self.key {
-            Some(key) => key.clone(),
-            None => generate_key()?.into(),
-        };
-        let name = ObjectName { bucket: self.bucket.clone(), key };
+        let name = name_to_write(self.bucket.clone(), self.key.clone())?;
         let update = Update { operation, context, options: self.replicas.write };
         let mut value = JsonValue::new(data_type, ask.api.service.reply_size_bytes_max);
         let sink = self.returns_body.then_some(&mut value as _);

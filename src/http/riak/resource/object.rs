@@ -19,7 +19,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::PutCondition;
 use crate::domain::props::SyncOnWrite;
-use crate::engine::{DeleteRequest, ObjectView, PutRequest, generate_key};
+use crate::engine::{DeleteRequest, ObjectView, PutRequest, name_to_write};
 use crate::http::request::{Head, encoded};
 use crate::http::response::{self, MULTIPART, Response, TEXT, set};
 use crate::http::riak::ask::Ask;
@@ -165,11 +165,7 @@ impl Object {
     async fn put(self, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
         let media_type = self.written.content_type.clone().unwrap_or_default();
         check_media_type(&media_type)?;
-        let key = match &self.key {
-            Some(key) => key.clone(),
-            None => generate_key()?.into(),
-        };
-        let name = self.name(&key);
+        let name = name_to_write(self.bucket.clone(), self.key.clone())?;
         let returns_body = ask.head.says("returnbody", "true");
         let put = PutRequest {
             content: Content { value: ask.body().await?, ..self.written },
