@@ -21,6 +21,7 @@ pub mod object;
 pub(crate) mod object_size;
 #[doc(hidden)]
 pub mod pattern;
+pub(crate) mod precondition;
 pub mod props;
 pub mod quorum;
 pub mod replica;

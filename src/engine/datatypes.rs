@@ -15,7 +15,7 @@ use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
-use crate::domain::props::BucketProps;
+use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
 use crate::store::CellPages;
@@ -27,6 +27,8 @@ use crate::telemetry::tally;
 pub struct DataTypeBucket {
     props: Arc<BucketProps>,
     data_type: Option<DataType>,
+    /// What the request asks for, besides the property of this name.
+    pub(crate) sync_on_write: Option<SyncOnWrite>,
 }
 
 impl DataTypeBucket {
@@ -84,7 +86,7 @@ impl Engine {
     pub fn data_type_bucket(&self, bucket: &BucketName) -> Result<DataTypeBucket, EngineError> {
         let props = self.inner.buckets.props(bucket).ok_or(EngineError::NoSuchType)?;
         let data_type = props.data_type_in(bucket);
-        Ok(DataTypeBucket { props, data_type })
+        Ok(DataTypeBucket { props, data_type, sync_on_write: None })
     }
 
     /// The data type that an object's content has, for requests that show it beside plain values.
@@ -171,6 +173,7 @@ impl Engine {
         let is_large = elements > LARGE_ELEMENTS_MIN || names_bytes > LARGE_BYTES_MIN;
         let large = inner.large.permit(is_large, names_bytes, patience).await?;
         let permit = inner.permit(name, operation.size_bytes().saturating_add(names_bytes), patience).await?;
+        let _sync = inner.sync_on_write(&bucket.props, bucket.sync_on_write, receipt);
         let written = async {
             let mut selections = operation.plan(context.is_some());
             if !inner.store.has_eager_tombstones() {
@@ -186,7 +189,7 @@ impl Engine {
                 let request = Request { dot, assigned, context, hll_precision };
                 Ok(Some(update::resolve(operation, request, seen)?))
             };
-            inner.update(name, &bucket.props, selections, demand, receipt, resolve).await
+            inner.update(name, selections, demand, receipt, resolve).await
         };
         // The future is large. Pinned here, it is not moved any more.
         large.run(pin!(written)).await?;

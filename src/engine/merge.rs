@@ -51,7 +51,8 @@ impl Engine {
             let delta = Delta::merging(inner.clock.draw()?, cells, floors);
             Ok(Some(delta).filter(|delta| !delta.is_empty()))
         };
-        inner.update(name, &props, Vec::new(), demand, receipt, resolve).await?;
+        let _sync = inner.sync_on_write(&props, None, receipt);
+        inner.update(name, Vec::new(), demand, receipt, resolve).await?;
         Ok(())
     }
 }

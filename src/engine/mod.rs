@@ -50,8 +50,8 @@ pub use self::inspect::{CausalState, InspectError, MemberRange, Members, Sibling
 pub use self::large::decode_aside;
 pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_elements};
 pub use self::listing::Listing;
-pub(crate) use self::objects::name_to_write;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
+pub(crate) use self::objects::{Guarantees, name_to_write};
 pub use self::options::{DeleteMode, EngineOptions};
 pub use self::replicas::{ReadOptions, WriteOptions};
 
@@ -175,6 +175,15 @@ struct ObjectPermit<'a> {
     _write: Option<WritePermit>,
 }
 
+/// Makes the store sync at once when it is dropped.
+struct SyncOnDrop<'a>(&'a dyn Store);
+
+impl Drop for SyncOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.hasten_sync();
+    }
+}
+
 /// The memory for a write, without the bytes of its name and value.
 const WRITE_BYTES: usize = 4096;
 /// The longest name or term in a query or a delete, in bytes, unless keys may be longer. It is far above the limit on
@@ -210,7 +219,6 @@ impl Inner {
     async fn update(
         &self,
         name: &ObjectName,
-        props: &BucketProps,
         selections: Vec<Selection>,
         demand: Demand,
         receipt: &mut Receipt,
@@ -228,10 +236,6 @@ impl Inner {
                 None
             }
         };
-        let waits_for_disk = props.sync_on_write != SyncOnWrite::Backend;
-        if waits_for_disk {
-            receipt.wait_for_sync();
-        }
         let updated = self.store.update(name, selections, demand, receipt, &mut resolve).await;
         if let Err(StoreError::NotGranted) = updated {
             self.clock.give_up();
@@ -240,10 +244,20 @@ impl Inner {
         if let Ok(true) = outcome {
             receipt.note_applied();
         }
-        if waits_for_disk {
-            self.store.hasten_sync();
-        }
         outcome
+    }
+
+    /// Makes a write wait for the disk if its bucket or its request says so. The caller keeps the result until it has
+    /// read all that it returns: the receipt also waits for the writes of others that it sees.
+    fn sync_on_write(
+        &self,
+        props: &BucketProps,
+        asked: Option<SyncOnWrite>,
+        receipt: &mut Receipt,
+    ) -> Option<SyncOnDrop<'_>> {
+        asked.into_iter().chain([props.sync_on_write]).find(|when| *when != SyncOnWrite::Backend)?;
+        receipt.wait_for_sync();
+        Some(SyncOnDrop(&*self.store))
     }
 
     /// The demand of a request on the store.
@@ -300,7 +314,7 @@ impl Inner {
             if is_unchanged { Ok(object::reap(&seen, self.clock.draw()?)) } else { Ok(None) }
         };
         // No client hears of the removal, so nobody needs the receipt.
-        self.update(&name, &props, Selection::values(), demand, &mut Receipt::default(), resolve).await?;
+        self.update(&name, Selection::values(), demand, &mut Receipt::default(), resolve).await?;
         Ok(())
     }
 }

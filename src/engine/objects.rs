@@ -1,8 +1,10 @@
 //! Plain objects: get, put, delete.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use md5::{Digest, Md5};
 
 use super::clock::wall_clock;
 use super::datatypes::send_value;
@@ -10,14 +12,15 @@ use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
 use crate::domain::cell::Path;
 use crate::domain::content::Content;
-use crate::domain::context::CausalContext;
+use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::dot::Dot;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
-use crate::domain::props::BucketProps;
+use crate::domain::precondition::{Preconditions, Unmet, Version};
+use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::{Level, Quorum};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{base62, index, object_size};
@@ -50,6 +53,41 @@ impl ObjectView {
     /// Whether there is nothing, or nothing but tombstones.
     pub fn is_deleted(&self) -> bool {
         self.typed.is_none() && self.siblings.iter().all(|(_, content)| content.deleted)
+    }
+
+    /// The context of a deleted object for a client, as long as it has a tombstone.
+    pub(crate) fn tombstone_context(&self, name: &ObjectName) -> Option<Bytes> {
+        (!self.siblings.is_empty()).then(|| self.context.encode(ObjectIdentity::of(name)))
+    }
+
+    /// The entity tag and the time of the last change. They depend on the values alone: where several servers write,
+    /// two readers of the same values may get different contexts.
+    pub(crate) fn version(&self, name: &ObjectName) -> Version {
+        let typed = self.typed.map(|typed| (typed.dot, Duration::from_micros(typed.dot.time.0)));
+        let values = || self.siblings.iter().map(|(dot, content)| (*dot, content.modified)).chain(typed);
+        let mut dots = values().map(|(dot, _)| dot);
+        let tag = if values().count() > 1 {
+            let context = dots.collect::<CausalContext>().encode(ObjectIdentity::of(name));
+            Some(base62::encode(Md5::digest(context).into()).into())
+        } else {
+            dots.next().map(Dot::vtag)
+        };
+        Version { tag, modified: values().map(|(_, modified)| modified).max() }
+    }
+}
+
+/// What a client can demand of a put or a delete. The conditions are decided under the object's lock.
+#[derive(Debug, Default)]
+pub(crate) struct Guarantees {
+    pub(crate) preconditions: Preconditions,
+    /// The context that the object must have. It fails like [`PutCondition::if_not_modified`].
+    pub(crate) if_context: Option<Bytes>,
+    pub(crate) sync_on_write: Option<SyncOnWrite>,
+}
+
+impl Guarantees {
+    fn is_conditional(&self) -> bool {
+        !self.preconditions.is_empty() || self.if_context.is_some()
     }
 }
 
@@ -147,6 +185,18 @@ impl Engine {
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<Option<ObjectView>, EngineError> {
+        Ok(self.put_with(name, request, &Guarantees::default(), sink, receipt).await?.unwrap_or_default())
+    }
+
+    /// [`put`](Self::put) with guarantees. If a precondition is unmet, nothing is written.
+    pub(crate) async fn put_with(
+        &self,
+        name: &ObjectName,
+        request: PutRequest,
+        guarantees: &Guarantees,
+        sink: Option<&mut (dyn ValueSink + Send)>,
+        receipt: &mut Receipt,
+    ) -> Result<Result<Option<ObjectView>, Unmet>, EngineError> {
         let _counted = tally::begin(Operation::Put);
         let inner = &self.inner;
         let PutRequest { mut content, indexes, context, condition, options, return_view } = request;
@@ -169,7 +219,7 @@ impl Engine {
                 return Err(refusal);
             }
         };
-        let is_conditional = condition.if_none_match || condition.if_not_modified;
+        let is_conditional = condition.if_none_match || condition.if_not_modified || guarantees.is_conditional();
         let demand = Demand { is_conditional, ..inner.demand(options.level(&props), options.timeout) };
         let patience = demand.timeout;
         let metadata = MetadataSize::of(name, &content, &content.indexes);
@@ -180,7 +230,13 @@ impl Engine {
         let large = inner.large.permit(is_large, metadata.names_bytes, patience).await?;
         let permit = inner.permit(name, size_bytes, patience).await?;
         let deleted = content.deleted;
+        let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
+        let mut unmet = None;
         let resolve = |seen: LiveCells| {
+            unmet = self.unmet(name, &props, &seen, guarantees, false)?;
+            if unmet.is_some() {
+                return Ok(None);
+            }
             let dot = inner.clock.draw()?;
             content.modified = wall_clock();
             let put = Put { content, context, condition };
@@ -194,17 +250,17 @@ impl Engine {
             count_entries(&written);
             Ok(Some(written.delta))
         };
-        large.run(inner.update(name, &props, Selection::values(), demand, receipt, resolve)).await?;
-        if !return_view && !deleted {
-            return Ok(None);
+        large.run(inner.update(name, Selection::values(), demand, receipt, resolve)).await?;
+        if unmet.is_some() || (!return_view && !deleted) {
+            return Ok(unmet.map_or(Ok(None), Err));
         }
         let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
         drop(permit);
         self.notice_tombstones(name, &seen.cells);
         if return_view && !props.is_write_once() {
-            self.view(name, &props, seen, sink, demand, receipt).await.map(Some)
+            self.view(name, &props, seen, sink, demand, receipt).await.map(|view| Ok(Some(view)))
         } else {
-            Ok(None)
+            Ok(Ok(None))
         }
     }
 
@@ -267,6 +323,17 @@ impl Engine {
         request: DeleteRequest,
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
+        self.delete_with(name, request, &Guarantees::default(), receipt).await.map(drop)
+    }
+
+    /// [`delete`](Self::delete) with guarantees. If it has conditions, the object must exist.
+    pub(crate) async fn delete_with(
+        &self,
+        name: &ObjectName,
+        request: DeleteRequest,
+        guarantees: &Guarantees,
+        receipt: &mut Receipt,
+    ) -> Result<Result<(), Unmet>, EngineError> {
         let _counted = tally::begin(Operation::Put);
         let inner = &self.inner;
         let DeleteRequest { context, rw, mut read, mut write } = request;
@@ -287,14 +354,21 @@ impl Engine {
         if name.key.len() > inner.options.key_size_bytes_max {
             // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
             let bytes_max = inner.options.key_size_bytes_max;
-            return if context.is_some() { Err(EngineError::KeyTooLarge { bytes_max }) } else { Ok(()) };
+            return if context.is_some() { Err(EngineError::KeyTooLarge { bytes_max }) } else { Ok(Ok(())) };
         }
         inner.check_lookup(&name.bucket, name.key.len())?;
         // What is removed depends on what was read, so both must meet.
         let demand = inner.demand(write.level(&props).at_least_majority(), write.timeout);
+        let demand = Demand { is_conditional: guarantees.is_conditional(), ..demand };
 
         let _permit = inner.permit(name, 0, demand.timeout).await?;
+        let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
+        let mut unmet = None;
         let resolve = |seen: LiveCells| {
+            unmet = self.unmet(name, &props, &seen, guarantees, true)?;
+            if unmet.is_some() {
+                return Ok(None);
+            }
             if context.is_none() {
                 read.check_confirmed(&props, &seen)?;
             }
@@ -308,12 +382,35 @@ impl Engine {
             count_entries(&written);
             Ok(Some(written.delta))
         };
-        if !inner.update(name, &props, Selection::values(), demand, receipt, resolve).await? {
-            return Ok(());
+        if !inner.update(name, Selection::values(), demand, receipt, resolve).await? {
+            return Ok(unmet.map_or(Ok(()), Err));
         }
         let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
         self.notice_tombstones(name, &seen.cells);
-        Ok(())
+        Ok(Ok(()))
+    }
+
+    /// The precondition of a write that does not hold for these cells, if any.
+    fn unmet(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        seen: &LiveCells,
+        guarantees: &Guarantees,
+        must_exist: bool,
+    ) -> Result<Option<Unmet>, EngineError> {
+        if !guarantees.is_conditional() {
+            return Ok(None);
+        }
+        let view = self.view_of(name, props, seen, object::context_of(seen));
+        let version = (!view.is_deleted()).then(|| view.version(name));
+        let missing = (must_exist && version.is_none()).then(|| Unmet::Missing(view.tombstone_context(name)));
+        let unmet = guarantees.preconditions.check(version.as_ref()).err().or(missing);
+        if let (None, Some(context)) = (&unmet, &guarantees.if_context) {
+            let condition = PutCondition { if_none_match: false, if_not_modified: true };
+            condition.check(&self.inner.context(name, context)?, seen, props)?;
+        }
+        Ok(unmet)
     }
 
     /// The properties of a bucket, for requests of plain objects.
@@ -350,24 +447,28 @@ impl Engine {
         demand: Demand,
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
-        let Seen { cells, context } = seen;
-        let clock = cells.data_type_clock();
-        let last_update = clock.entries().iter().map(|&(actor, time)| Dot { actor, time }).max_by_key(|dot| dot.time);
-        let typed = last_update
-            .map(|dot| TypedContent { dot, data_type: props.data_type_in(&name.bucket).unwrap_or(DataType::Counter) });
-        if let (Some(typed), Some(sink)) = (&typed, sink) {
+        let view = self.view_of(name, props, &seen.cells, seen.context);
+        if let (Some(typed), Some(sink)) = (&view.typed, sink) {
             // The value is read after the context. It may be newer, but never older, so the context covers nothing
             // unseen.
             let content = self.inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
             send_value(typed.data_type, content.pages, sink).await?;
         }
-        let mut shown = object::shown(&cells, props);
+        Ok(view)
+    }
+
+    fn view_of(&self, name: &ObjectName, props: &BucketProps, cells: &LiveCells, context: CausalContext) -> ObjectView {
+        let clock = cells.data_type_clock();
+        let last_update = clock.entries().iter().map(|&(actor, time)| Dot { actor, time }).max_by_key(|dot| dot.time);
+        let typed = last_update
+            .map(|dot| TypedContent { dot, data_type: props.data_type_in(&name.bucket).unwrap_or(DataType::Counter) });
+        let mut shown = object::shown(cells, props);
         if typed.is_some() && !self.inner.store.has_eager_tombstones() {
             // With other stores, the last update would have replaced these tombstones.
             shown.retain(|(_, content)| !content.deleted);
         }
         let siblings = shown.into_iter().map(|(dot, content)| (dot, content.clone())).collect();
-        Ok(ObjectView { siblings, typed, context })
+        ObjectView { siblings, typed, context }
     }
 
     /// Has tombstones removed later, if an object holds nothing else that matters.
@@ -409,7 +510,6 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::domain::context::ObjectIdentity;
     use crate::domain::dot::{ActorId, Time};
     use crate::domain::key::BucketName;
     use crate::domain::props::{Property, PropsChange};

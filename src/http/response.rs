@@ -46,3 +46,8 @@ pub(super) fn set(headers: &mut HeaderMap, name: &'static str, value: impl Into<
         headers.insert(name, value);
     }
 }
+
+/// Sets the entity tag, which gets its quotes here.
+pub(super) fn set_tag(headers: &mut HeaderMap, tag: &[u8]) {
+    set(headers, "etag", [b"\"", tag, b"\""].concat());
+}

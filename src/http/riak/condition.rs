@@ -1,62 +1,49 @@
-//! The conditions of a request: `If-Match`, `If-None-Match` and similar headers, in the order of webmachine.
+//! Reads the conditions of a request from `If-Match` and similar headers, and words their failure.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use hyper::header::HeaderValue;
+use bytes::Bytes;
 
 use super::error::Refusal;
+use crate::domain::precondition::{Preconditions, Tags, Unmet, Version};
 use crate::http::request::Head;
 
 /// The current state of a resource.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Found {
-    /// Its entity tag with quotes, if it has one.
-    pub(super) tag: Option<HeaderValue>,
-    /// The time of its last change since 1970, if it is known.
-    pub(super) modified: Option<Duration>,
-}
+pub(super) type Found = Version;
 
-/// The headers with conditions.
-const CONDITIONS: [&str; 4] = ["if-match", "if-none-match", "if-unmodified-since", "if-modified-since"];
-
-/// Whether the request has conditions. If so, the resource must be read first.
-pub(super) fn are_any(head: &Head) -> bool {
-    CONDITIONS.iter().any(|name| head.headers.contains_key(*name))
+pub(super) fn of(head: &Head) -> Preconditions {
+    Preconditions {
+        if_match: tags(head, "if-match"),
+        if_unmodified_since: date(head, "if-unmodified-since"),
+        if_none_match: tags(head, "if-none-match"),
+        if_modified_since: date(head, "if-modified-since").filter(|since| UNIX_EPOCH + *since <= SystemTime::now()),
+    }
 }
 
 /// Checks the conditions. `found` is `None` if the resource does not exist.
-///
-/// # Errors
-/// When one does not hold.
 pub(super) fn check(head: &Head, found: Option<&Found>) -> Result<(), Refusal> {
-    let Some(Found { tag, modified }) = found else {
-        return if head.headers.contains_key("if-match") { Err(Refusal::Precondition) } else { Ok(()) };
-    };
-    let is_among =
-        |tags: &str| tags == "*" || tag.as_ref().is_some_and(|tag| quoted(tags).any(|one| tag == one.as_str()));
-    if head.text("if-match").is_some_and(|tags| !is_among(&tags)) {
-        return Err(Refusal::Precondition);
-    }
-    // Dates in headers have no fractions of a second.
-    let modified = modified.map(|modified| Duration::from_secs(modified.as_secs()));
-    if let (Some(modified), Some(since)) = (modified, date(head, "if-unmodified-since"))
-        && modified > since
-    {
-        return Err(Refusal::Precondition);
-    }
-    if head.text("if-none-match").is_some_and(|tags| is_among(&tags)) {
-        return Err(if head.is_read() { Refusal::NotModified(tag.clone()) } else { Refusal::Precondition });
-    }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    match (modified, date(head, "if-modified-since")) {
-        (Some(modified), Some(since)) if since <= now && modified <= since => Err(Refusal::NotModified(tag.clone())),
-        _ => Ok(()),
+    of(head).check(found).map_err(|unmet| match unmet {
+        Unmet::Matches(version) if head.is_read() => Refusal::NotModified(version.tag),
+        other => other.into(),
+    })
+}
+
+/// The refusal of a write.
+impl From<Unmet> for Refusal {
+    fn from(unmet: Unmet) -> Self {
+        match unmet {
+            Unmet::Changed | Unmet::Matches(_) => Self::Precondition,
+            Unmet::Unchanged(version) => Self::NotModified(version.tag),
+            Unmet::Missing(vclock) => Self::NotFound(vclock),
+        }
     }
 }
 
 /// The quoted tags in a header. Everything between them is ignored.
-fn quoted(tags: &str) -> impl Iterator<Item = String> {
-    tags.split('"').skip(1).step_by(2).map(|tag| format!("\"{tag}\""))
+fn tags(head: &Head, name: &str) -> Option<Tags> {
+    let value = head.header(name)?;
+    let quoted = value.split(|byte| *byte == b'"').skip(1).step_by(2).map(Bytes::copy_from_slice);
+    Some(if *value == *b"*" { Tags::Any } else { Tags::OneOf(quoted.collect()) })
 }
 
 /// The date in a header. Invalid dates are ignored. The time zone may be missing.
@@ -80,10 +67,7 @@ mod tests {
     fn checked(method: &str, header: (&str, &str), exists: bool) -> u16 {
         let request = hyper::Request::builder().method(method).header(header.0, header.1).body(()).unwrap();
         let head = Head::new(request.into_parts().0, Caller { door: Door::Http, peer: None });
-        let found = Found {
-            tag: Some(HeaderValue::from_static("\"t\"")),
-            modified: Some(Duration::from_millis(1_420_070_400_900)),
-        };
+        let found = Found { tag: Some("t".into()), modified: Some(Duration::from_millis(1_420_070_400_900)) };
         match check(&head, exists.then_some(&found)) {
             Ok(()) => 0,
             Err(Refusal::NotModified(_)) => 304,

@@ -12,7 +12,7 @@
 //! | the body has an allowed media type | 415 |
 //! | the client accepts a form of the answer | 406 |
 //! | the conditions of the request are met | 412, 304 |
-//! | the operation succeeds | the error |
+//! | the operation succeeds; a write meets the conditions under the object's lock | the error |
 
 use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue, VARY};
 use hyper::{Method, StatusCode};

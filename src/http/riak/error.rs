@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, StatusCode};
@@ -51,10 +52,10 @@ pub(in crate::http) enum Refusal {
     Precondition,
     /// The client already has the current value. This has the entity tag, if there is one.
     #[error("not modified")]
-    NotModified(Option<HeaderValue>),
+    NotModified(Option<Bytes>),
     /// The object does not exist. If it was deleted, this has its vclock.
     #[error("not found\n")]
-    NotFound(Option<HeaderValue>),
+    NotFound(Option<Bytes>),
     /// Clients must log in, which needs TLS.
     #[error("Security is enabled and Riak does not accept credentials over HTTP. Try HTTPS instead.")]
     Insecure,
@@ -169,10 +170,10 @@ fn response(refusal: &Refusal) -> Response {
             Some(media_type) => set(headers, "content-type", media_type.clone()),
             None => drop(headers.remove("content-type")),
         },
-        Refusal::NotModified(Some(tag)) => drop(headers.insert("etag", tag.clone())),
+        Refusal::NotModified(Some(tag)) => response::set_tag(headers, tag),
         Refusal::NotFound(Some(vclock)) => {
             headers.insert("x-riak-deleted", HeaderValue::from_static("true"));
-            headers.insert("x-riak-vclock", vclock.clone());
+            set(headers, "x-riak-vclock", BASE64_STANDARD.encode(vclock));
         }
         _ => {}
     }
@@ -221,9 +222,8 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
         EngineError::Quorum(error @ QuorumError::InsufficientNodes { .. }) => {
             other(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
         }
-        EngineError::Object(ObjectError::MatchFound | ObjectError::Modified | ObjectError::NotFound) => {
-            (StatusCode::PRECONDITION_FAILED, error.to_string())
-        }
+        EngineError::Object(ObjectError::MatchFound) => (StatusCode::PRECONDITION_FAILED, error.to_string()),
+        EngineError::Object(ObjectError::Modified | ObjectError::NotFound) => (StatusCode::CONFLICT, error.to_string()),
         EngineError::Object(ObjectError::TooLarge(bytes)) => {
             other(StatusCode::PAYLOAD_TOO_LARGE, format!("{{too_large,{bytes}}}"))
         }

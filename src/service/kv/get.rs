@@ -37,8 +37,7 @@ pub(in crate::service) async fn get(
     let view = service.engine.get(&name, options, sink, receipt).await?;
 
     if view.is_deleted() {
-        let tells_vclock = request.deletedvclock == Some(true) && !view.siblings.is_empty();
-        let vclock = tells_vclock.then(|| view.context.encode(ObjectIdentity::of(&name)));
+        let vclock = view.tombstone_context(&name).filter(|_| request.deletedvclock == Some(true));
         return Ok(Reply::Get(RpbGetResp { vclock, ..nothing }));
     }
     // The vclock need not decode. Bytes behind it are ignored.

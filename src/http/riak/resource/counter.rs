@@ -34,6 +34,7 @@ impl Resource for Counter {
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
         let mut reader = Reader::new(ask.head);
         self.replicas = reader.replicas();
+        self.replicas.sync_on_write = reader.sync_on_write();
         reader.finish()?;
         if ask.head.method == Method::POST {
             let body = ask.body_to_check().await?;
@@ -62,7 +63,8 @@ impl Resource for Counter {
             return Ok(response::text(StatusCode::OK, self.amount.to_string()));
         }
         let (engine, options) = (&ask.api.engine, self.replicas.write);
-        let bucket = datatype::bucket(engine, &self.name.bucket)?;
+        let mut bucket = datatype::bucket(engine, &self.name.bucket)?;
+        bucket.sync_on_write = self.replicas.sync_on_write;
         let returns_value = ask.head.says("returnvalue", "true");
         match datatype::increment(engine, &self.name, &bucket, self.amount, options, returns_value, ask.receipt).await {
             Ok(Some(value)) => Ok(response::text(StatusCode::OK, value.to_string())),

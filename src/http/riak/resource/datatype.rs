@@ -86,6 +86,7 @@ impl Resource for Typed {
         self.include_context = reader.boolean("include_context");
         let patience = reader.patience();
         (self.replicas.read.timeout, self.replicas.write.timeout) = (patience, patience);
+        self.replicas.sync_on_write = reader.sync_on_write();
         reader.finish()
     }
 
@@ -118,7 +119,8 @@ impl Resource for Typed {
         if ask.head.is_read() {
             return Ok(response::json(StatusCode::OK, std::mem::take(&mut self.shown)));
         }
-        let bucket = self.find_bucket(ask)?;
+        let mut bucket = self.find_bucket(ask)?;
+        bucket.sync_on_write = self.replicas.sync_on_write;
         let data_type = bucket.data_type()?;
         let body = ask.body().await?;
         let _turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;

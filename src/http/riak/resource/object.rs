@@ -1,25 +1,20 @@
 //! Objects: `/buckets/BUCKET/keys/KEY` and its other forms.
 
-use std::time::Duration;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
-use md5::{Digest, Md5};
 
 use super::content::{self, Sibling};
 use super::link;
-use crate::domain::base62;
 use crate::domain::content::{Content, Link};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::index;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::PutCondition;
-use crate::domain::props::SyncOnWrite;
-use crate::engine::{DeleteRequest, ObjectView, PutRequest, name_to_write};
+use crate::domain::precondition::{Preconditions, Tags};
+use crate::engine::{DeleteRequest, Guarantees, ObjectView, PutRequest, name_to_write};
 use crate::http::request::{Head, encoded};
 use crate::http::response::{self, MULTIPART, Response, TEXT, set};
 use crate::http::riak::ask::Ask;
@@ -44,36 +39,14 @@ pub(super) struct Object {
     /// The current values, if they were read.
     seen: Option<Seen>,
     /// The vclock of a deleted object.
-    deleted: Option<HeaderValue>,
+    deleted: Option<Bytes>,
 }
 
 /// The values of an object, and its vclock.
 struct Seen {
     siblings: Vec<Sibling>,
     vclock: Bytes,
-}
-
-impl Seen {
-    fn tag(&self) -> HeaderValue {
-        let tag = match &self.siblings[..] {
-            [one] => String::from_utf8_lossy(&one.vtag).into_owned(),
-            _ => base62::encode(Md5::digest(&self.vclock).into()),
-        };
-        // Vtags consist of letters and digits, so this does not fail.
-        HeaderValue::try_from(format!("\"{tag}\"")).unwrap_or(HeaderValue::from_static("\"\""))
-    }
-
-    fn modified(&self) -> Duration {
-        self.siblings.iter().map(|sibling| sibling.content.modified).max().unwrap_or_default()
-    }
-
-    fn found(&self) -> Found {
-        Found { tag: Some(self.tag()), modified: Some(self.modified()) }
-    }
-}
-
-fn vclock_header(vclock: &[u8]) -> Bytes {
-    BASE64.encode(vclock).into()
+    version: Found,
 }
 
 impl Object {
@@ -128,37 +101,35 @@ impl Object {
     }
 
     /// Reads the object. `None` if it does not exist.
-    async fn look(&mut self, key: &Bytes, ask: &mut Ask<'_>) -> Result<Option<()>, Refusal> {
+    async fn look(&mut self, key: &Bytes, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         let name = self.name(key);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
         let mut typed = typed_value(&name, ask)?;
         // Writes and deletes need the tag and the time, but not the value of a data type, which can have any size.
         let sink = ask.head.is_read().then_some(&mut typed as _);
         let view = ask.api.engine.get(&name, read, sink, ask.receipt).await;
-        let view = view.map_err(|error| Refusal::of_object(error, None))?;
-        let vclock = view.context.encode(ObjectIdentity::of(&name));
+        let mut view = view.map_err(|error| Refusal::of_object(error, None))?;
         if view.is_deleted() {
-            let is_tombstone = !view.siblings.is_empty();
-            self.deleted = HeaderValue::from_maybe_shared(vclock_header(&vclock)).ok().filter(|_| is_tombstone);
-            return Ok(None);
+            self.deleted = view.tombstone_context(&name);
+            return if ask.head.is_read() { Err(Refusal::NotFound(self.deleted.take())) } else { Ok(None) };
         }
-        let mut siblings = content::siblings(view, typed);
         if let Some(vtag) = ask.head.parameter("vtag").filter(|_| ask.head.is_read()) {
-            siblings.retain(|sibling| sibling.vtag == vtag);
-            if siblings.is_empty() {
+            view.siblings.retain(|(dot, _)| dot.vtag() == vtag);
+            view.typed = view.typed.filter(|typed| typed.dot.vtag() == vtag);
+            if view.siblings.is_empty() && view.typed.is_none() {
                 return Err(Refusal::Missing("The object has no such vtag.\n".into()));
             }
         }
-        self.seen = Some(Seen { siblings, vclock });
-        Ok(Some(()))
+        Ok(Some(self.seen.insert(Seen::new(&name, view, typed)).version.clone()))
     }
 
     async fn delete(self, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
         let (Some(key), Some(_)) = (&self.key, &self.seen) else { return Err(Refusal::NotFound(self.deleted)) };
         let Replicas { read, write, rw, .. } = self.replicas;
-        let delete = DeleteRequest { context: context(ask.head)?, rw, read, write };
-        let deleted = ask.api.engine.delete(&self.name(key), delete, ask.receipt).await;
-        deleted.map_err(|error| Refusal::of_object(error, None))?;
+        let delete = DeleteRequest { context: vclock(ask.head, "X-Riak-Vclock")?, rw, read, write };
+        let guarantees = guarantees(ask.head, self.replicas)?;
+        let deleted = ask.api.engine.delete_with(&self.name(key), delete, &guarantees, ask.receipt).await;
+        deleted.map_err(|error| Refusal::of_object(error, None))??;
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
 
@@ -167,21 +138,19 @@ impl Object {
         check_media_type(&media_type)?;
         let name = name_to_write(self.bucket.clone(), self.key.clone())?;
         let returns_body = ask.head.says("returnbody", "true");
+        let guarantees = guarantees(ask.head, self.replicas)?;
         let put = PutRequest {
             content: Content { value: ask.body().await?, ..self.written },
             indexes: self.indexes,
-            context: context(ask.head)?,
-            condition: PutCondition { if_none_match: is_only_new(ask.head), if_not_modified: false },
+            context: vclock(ask.head, "X-Riak-Vclock")?,
+            condition: PutCondition { if_none_match: is_only_new(&guarantees.preconditions), if_not_modified: false },
             options: self.replicas.write,
             return_view: returns_body,
         };
-        if matches!(self.replicas.sync_on_write, Some(SyncOnWrite::One | SyncOnWrite::All)) {
-            ask.receipt.wait_for_sync();
-        }
         let mut typed = if returns_body { Some(typed_value(&name, ask)?) } else { None };
         let sink = typed.as_mut().map(|typed| typed as _);
-        let view = ask.api.engine.put(&name, put, sink, ask.receipt).await;
-        let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))?;
+        let view = ask.api.engine.put_with(&name, put, &guarantees, sink, ask.receipt).await;
+        let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))??;
 
         let mut response = match view.zip(typed) {
             Some((view, typed)) => shown(view, typed, &name, self.form, ask.head)?,
@@ -203,8 +172,7 @@ impl Object {
 
 /// The answer with the object after a write.
 fn shown(view: ObjectView, typed: ReplyValue, name: &ObjectName, form: Form, head: &Head) -> Result<Response, Refusal> {
-    let vclock = view.context.encode(ObjectIdentity::of(name));
-    let seen = Seen { siblings: content::siblings(view, typed), vclock };
+    let seen = Seen::new(name, view, typed);
     // Without the header `Accept`, the answer is text. With `*/*`, it has all values.
     let preferred = head.text("accept").and_then(|accepted| media_type(&[MULTIPART, TEXT], &accepted));
     let mut response = seen.response(&name.bucket.bucket, form, preferred.unwrap_or(TEXT))?;
@@ -213,10 +181,13 @@ fn shown(view: ObjectView, typed: ReplyValue, name: &ObjectName, form: Form, hea
 }
 
 impl Seen {
+    fn new(name: &ObjectName, view: ObjectView, typed: ReplyValue) -> Self {
+        let (vclock, version) = (view.context.encode(ObjectIdentity::of(name)), view.version(name));
+        Self { siblings: content::siblings(view, typed), vclock, version }
+    }
+
     /// The answer with the object's values and headers. Several values are listed as text, or sent as parts.
     fn response(self, bucket: &[u8], form: Form, media_type: &str) -> Result<Response, Refusal> {
-        let (tag, modified) = (self.tag(), condition::http_date(self.modified()));
-        let vclock = vclock_header(&self.vclock);
         let mut siblings = self.siblings;
         let mut response = if siblings.len() == 1 {
             let sibling = siblings.remove(0);
@@ -244,9 +215,9 @@ impl Seen {
             response::text(StatusCode::MULTIPLE_CHOICES, text)
         };
         let headers = response.headers_mut();
-        headers.insert("etag", tag);
-        set(headers, "last-modified", modified);
-        set(headers, "x-riak-vclock", vclock);
+        response::set_tag(headers, &self.version.tag.unwrap_or_default());
+        set(headers, "last-modified", condition::http_date(self.version.modified.unwrap_or_default()));
+        set(headers, "x-riak-vclock", BASE64.encode(self.vclock));
         Ok(response)
     }
 }
@@ -276,15 +247,12 @@ impl Resource for Object {
         }
         let Some(key) = self.key.clone() else { return Ok(None) };
         let is_write = ask.head.method == Method::PUT || ask.head.method == Method::POST;
-        if is_write && (!condition::are_any(ask.head) || is_only_new(ask.head)) {
-            // The write checks all conditions itself, so nothing must be read before it.
+        // The engine decides the conditions of a put. This read only refuses it early, in Riak's order of errors.
+        let conditions = is_write.then(|| condition::of(ask.head));
+        if conditions.is_some_and(|conditions| conditions.is_empty() || is_only_new(&conditions)) {
             return Ok(None);
         }
-        match self.look(&key, ask).await? {
-            Some(()) => Ok(self.seen.as_ref().map(Seen::found)),
-            None if ask.head.is_read() => Err(Refusal::NotFound(self.deleted.take())),
-            None => Ok(None),
-        }
+        self.look(&key, ask).await
     }
 
     fn offer(&self, ask: &Ask<'_>) -> Offer {
@@ -319,11 +287,14 @@ impl Resource for Object {
     }
 }
 
-/// Whether the only condition is that the object is new. The write checks this itself, so of two such writes only one
-/// succeeds.
-fn is_only_new(head: &Head) -> bool {
-    let others = ["if-match", "if-unmodified-since", "if-modified-since"];
-    head.text("if-none-match").as_deref() == Some("*") && !others.iter().any(|name| head.headers.contains_key(*name))
+/// Whether the only condition is that the object is new.
+fn is_only_new(conditions: &Preconditions) -> bool {
+    *conditions == Preconditions { if_none_match: Some(Tags::Any), ..Preconditions::default() }
+}
+
+fn guarantees(head: &Head, replicas: Replicas) -> Result<Guarantees, Refusal> {
+    let if_context = vclock(head, "X-Riak-If-Not-Modified")?;
+    Ok(Guarantees { preconditions: condition::of(head), if_context, sync_on_write: replicas.sync_on_write })
 }
 
 /// A sink for the value of a data type. As in Riak's protocol, requests for plain objects get this value in its stored
@@ -333,11 +304,11 @@ pub(super) fn typed_value(name: &ObjectName, ask: &Ask<'_>) -> Result<ReplyValue
     Ok(ReplyValue::opaque(data_type, ask.api.service.reply_size_bytes_max))
 }
 
-/// The causal context in a request.
-fn context(head: &Head) -> Result<Option<Bytes>, Refusal> {
-    let Some(vclock) = head.header("x-riak-vclock") else { return Ok(None) };
+/// The causal context in a header.
+fn vclock(head: &Head, name: &str) -> Result<Option<Bytes>, Refusal> {
+    let Some(vclock) = head.header(name) else { return Ok(None) };
     let decoded = BASE64.decode(&vclock[..]).ok().filter(|vclock| !vclock.is_empty());
-    decoded.map(|vclock| Some(vclock.into())).ok_or(Refusal::malformed("X-Riak-Vclock is no vclock.\n"))
+    decoded.map(|vclock| Some(vclock.into())).ok_or_else(|| Refusal::malformed(format!("{name} is no vclock.\n")))
 }
 
 /// Checks a media type. Riak only allows lower case.

@@ -1,0 +1,65 @@
+//! Conditions on the entity tag and the time of the last change, checked in the order of webmachine.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+/// What conditions are held against. Times count from 1970.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Version {
+    pub(crate) tag: Option<Bytes>,
+    pub(crate) modified: Option<Duration>,
+}
+
+/// The entity tags that a condition names.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Tags {
+    Any,
+    OneOf(Vec<Bytes>),
+}
+
+/// The conditions of a request, named as in HTTP.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Preconditions {
+    pub(crate) if_match: Option<Tags>,
+    pub(crate) if_unmodified_since: Option<Duration>,
+    pub(crate) if_none_match: Option<Tags>,
+    pub(crate) if_modified_since: Option<Duration>,
+}
+
+/// The condition that does not hold.
+#[derive(Debug)]
+pub(crate) enum Unmet {
+    /// `if_match` or `if_unmodified_since`.
+    Changed,
+    /// `if_none_match`.
+    Matches(Version),
+    /// `if_modified_since`.
+    Unchanged(Version),
+    /// There is nothing to delete. A tombstone has a context.
+    Missing(Option<Bytes>),
+}
+
+impl Preconditions {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Checks the conditions. What does not exist has no version.
+    pub(crate) fn check(&self, version: Option<&Version>) -> Result<(), Unmet> {
+        let Some(version) = version else { return if self.if_match.is_some() { Err(Unmet::Changed) } else { Ok(()) } };
+        let matches = |tags: &Tags| match tags {
+            Tags::Any => true,
+            Tags::OneOf(tags) => version.tag.as_ref().is_some_and(|tag| tags.contains(tag)),
+        };
+        // The dates of clients have no fractions of a second.
+        let is_newer = |since: Option<Duration>| Some(version.modified?.as_secs() > since?.as_secs());
+        if !self.if_match.as_ref().is_none_or(matches) || is_newer(self.if_unmodified_since) == Some(true) {
+            return Err(Unmet::Changed);
+        }
+        if self.if_none_match.as_ref().is_some_and(matches) {
+            return Err(Unmet::Matches(version.clone()));
+        }
+        if is_newer(self.if_modified_since) == Some(false) { Err(Unmet::Unchanged(version.clone())) } else { Ok(()) }
+    }
+}
