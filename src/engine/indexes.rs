@@ -5,8 +5,9 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
+use super::listing::read_before;
 use super::{Engine, EngineError};
 use crate::domain::index::{IndexRange, Posting, Term};
 use crate::domain::key::BucketName;
@@ -113,7 +114,7 @@ impl Postings {
         let page = self.engine.inner.store.postings(bucket, range, after.as_ref(), limit, receipt);
         let page = match self.deadline {
             Some(deadline) if Instant::now() >= deadline => return Err(EngineError::Timeout),
-            Some(deadline) => timeout_at(deadline, page).await.map_err(|_| EngineError::Timeout)??,
+            Some(deadline) => read_before(deadline, page).await??,
             None => page.await?,
         };
         self.ended = page.len() < limit;

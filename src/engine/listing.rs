@@ -91,9 +91,22 @@ impl Listing {
             Names::Keys(bucket) => store.keys(bucket, self.last.as_ref(), self.page_max, receipt),
             Names::Buckets(bucket_type) => store.buckets(bucket_type, self.last.as_ref(), self.page_max, receipt),
         };
-        let page = timeout_at(self.deadline, page).await.map_err(|_| EngineError::Timeout)??;
+        let page = read_before(self.deadline, page).await??;
         self.ended = page.len() < self.page_max;
         self.last = page.last().cloned().or(self.last.take());
         Ok((!page.is_empty()).then_some(page))
     }
+}
+
+/// Reads a page. One that comes after the deadline does not count, even if the timer, which is coarse, has not fired.
+pub(super) async fn read_before<T>(deadline: Instant, page: impl Future<Output = T>) -> Result<T, EngineError> {
+    timeout_at(deadline, page).await.ok().filter(|_| Instant::now() < deadline).ok_or(EngineError::Timeout)
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_late_page_does_not_win_against_the_timer() {
+    let deadline = Instant::now() + Duration::from_millis(1);
+    assert!(read_before(deadline, async {}).await.is_ok());
+    assert!(read_before(deadline, tokio::time::advance(Duration::from_millis(2))).await.is_err());
 }
