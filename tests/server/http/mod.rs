@@ -3,6 +3,8 @@
 
 mod agents;
 mod causes;
+mod conditions;
+mod durability;
 mod large;
 mod report;
 
