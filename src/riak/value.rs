@@ -1,10 +1,17 @@
 //! Encodes the values of data types for messages of Riak's protocol.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
+use super::ServiceOptions;
 use crate::domain::cell::FieldKind;
+use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
+use crate::domain::dot::Dot;
+use crate::domain::key::ObjectName;
+use crate::engine::{Engine, EngineError, ObjectView};
 use crate::message::generated::DtFetchResp;
 use crate::message::generated::dt_fetch_resp::DataType as TypeNumber;
 use crate::message::generated::map_field::MapFieldType;
@@ -37,6 +44,21 @@ impl ReplyValue {
     /// Encodes a value for the reply to a plain request. Call [`finish_opaque`](Self::finish_opaque) at the end.
     pub fn opaque(data_type: DataType, size_bytes_max: usize) -> Self {
         Self::new(data_type, ValueReply::Fetch, size_bytes_max)
+    }
+
+    /// Encodes the data type content that a plain request may find in an object.
+    pub(crate) fn of_object(engine: &Engine, name: &ObjectName, options: &ServiceOptions) -> Result<Self, EngineError> {
+        Ok(Self::opaque(engine.content_data_type(name)?, options.reply_size_bytes_max))
+    }
+
+    /// The siblings that a plain request shows. Data type content is the first, and has this value.
+    pub(crate) fn siblings(self, view: ObjectView) -> impl Iterator<Item = (Dot, Content)> {
+        let typed = view.typed.map(|typed| {
+            let content_type = Some(format!("application/riak_{}", typed.data_type.name()).into());
+            let modified = Duration::from_micros(typed.dot.time.0);
+            (typed.dot, Content { value: self.finish_opaque(), content_type, modified, ..Content::default() })
+        });
+        typed.into_iter().chain(view.siblings)
     }
 
     /// Returns the encoded value.

@@ -12,10 +12,10 @@ use crate::engine::{IndexQuery, Postings};
 use crate::message::Reply;
 use crate::message::generated::{RpbContent, RpbCsBucketReq, RpbCsBucketResp, RpbGetResp, RpbIndexObject};
 use crate::receipt::Receipt;
-use crate::riak::continuation;
+use crate::riak::{ReplyValue, continuation};
 use crate::service::Service;
 use crate::service::fields::{required, timeout};
-use crate::service::kv::content::{self, typed_value};
+use crate::service::kv::content;
 use crate::service::kv::name::listing_refusal;
 use crate::service::refusal::{QueryFault, Refusal};
 use crate::service::stream::{MakeReplies, Next, ReplyStream};
@@ -108,7 +108,7 @@ impl Fold {
     /// The object in the form that a get returns. `None` if it was deleted after its key was read.
     async fn object(&self, key: Bytes, receipt: &mut Receipt) -> Result<Option<RpbIndexObject>, Refusal> {
         let name = ObjectName { bucket: self.bucket.clone(), key };
-        let mut typed_value = typed_value(&self.service, &name)?;
+        let mut typed_value = ReplyValue::of_object(&self.service.engine, &name, &self.service.options)?;
         let view = self.service.engine.look(&name, Some(&mut typed_value), receipt).await?;
         if view.is_deleted() {
             return Ok(None);

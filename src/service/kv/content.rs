@@ -1,18 +1,14 @@
 //! Converts the values of objects between messages and the domain.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 
 use crate::domain::content::{Content, Link};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
-use crate::engine::{ObjectView, TypedContent};
+use crate::engine::ObjectView;
 use crate::message::generated::{RpbContent, RpbLink, RpbPair};
 use crate::riak::ReplyValue;
-use crate::service::Service;
-use crate::service::refusal::Refusal;
 
 /// The content and the index entries in a put. The server sets the vtag and the modification time itself.
 pub(in crate::service) fn from_message(message: RpbContent) -> (Content, Vec<(Bytes, Option<Bytes>)>) {
@@ -45,10 +41,7 @@ pub(in crate::service) fn to_messages(
     head: bool,
 ) -> (Vec<RpbContent>, Option<Bytes>) {
     let vclock = view.context.encode(ObjectIdentity::of(name));
-    let shown = |value: ReplyValue| if head { Bytes::new() } else { value.finish_opaque() };
-    let typed = view.typed.map(|typed| typed_to_message(typed, shown(typed_value)));
-    let siblings = view.siblings.into_iter().map(|(dot, content)| to_message(dot, content, head));
-    (typed.into_iter().chain(siblings).collect(), Some(vclock))
+    (typed_value.siblings(view).map(|(dot, content)| to_message(dot, content, head)).collect(), Some(vclock))
 }
 
 fn to_message(dot: Dot, content: Content, head: bool) -> RpbContent {
@@ -67,32 +60,9 @@ fn to_message(dot: Dot, content: Content, head: bool) -> RpbContent {
         usermeta: content.user_metadata.into_iter().map(pair).collect(),
         indexes: content.indexes.into_iter().map(pair).collect(),
         deleted: content.deleted.then_some(true),
-        ..times(content.modified)
-    }
-}
-
-/// Collects the value of data type content for a reply to a plain request.
-pub(in crate::service) fn typed_value(service: &Service, name: &ObjectName) -> Result<ReplyValue, Refusal> {
-    let data_type = service.engine.content_data_type(name)?;
-    Ok(ReplyValue::opaque(data_type, service.options.reply_size_bytes_max))
-}
-
-fn typed_to_message(typed: TypedContent, value: Bytes) -> RpbContent {
-    let content_type = format!("application/riak_{}", typed.data_type.name());
-    RpbContent {
-        value,
-        content_type: Some(content_type.into()),
-        vtag: Some(typed.dot.vtag()),
-        ..times(Duration::from_micros(typed.dot.time.0))
-    }
-}
-
-fn times(modified: Duration) -> RpbContent {
-    RpbContent {
         // The field overflows in the year 2106.
-        last_mod: Some(u32::try_from(modified.as_secs()).unwrap_or(u32::MAX)),
-        last_mod_usecs: Some(modified.subsec_micros()),
-        ..RpbContent::default()
+        last_mod: Some(u32::try_from(content.modified.as_secs()).unwrap_or(u32::MAX)),
+        last_mod_usecs: Some(content.modified.subsec_micros()),
     }
 }
 

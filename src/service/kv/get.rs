@@ -6,11 +6,11 @@ use crate::engine::ReadOptions;
 use crate::message::Reply;
 use crate::message::generated::{RpbGetReq, RpbGetResp};
 use crate::receipt::Receipt;
+use crate::riak::ReplyValue;
 use crate::service::Service;
 use crate::service::fields::{quorum, timeout};
 use crate::service::refusal::Refusal;
 
-use super::content::typed_value;
 use super::{content, name};
 
 pub(in crate::service) async fn get(
@@ -32,7 +32,7 @@ pub(in crate::service) async fn get(
         timeout: timeout(request.timeout),
     };
     let head = request.head == Some(true);
-    let mut typed_value = typed_value(service, &name)?;
+    let mut typed_value = ReplyValue::of_object(&service.engine, &name, &service.options)?;
     let sink = (!head).then_some(&mut typed_value as _);
     let view = service.engine.get(&name, options, sink, receipt).await?;
 

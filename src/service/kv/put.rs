@@ -7,11 +7,11 @@ use crate::engine::{EngineError, PutRequest, WriteOptions, name_to_write};
 use crate::message::Reply;
 use crate::message::generated::{RpbPutReq, RpbPutResp};
 use crate::receipt::Receipt;
+use crate::riak::ReplyValue;
 use crate::service::Service;
 use crate::service::fields::{quorum, timeout};
 use crate::service::refusal::{Defect, Refusal};
 
-use super::content::typed_value;
 use super::{content, name};
 
 pub(in crate::service) async fn put(
@@ -45,7 +45,7 @@ pub(in crate::service) async fn put(
         },
         return_view: head || request.return_body == Some(true),
     };
-    let mut typed_value = typed_value(service, &name)?;
+    let mut typed_value = ReplyValue::of_object(&service.engine, &name, &service.options)?;
     let sink = (!head).then_some(&mut typed_value as _);
     let view = service.engine.put(&name, put, sink, receipt).await.map_err(|error| match error {
         EngineError::UpdateLimit(limit) => Refusal::Metadata(limit),

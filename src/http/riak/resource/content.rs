@@ -1,7 +1,5 @@
 //! Converts one value of an object to headers and a body, and back.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
@@ -32,17 +30,7 @@ pub(super) struct Sibling {
 
 /// The values of an object. If it has a data type, `typed` has the value of that.
 pub(super) fn siblings(view: ObjectView, typed: ReplyValue) -> Vec<Sibling> {
-    let typed = view.typed.map(|found| Sibling {
-        vtag: found.dot.vtag(),
-        content: Content {
-            value: typed.finish_opaque(),
-            content_type: Some(format!("application/riak_{}", found.data_type.name()).into()),
-            modified: Duration::from_micros(found.dot.time.0),
-            ..Content::default()
-        },
-    });
-    let plain = view.siblings.into_iter().map(|(dot, content)| Sibling { vtag: dot.vtag(), content });
-    typed.into_iter().chain(plain).collect()
+    typed.siblings(view).map(|(dot, content)| Sibling { vtag: dot.vtag(), content }).collect()
 }
 
 impl Sibling {

@@ -104,7 +104,7 @@ impl Object {
     async fn look(&mut self, key: &Bytes, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         let name = self.name(key);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
-        let mut typed = typed_value(&name, ask)?;
+        let mut typed = ReplyValue::of_object(&ask.api.engine, &name, &ask.api.service)?;
         // Writes and deletes need the tag and the time, but not the value of a data type, which can have any size.
         let sink = ask.head.is_read().then_some(&mut typed as _);
         let view = ask.api.engine.get(&name, read, sink, ask.receipt).await;
@@ -147,7 +147,8 @@ impl Object {
             options: self.replicas.write,
             return_view: returns_body,
         };
-        let mut typed = if returns_body { Some(typed_value(&name, ask)?) } else { None };
+        let mut typed =
+            returns_body.then(|| ReplyValue::of_object(&ask.api.engine, &name, &ask.api.service)).transpose()?;
         let sink = typed.as_mut().map(|typed| typed as _);
         let view = ask.api.engine.put_with(&name, put, &guarantees, sink, ask.receipt).await;
         let view = view.map_err(|error| Refusal::of_object(error, Some(&media_type)))??;
@@ -295,13 +296,6 @@ fn is_only_new(conditions: &Preconditions) -> bool {
 fn guarantees(head: &Head, replicas: Replicas) -> Result<Guarantees, Refusal> {
     let if_context = vclock(head, "X-Riak-If-Not-Modified")?;
     Ok(Guarantees { preconditions: condition::of(head), if_context, sync_on_write: replicas.sync_on_write })
-}
-
-/// A sink for the value of a data type. As in Riak's protocol, requests for plain objects get this value in its stored
-/// form.
-pub(super) fn typed_value(name: &ObjectName, ask: &Ask<'_>) -> Result<ReplyValue, Refusal> {
-    let data_type = ask.api.engine.content_data_type(name)?;
-    Ok(ReplyValue::opaque(data_type, ask.api.service.reply_size_bytes_max))
 }
 
 /// The causal context in a header.

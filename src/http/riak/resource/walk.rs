@@ -10,7 +10,6 @@ use hyper::{HeaderMap, Method, StatusCode};
 
 use super::content::{self, Sibling};
 use super::link;
-use super::object::typed_value;
 use crate::domain::content::Link;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::key::{BucketName, ObjectName};
@@ -24,6 +23,7 @@ use crate::http::riak::error::Refusal;
 use crate::http::riak::multipart::Multipart;
 use crate::http::riak::negotiate::{Chosen, Offer};
 use crate::http::riak::route::Form;
+use crate::riak::ReplyValue;
 
 /// The greatest number of objects that one request may visit. An answer with more of them would be useless.
 const OBJECTS_MAX: usize = 100_000;
@@ -93,7 +93,7 @@ impl Step {
 }
 
 async fn read(name: &ObjectName, ask: &mut Ask<'_>) -> Result<Option<Seen>, Refusal> {
-    let mut typed = typed_value(name, ask)?;
+    let mut typed = ReplyValue::of_object(&ask.api.engine, name, &ask.api.service)?;
     let view = ask.api.engine.get(name, ReadOptions::default(), Some(&mut typed), ask.receipt).await?;
     let vclock = view.context.encode(ObjectIdentity::of(name));
     // A deleted object is shown until it is reaped.
