@@ -21,7 +21,7 @@ use super::ask::Ask;
 use super::condition::{self, Found};
 use super::error::Refusal;
 use super::negotiate::{Chosen, Encoding, Offer};
-use crate::http::response::Response;
+use crate::http::response::{JSON, Response};
 
 /// The methods that webmachine knows.
 const KNOWN: [Method; 8] = [
@@ -57,7 +57,9 @@ pub(super) trait Resource: Sized + Send {
     }
 
     /// The possible forms of the answer.
-    fn offer(&self, ask: &Ask<'_>) -> Offer;
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::of(JSON)
+    }
 
     /// Carries out the request.
     fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> impl Future<Output = Result<Response, Refusal>> + Send;

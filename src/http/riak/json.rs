@@ -9,16 +9,6 @@ pub(super) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
     let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
 }
 
-/// Appends texts, separated by commas.
-pub(super) fn push_texts<'a>(out: &mut Vec<u8>, texts: impl IntoIterator<Item = &'a [u8]>) {
-    for (index, text) in texts.into_iter().enumerate() {
-        if index > 0 {
-            out.push(b',');
-        }
-        push_text(out, text);
-    }
-}
-
 /// Appends a member of an object. If it is not the first one, a comma comes before it.
 pub(super) fn push_member(out: &mut Vec<u8>, name: &str, value: &Value) {
     if out.last().is_some_and(|last| *last != b'{') {

@@ -18,7 +18,7 @@ use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::{Reader, Replicas};
 use crate::http::riak::route::Form;
 use crate::riak::datatype;
@@ -109,10 +109,6 @@ impl Resource for Typed {
         };
         self.shown = self.show(data_type, value, &name, context);
         Ok(Some(Found::default()))
-    }
-
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        Offer::of(JSON)
     }
 
     async fn answer(mut self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {

@@ -7,13 +7,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::StatusCode;
 
-use crate::http::response::{self, JSON, Response};
+use crate::http::response::{self, Response};
 use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::fold::{Fold, Told};
-use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::{integer, printed};
 
 /// The names of the tree sizes, with the number of branches.
@@ -59,10 +59,6 @@ impl Resource for Empty {
             ask.props(bucket)?;
         }
         Ok(Some(Found::default()))
-    }
-
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        Offer::of(JSON)
     }
 
     async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {

@@ -1,28 +1,22 @@
 //! Queries of secondary indexes: `/buckets/BUCKET/index/INDEX/VALUE` or `…/FROM/TO`.
 
-use std::io;
-
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use serde_json::json;
 
-use crate::domain::index::{BUCKET_INDEX, IndexRange, Posting, lower_case};
+use super::pages::{Format, Items};
+use crate::domain::index::{BUCKET_INDEX, IndexRange, lower_case};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
-use crate::engine::EngineError;
-use crate::http::body::{Body, Source};
 use crate::http::request::Head;
-use crate::http::response::{self, JSON, Response, set};
+use crate::http::response::{self, Response, set};
 use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
-use crate::http::riak::json::push_text;
 use crate::http::riak::multipart::Multipart;
-use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::{integer, printed, timeout};
-use crate::receipt::Receipt;
-use crate::riak::index_query::{Query, Results, allows_pattern};
+use crate::riak::index_query::{Query, allows_pattern};
 use crate::riak::{Switch, continuation, index_failure, pattern_failure};
 
 /// A query of an index.
@@ -107,113 +101,20 @@ impl Resource for Index {
         ask.props(&self.bucket).map(|_| Some(Found::default()))
     }
 
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        Offer::of(JSON)
-    }
-
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
         if ask.head.method == Method::HEAD {
             return Ok(response::json(StatusCode::OK, Bytes::new()));
         }
         let Some(query) = self.query else { return Ok(response::json(StatusCode::OK, r#"{"keys":[]}"#)) };
-        let opening = if query.has_terms() { r#"{"results":["# } else { r#"{"keys":["# };
-        let mut results = query.start(&ask.api.engine, &ask.api.service)?;
-        // The first page is read now. If this fails, the error still decides the status. A stream always has the status 200.
-        let first = results.next(ask.receipt).await;
-        let first = if self.is_stream { first } else { Ok(first?) };
-        let mut pages = Pages { results, opening, next: Some(first), is_first: true, parts: None, is_over: false };
+        let member = if query.has_terms() { "results" } else { "keys" };
+        let items = Items::Postings(Box::new(query.start(&ask.api.engine, &ask.api.service)?));
         if !self.is_stream {
-            return Ok(response::with_body(StatusCode::OK, JSON, Body::of(pages)));
+            return Ok(items.answer(Format::Whole, member, None, ask.receipt).await?);
         }
         let parts = Multipart::new()?;
         let content_type = parts.tight_content_type();
-        pages.parts = Some(parts);
-        let mut response = response::with_body(StatusCode::OK, JSON, Body::of(pages));
+        let mut response = items.answer(Format::Parts(parts), member, None, ask.receipt).await?;
         set(response.headers_mut(), "content-type", content_type);
         Ok(response)
-    }
-}
-
-/// The result of a query, page by page.
-struct Pages {
-    results: Results,
-    /// The text before a list of results.
-    opening: &'static str,
-    /// The next page, if it was already read.
-    next: Option<Result<Option<Vec<Posting>>, EngineError>>,
-    is_first: bool,
-    /// The parts, if the answer is a stream.
-    parts: Option<Multipart>,
-    is_over: bool,
-}
-
-/// A text, followed by the postings with commas between them.
-fn listed(before: &str, page: &[Posting]) -> Vec<u8> {
-    let mut out = Vec::from(before);
-    for Posting { term, key } in page {
-        if let Some(term) = term {
-            out.push(b'{');
-            push_text(&mut out, term.as_bytes());
-            out.push(b':');
-        }
-        push_text(&mut out, key);
-        out.extend_from_slice(if term.is_some() { b"}," } else { b"," });
-    }
-    // A page is never empty.
-    out.pop();
-    out
-}
-
-impl Pages {
-    /// The continuation as a member of an object. The token is base64 text.
-    fn continuation(&self) -> Option<String> {
-        Some(format!("\"continuation\":\"{}\"", String::from_utf8_lossy(self.results.continuation.as_ref()?)))
-    }
-
-    /// The next part of a stream.
-    fn part(&mut self, page: Result<Option<Vec<Posting>>, EngineError>, mut parts: Multipart) -> Bytes {
-        match (page, self.continuation()) {
-            (Ok(Some(page)), _) => {
-                let mut json = listed(self.opening, &page);
-                json.extend_from_slice(b"]}");
-                parts.push_json(&json);
-                return self.parts.insert(parts).take();
-            }
-            (Ok(None), Some(continuation)) => parts.push_json(format!("{{{continuation}}}").as_bytes()),
-            (Ok(None), None) => {}
-            (Err(error), _) => parts.push_json(json!({ "error": error.to_string() }).to_string().as_bytes()),
-        }
-        parts.finish()
-    }
-
-    /// The next piece of a single JSON object.
-    fn piece(&mut self, page: Option<Vec<Posting>>) -> Bytes {
-        let opening = std::mem::take(&mut self.is_first).then_some(self.opening);
-        match (page, self.continuation()) {
-            (Some(page), _) => listed(opening.unwrap_or(","), &page).into(),
-            (None, Some(continuation)) => format!("],{continuation}}}").into(),
-            (None, None) => format!("{}]}}", opening.unwrap_or_default()).into(),
-        }
-    }
-}
-
-impl Source for Pages {
-    async fn next(&mut self) -> io::Result<Option<Bytes>> {
-        if self.is_over {
-            return Ok(None);
-        }
-        let mut receipt = Receipt::default();
-        let page = match self.next.take() {
-            Some(page) => page,
-            None => self.results.next(&mut receipt).await,
-        };
-        receipt.await.map_err(io::Error::other)?;
-        self.is_over = !matches!(page, Ok(Some(_)));
-        Ok(Some(match self.parts.take() {
-            Some(parts) => self.part(page, parts),
-            // The answer is a single JSON object. An error must cut it off, or else the client would take it for
-            // complete.
-            None => self.piece(page.map_err(io::Error::other)?),
-        }))
     }
 }

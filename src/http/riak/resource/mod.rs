@@ -12,6 +12,7 @@ mod mapred;
 mod metrics;
 mod object;
 mod operation;
+mod pages;
 mod ping;
 mod props;
 mod replication;

@@ -16,7 +16,7 @@ use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::json::push_member;
-use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::http::riak::negotiate::Chosen;
 use crate::riak::parse_props;
 
 /// The largest text with properties, in bytes.
@@ -53,10 +53,6 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
             ask.props(&self.bucket)?;
         }
         Ok(Some(Found::default()))
-    }
-
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        Offer::of(JSON)
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
@@ -114,10 +110,6 @@ impl Resource for TypeProps {
             }
         }
         Ok(Some(Found::default()))
-    }
-
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        Offer::of(JSON)
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
