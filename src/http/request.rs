@@ -102,19 +102,18 @@ pub(super) fn form_encoded(name: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::door::Door;
 
-    fn head(target: &str, headers: &[(&'static str, &'static str)]) -> Head {
-        let mut request = hyper::Request::get(target);
-        for (name, value) in headers {
-            request = request.header(*name, *value);
+    impl Head {
+        pub(in crate::http) fn of(method: &str, target: &str, headers: &[(&str, &str)]) -> Self {
+            let request = hyper::Request::builder().method(method).uri(target);
+            let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+            Self::new(request.body(()).unwrap().into_parts().0, Caller { door: crate::door::Door::Http, peer: None })
         }
-        Head::new(request.body(()).unwrap().into_parts().0, Caller { door: Door::Http, peer: None })
     }
 
     #[test]
     fn paths_and_parameters_are_taken_as_riak_takes_them() {
-        let head = head("//buckets/a%2Fb//keys/c+d/?r=one&r=x&e=%zz%2&q=a%20+b;z", &[]);
+        let head = Head::of("GET", "//buckets/a%2Fb//keys/c+d/?r=one&r=x&e=%zz%2&q=a%20+b;z", &[]);
         assert_eq!(head.segments(), ["buckets", "a%2Fb", "keys", "c+d"]);
         assert_eq!((&decoded("a%2Fb")[..], &decoded("c+d%2B")[..]), (&b"a/b"[..], &b"c d+"[..]));
         assert!(head.says("r", "one") && head.says("e", "%zz%2") && head.says("q", "a  b") && head.says("z", ""));
@@ -124,7 +123,7 @@ mod tests {
 
     #[test]
     fn lines_of_one_header_are_joined() {
-        let head = head("/", &[("x-a", "1"), ("x-b", "2"), ("X-A", "3, 4")]);
+        let head = Head::of("GET", "/", &[("x-a", "1"), ("x-b", "2"), ("X-A", "3, 4")]);
         assert_eq!(head.text("x-a").as_deref(), Some("1, 3, 4"));
         assert_eq!(head.text("x-b").as_deref(), Some("2"));
         assert_eq!(head.header("x-c"), None);

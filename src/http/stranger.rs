@@ -138,14 +138,9 @@ impl Guests {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::door::{Caller, Door};
 
     fn head(headers: &[(&'static str, &'static str)]) -> Head {
-        let mut request = hyper::Request::get("/buckets/b/keys/k");
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        Head::new(request.body(()).unwrap().into_parts().0, Caller { door: Door::Http, peer: None })
+        Head::of("GET", "/buckets/b/keys/k", headers)
     }
 
     fn guests(origins: &[&str]) -> Guests {

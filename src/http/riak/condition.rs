@@ -62,11 +62,9 @@ pub(super) fn http_date(time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::door::{Caller, Door};
 
     fn checked(method: &str, header: (&str, &str), exists: bool) -> u16 {
-        let request = hyper::Request::builder().method(method).header(header.0, header.1).body(()).unwrap();
-        let head = Head::new(request.into_parts().0, Caller { door: Door::Http, peer: None });
+        let head = Head::of(method, "/", &[header]);
         let found = Found { tag: Some("t".into()), modified: Some(Duration::from_millis(1_420_070_400_900)) };
         match check(&head, exists.then_some(&found)) {
             Ok(()) => 0,

@@ -157,11 +157,9 @@ pub(super) fn printed(text: &Bytes) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::door::{Caller, Door};
 
     fn head(query: &str) -> Head {
-        let request = hyper::Request::get(format!("/x?{query}")).body(()).unwrap();
-        Head::new(request.into_parts().0, Caller { door: Door::Http, peer: None })
+        Head::of("GET", &format!("/x?{query}"), &[])
     }
 
     #[test]

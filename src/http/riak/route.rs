@@ -190,11 +190,9 @@ impl Route {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::door::{Caller, Door};
 
     fn route(method: Method, target: &str) -> Option<Route> {
-        let request = hyper::Request::builder().method(method).uri(target).body(()).unwrap();
-        Route::of(&Head::new(request.into_parts().0, Caller { door: Door::Http, peer: None }))
+        Route::of(&Head::of(method.as_str(), target, &[]))
     }
 
     fn bucket(bucket_type: &'static str) -> BucketName {

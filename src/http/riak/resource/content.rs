@@ -119,14 +119,9 @@ fn joined(head: &Head, name: &HeaderName) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::door::{Caller, Door};
 
     fn head(headers: &[(&'static str, &'static str)]) -> Head {
-        let mut request = hyper::Request::put("/buckets/b/keys/k");
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        Head::new(request.body(()).unwrap().into_parts().0, Caller { door: Door::Http, peer: None })
+        Head::of("PUT", "/buckets/b/keys/k", headers)
     }
 
     #[test]
