@@ -8,29 +8,14 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 use tonic::codegen::Service;
 use tonic::codegen::http::{HeaderMap, Request, Response};
-use tower::Layer;
-
-/// Ends requests at their deadline.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DeadlineLayer {
-    /// The longest time that a request may take, from its arrival. This also holds for requests without a deadline,
-    /// because each takes a place that others wait for.
-    pub(super) time_max: Duration,
-}
-
-impl<S> Layer<S> for DeadlineLayer {
-    type Service = Deadline<S>;
-
-    fn layer(&self, inner: S) -> Deadline<S> {
-        Deadline { inner, time_max: self.time_max }
-    }
-}
 
 /// A service whose requests end at their deadline. A stream that has begun has no deadline.
 #[derive(Clone, Debug)]
 pub(super) struct Deadline<S> {
-    inner: S,
-    time_max: Duration,
+    pub(super) inner: S,
+    /// The longest time that a request may take, from its arrival. This also holds for requests without a deadline,
+    /// because each takes a place that others wait for.
+    pub(super) time_max: Duration,
 }
 
 impl<S, A, B> Service<Request<A>> for Deadline<S>
@@ -121,7 +106,7 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(5)).await;
             Ok::<_, Infallible>(Response::new(String::from("done")))
         });
-        let mut service = DeadlineLayer { time_max: Duration::from_secs(10) }.layer(slow);
+        let mut service = Deadline { inner: slow, time_max: Duration::from_secs(10) };
         let mut ask = async |text| {
             let mut request = Request::new(());
             *request.headers_mut() = headers(text);

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use tonic::codegen::Service;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Extensions, Status};
-use tower::{Layer, ServiceExt};
+use tower::ServiceExt;
 
 use super::connection::Peer;
 use crate::domain::atomix::MapName;
@@ -17,26 +17,12 @@ use crate::security::{Access, Credentials, Logins, Permission, Place, lower_case
 /// Services that need no login: health and reflection.
 const OPEN: [&str; 2] = ["/grpc.health.", "/grpc.reflection."];
 
-/// Authenticates all requests.
-#[derive(Clone)]
-pub(super) struct LoginLayer {
-    /// Checks logins. If it is `None`, every client has all permissions.
-    pub(super) logins: Option<Logins>,
-}
-
-impl<S> Layer<S> for LoginLayer {
-    type Service = Guarded<S>;
-
-    fn layer(&self, inner: S) -> Guarded<S> {
-        Guarded { inner, logins: self.logins.clone() }
-    }
-}
-
 /// A service that adds the sender's [`Access`] to each request.
 #[derive(Clone)]
 pub(super) struct Guarded<S> {
-    inner: S,
-    logins: Option<Logins>,
+    pub(super) inner: S,
+    /// Checks logins. If it is `None`, every client has all permissions.
+    pub(super) logins: Option<Logins>,
 }
 
 impl<S, A, B> Service<Request<A>> for Guarded<S>
@@ -92,7 +78,7 @@ async fn log_in(logins: &Logins, headers: &HeaderMap, peer: Option<&Peer>) -> Re
     logins.log_in(credentials).await.ok_or_else(|| Status::unauthenticated("authentication failed"))
 }
 
-/// The permissions of a request's sender. A request that bypassed [`LoginLayer`] has none.
+/// The permissions of a request's sender. A request that bypassed [`Guarded`] has none.
 pub(super) fn sender(extensions: &Extensions) -> Result<Access, Status> {
     extensions.get::<Access>().cloned().ok_or_else(|| Status::unauthenticated("nobody was let in"))
 }

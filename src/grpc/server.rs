@@ -11,12 +11,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
+use tower::layer::layer_fn;
 use tower::limit::GlobalConcurrencyLimitLayer;
 use tower::util::MapResponseLayer;
 
 use super::cluster::ClusterServer;
 use super::connection::connections;
-use super::deadline::DeadlineLayer;
+use super::deadline::Deadline;
 use super::error::with_usual_status;
 use super::generated::FILE_DESCRIPTORS;
 use super::generated::atomix::cluster::cluster_service_server::{
@@ -28,14 +29,14 @@ use super::generated::atomix::partition::partition_service_server::{
 use super::generated::atomix::pb::map::map_service_server::{MapServiceServer, SERVICE_NAME as MAP_SERVICE};
 use super::generated::ombak::standby::standby_service_server::StandbyServiceServer;
 use super::keepalive::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
-use super::login::LoginLayer;
+use super::login::Guarded;
 use super::map::MapServer;
 use super::member::Member;
 use super::options::GrpcOptions;
 use super::partition::PartitionServer;
 use super::standby::StandbyServer;
 use super::streams::Streams;
-use super::trace::TraceLayer;
+use super::trace::Traced;
 use crate::door::{Accepting, Listener};
 use crate::engine::atomix::Maps;
 use crate::security::Logins;
@@ -115,14 +116,16 @@ impl GrpcServer {
             health.set_service_status(service, ServingStatus::Serving).await;
         }
 
+        let log = RequestLog { slow: options.slow_request, all: options.access_log };
+        let time_max = options.request_timeout;
         let router = Server::builder()
             .max_concurrent_streams(options.streams_per_connection_max)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
             .layer(MapResponseLayer::new(with_usual_status))
-            .layer(TraceLayer { log: RequestLog { slow: options.slow_request, all: options.access_log } })
-            .layer(DeadlineLayer { time_max: options.request_timeout })
-            .layer(LoginLayer { logins })
+            .layer(layer_fn(move |inner| Traced { inner, log }))
+            .layer(layer_fn(move |inner| Deadline { inner, time_max }))
+            .layer(layer_fn(move |inner| Guarded { inner, logins: logins.clone() }))
             .layer(GlobalConcurrencyLimitLayer::new(options.requests_in_flight_max))
             .add_service(map)
             .add_service(partition)

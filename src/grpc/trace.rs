@@ -8,7 +8,6 @@ use std::time::Instant;
 use tonic::Status;
 use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
-use tower::Layer;
 
 use super::connection::Peer;
 use crate::door::{Caller, Door};
@@ -35,25 +34,11 @@ const REQUESTS: [&str; 11] = [
     "ombak.standby.StandbyService/ListDigests",
 ];
 
-/// Traces all requests.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct TraceLayer {
-    pub(super) log: RequestLog,
-}
-
-impl<S> Layer<S> for TraceLayer {
-    type Service = Traced<S>;
-
-    fn layer(&self, inner: S) -> Traced<S> {
-        Traced { inner, log: self.log }
-    }
-}
-
 /// A service whose requests are traced. The trace of a stream ends when the stream has begun.
 #[derive(Clone, Debug)]
 pub(super) struct Traced<S> {
-    inner: S,
-    log: RequestLog,
+    pub(super) inner: S,
+    pub(super) log: RequestLog,
 }
 
 impl<S, A, B> Service<Request<A>> for Traced<S>
@@ -131,7 +116,7 @@ mod tests {
             assert_eq!(request.uri().path(), "/other", "the test wants it");
             Ok::<_, Infallible>(Response::new(String::from("done")))
         });
-        let mut service = TraceLayer { log: RequestLog::default() }.layer(panicking);
+        let mut service = Traced { inner: panicking, log: RequestLog::default() };
         let answer = service.call(Request::new(())).await.unwrap();
         assert_eq!(answer.headers()["grpc-status"], "13");
         let other = Request::builder().uri("/other").body(()).unwrap();
