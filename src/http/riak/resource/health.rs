@@ -8,44 +8,27 @@ use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
 
-fn offer() -> Offer {
-    Offer { encoding: Encoding::Plain, ..Offer::to_all() }
+pub(super) enum Health {
+    /// Whether the process can answer. The state of the store does not matter: if it has failed, the server still
+    /// answers reads.
+    Live,
+    /// Whether the server is ready for requests. A verbose answer has a line for each check.
+    Ready { is_verbose: bool },
 }
 
-/// Whether the process can answer. The state of the store does not matter: if it has failed, the server still answers
-/// reads.
-pub(super) struct Livez;
-
-impl Resource for Livez {
+impl Resource for Health {
     const IS_OPEN: bool = true;
 
     fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        offer()
-    }
-
-    async fn answer(self, _ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        Ok(response::text(StatusCode::OK, "ok\n"))
-    }
-}
-
-/// Whether the server is ready for requests.
-pub(super) struct Readyz {
-    /// Whether the answer has a line for each check.
-    pub(super) is_verbose: bool,
-}
-
-impl Resource for Readyz {
-    const IS_OPEN: bool = true;
-
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        offer()
+        Offer { encoding: Encoding::Plain, ..Offer::to_all() }
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        let Self::Ready { is_verbose } = self else { return Ok(response::text(StatusCode::OK, "ok\n")) };
         let checked = ask.api.report.health.check();
         let is_ready = checked.iter().all(|checked| checked.problem.is_none());
         let mut text = String::new();
-        for checked in checked.iter().filter(|_| self.is_verbose) {
+        for checked in checked.iter().filter(|_| is_verbose) {
             text.push_str(&match &checked.problem {
                 None => format!("{}: ok\n", checked.name),
                 Some(problem) => format!("{}: {problem}\n", checked.name),
