@@ -8,6 +8,7 @@ from __future__ import print_function
 import mimetypes
 import os
 import socket
+import struct
 import sys
 import time
 import traceback
@@ -103,6 +104,45 @@ def short(test):
     return i[len('riak.tests.'):] if i.startswith('riak.tests.') else i
 
 
+def fill_bucket_for_timeout():
+    """test_stream_keys_timeout expects a listing to take more than 1 ms, but its 1,000 keys can be listed in less.
+    This adds keys to its bucket until the fastest of ten listings takes 30 ms."""
+    from riak.pb import messages, riak_kv_pb2 as kv
+    bucket = b'random_key_bucket'
+    # The client itself is too slow for this, and its own time must not count.
+    connection = socket.create_connection((HOST, int(PORT)), 60)
+    replies = connection.makefile('rb')
+
+    def frame(code, payload):
+        return struct.pack('>IB', len(payload) + 1, code) + payload
+
+    def reply():
+        length, code = struct.unpack('>IB', replies.read(5))
+        payload = replies.read(length - 1)
+        if code == messages.MSG_CODE_ERROR_RESP:
+            raise RuntimeError(payload)
+        return payload
+
+    put = kv.RpbPutReq(bucket=bucket, content=kv.RpbContent(value=b'{}', content_type=b'application/json'))
+    puts = frame(messages.MSG_CODE_PUT_REQ, put.SerializeToString()) * 1000
+    listing = frame(messages.MSG_CODE_LIST_KEYS_REQ, kv.RpbListKeysReq(bucket=bucket).SerializeToString())
+    done = kv.RpbListKeysResp(done=True).SerializeToString()
+
+    def listing_seconds():
+        started = time.time()
+        connection.sendall(listing)
+        while reply() != done:
+            pass
+        return time.time() - started
+
+    while any(listing_seconds() < 0.03 for _ in range(10)):
+        connection.sendall(puts)
+        for _ in range(1000):
+            reply()
+    replies.close()
+    connection.close()
+
+
 def main():
     try:
         socket.create_connection((HOST, int(PORT)), 10).close()
@@ -131,6 +171,8 @@ def main():
             dropped.append((t, why))
         else:
             keep.addTest(t)
+    if any(short(t).endswith('.test_stream_keys_timeout') for t in keep):
+        fill_bucket_for_timeout()
     started = time.time()
     r = Result()
     keep.run(r)
