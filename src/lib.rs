@@ -11,6 +11,7 @@
 //! - [`http`]: serves Riak's HTTP API
 //! - [`grpc`]: serves the Atomix maps over gRPC, and copies them to standbys
 //! - [`mapreduce`]: parses and runs MapReduce jobs
+//! - `json`: converts between JSON and the operations and values of data types
 //! - [`erlang`]: converts Erlang's terms, which appear in Riak's protocol
 //! - [`domain`]: defines the meaning of requests, as pure functions over cells
 //! - [`engine`]: runs operations
@@ -46,6 +47,7 @@ pub mod erlang;
 pub mod frame;
 pub mod grpc;
 pub mod http;
+mod json;
 pub mod maintenance;
 pub mod mapreduce;
 pub mod message;

@@ -2,12 +2,7 @@
 
 use serde_json::Value;
 
-/// Appends a text in quotes. JSON can only have UTF-8, so other bytes are replaced with a special character. The rest
-/// of the answer stays useful.
-pub(super) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
-    // Writes to memory never fail.
-    let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
-}
+use crate::json::value::push_text;
 
 /// Appends a member of an object. If it is not the first one, a comma comes before it.
 pub(super) fn push_member(out: &mut Vec<u8>, name: &str, value: &Value) {

@@ -6,8 +6,6 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 
 use super::object::location;
-use super::operation;
-use super::value::JsonValue;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::key::{BucketName, ObjectName};
@@ -21,6 +19,8 @@ use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::{Reader, Replicas};
 use crate::http::riak::route::Form;
+use crate::json::operation;
+use crate::json::value::JsonValue;
 use crate::riak::datatype;
 
 /// The value of a data type. Without a key, this is a new object, which gets a generated key.

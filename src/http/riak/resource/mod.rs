@@ -11,14 +11,12 @@ mod listing;
 mod mapred;
 mod metrics;
 mod object;
-mod operation;
 mod pages;
 mod ping;
 mod props;
 mod replication;
 mod root;
 mod stats;
-mod value;
 mod walk;
 
 use self::listing::{Listed, Names};

@@ -9,8 +9,8 @@ use crate::domain::index::Posting;
 use crate::engine::{EngineError, Listing};
 use crate::http::body::{Body, Source};
 use crate::http::response::{self, JSON, Response};
-use crate::http::riak::json::push_text;
 use crate::http::riak::multipart::Multipart;
+use crate::json::value::push_text;
 use crate::receipt::Receipt;
 use crate::riak::index_query::Results;
 

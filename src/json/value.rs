@@ -3,7 +3,6 @@
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
-use crate::http::riak::json::push_text;
 
 /// The kinds of fields, and the suffixes of their names.
 const KINDS: [(FieldKind, &str); 5] = [
@@ -15,16 +14,23 @@ const KINDS: [(FieldKind, &str); 5] = [
 ];
 
 /// The field for a name in JSON. The suffix of the name is the kind of the field. `None` if there is no such suffix.
-pub(super) fn field(name: &[u8]) -> Option<FieldName> {
+pub(crate) fn field(name: &[u8]) -> Option<FieldName> {
     KINDS.iter().find_map(|&(kind, suffix)| {
         let name = name.strip_suffix(suffix.as_bytes())?;
         Some(FieldName { name: bytes::Bytes::copy_from_slice(name), kind })
     })
 }
 
+/// Appends a text in quotes. JSON can only have UTF-8, so other bytes are replaced with a special character. The rest
+/// of the answer stays useful.
+pub(crate) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
+    // Writes to memory never fail.
+    let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
+}
+
 /// Builds the JSON text while the value is read.
 #[derive(Debug)]
-pub(super) struct JsonValue {
+pub(crate) struct JsonValue {
     written: Vec<u8>,
     size_bytes_max: usize,
     /// The value itself, and the nested fields around the current position.
@@ -33,7 +39,7 @@ pub(super) struct JsonValue {
 
 impl JsonValue {
     /// A value with a size limit in bytes.
-    pub(super) fn new(data_type: DataType, size_bytes_max: usize) -> Self {
+    pub(crate) fn new(data_type: DataType, size_bytes_max: usize) -> Self {
         let mut value = Self { written: Vec::new(), size_bytes_max, open: Vec::new() };
         value.begin(Kind::Root(data_type));
         value
@@ -63,7 +69,7 @@ impl JsonValue {
     }
 
     /// The JSON text. The whole value must have been read.
-    pub(super) fn finish(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         if self.written.is_empty() {
             // A counter or HyperLogLog without any value counts as 0.
             self.written.push(b'0');

@@ -20,7 +20,7 @@ const TERMS_MAX: usize = 2_000_000;
 
 /// The reason why a body is not a valid operation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(super) enum OperationError {
+pub(crate) enum OperationError {
     #[error("Couldn't decode JSON: {0}\n")]
     Json(&'static str),
     #[error("Couldn't decode JSON: {0}\n")]
@@ -40,14 +40,14 @@ fn invalid(kind: &'static str, operation: &Term) -> OperationError {
 }
 
 /// Refuses a body with far more than `max` members and fields, before it is parsed.
-pub(super) fn check_elements(body: &[u8], max: usize) -> Result<(), LimitError> {
+pub(crate) fn check_elements(body: &[u8], max: usize) -> Result<(), LimitError> {
     // Each has a comma, and a field may have another between two empty lists. The context and the like have the rest.
     let commas_max = max.saturating_mul(2).saturating_add(1024);
     if has_more_commas(body, commas_max) { Err(LimitError::Elements { max }) } else { Ok(()) }
 }
 
 /// Reads an operation, and its context if there is one.
-pub(super) fn parse(
+pub(crate) fn parse(
     data_type: DataType,
     body: &[u8],
     depth_max: usize,
