@@ -1,9 +1,9 @@
 //! The errors of commands.
 
-use super::json::OperationError;
 use super::outcome::FAILED;
 use crate::client::ClientError;
 use crate::control::{ControlError, ControlReply};
+use crate::json::error::OperationError;
 use crate::tls::TlsError;
 
 /// The errors of commands.

@@ -1,13 +1,14 @@
 //! `ombak fetch`: prints the value of a data type as JSON.
 
 use clap::Args;
-use serde_json::{Map, Value as Json, json};
 
-use super::json::{Value, base64, datatype_name, value};
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome};
-use crate::client::{Datatype, DtFetchReq};
+use crate::client::{DataTypeReply, DtFetchReq};
 use crate::config::Config;
+use crate::domain::datatype::value::Kind;
+use crate::json::Dialect;
+use crate::json::value::JsonValue;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -40,20 +41,14 @@ pub(super) async fn run(args: &FetchArgs, config: &Config) -> Result<Outcome, Cl
         include_context: Some(!args.no_context),
         ..DtFetchReq::default()
     };
-    let fetched = client.fetch_as(request).await?;
-    match &fetched.value {
-        None => Err(CliError::NotFound),
-        Some(value) => Ok(Outcome::json(&datatype(fetched.datatype, value, fetched.context.as_deref()))),
-    }
+    print(&client.fetch_data_type(request).await?)
 }
 
-/// The JSON that `fetch` and `update` print.
-pub(super) fn datatype(datatype: Datatype, shown: &Value, context: Option<&[u8]>) -> Json {
-    let mut json = Map::new();
-    json.insert("type".to_owned(), json!(datatype_name(datatype)));
-    json.insert("value".to_owned(), value(shown));
-    if let Some(context) = context {
-        json.insert("context".to_owned(), json!(base64(context)));
-    }
-    Json::Object(json)
+/// Prints the type, the value and the context.
+pub(super) fn print(reply: &DataTypeReply) -> Result<Outcome, CliError> {
+    let mut json = JsonValue::new(Kind::Root(reply.data_type), Dialect::Extended, usize::MAX);
+    // Without a limit there is always room.
+    let _ = reply.value.as_ref().ok_or(CliError::NotFound)?.write(&mut json);
+    let text = json.finish_typed(reply.data_type, reply.context.as_deref());
+    Ok(Outcome::json(&serde_json::from_slice(&text).map_err(|_| CliError::UnexpectedReply)?))
 }

@@ -3,11 +3,11 @@
 use clap::Args;
 use serde_json::{Map, Value as Json, json};
 
-use super::json::{base64, bytes};
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome};
 use crate::client::{RpbContent, RpbGetReq, RpbPair};
 use crate::config::Config;
+use crate::json::value::{base64, bytes};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

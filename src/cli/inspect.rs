@@ -8,14 +8,16 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use serde_json::{Value as Json, json};
 
-use super::json::{FieldValue, base64, bytes, field_value, map_value, parse_field};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
-use crate::client::{Field, FieldKind};
 use crate::control::{
-    self, ControlReply, ControlRequest, Inspected, InspectedDot, InspectedField, InspectedKind, InspectedPart,
-    InspectedState, Inspection, Question, WireBytes,
+    self, ControlReply, ControlRequest, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState,
+    Inspection, Question, WireBytes,
 };
+use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::datatype::value::{Kind, Part, ValueSink};
+use crate::json::value::{JsonValue, base64, bytes};
+use crate::json::{Dialect, field};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -107,8 +109,8 @@ fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {
         QuestionName::State => Question::State,
     };
     let field = |text: &String| {
-        let Field { name, kind } = parse_field(text)?;
-        Ok(InspectedField { name: WireBytes(name.into()), kind: kind_sent(kind) })
+        let FieldName { name, kind } = field::parse(text.as_bytes(), Dialect::Extended)?;
+        Ok(InspectedField { name: WireBytes(name), kind })
     };
     Ok(Inspection {
         bucket_type: WireBytes(name.bucket_type),
@@ -119,73 +121,26 @@ fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {
     })
 }
 
-fn kind_sent(kind: FieldKind) -> InspectedKind {
-    match kind {
-        FieldKind::Counter => InspectedKind::Counter,
-        FieldKind::Register => InspectedKind::Register,
-        FieldKind::Map => InspectedKind::Map,
-        FieldKind::Flag => InspectedKind::Flag,
-        FieldKind::Set => InspectedKind::Set,
-    }
-}
-
-fn kind_shown(kind: InspectedKind) -> FieldKind {
-    match kind {
-        InspectedKind::Counter => FieldKind::Counter,
-        InspectedKind::Register => FieldKind::Register,
-        InspectedKind::Map => FieldKind::Map,
-        InspectedKind::Flag => FieldKind::Flag,
-        InspectedKind::Set => FieldKind::Set,
-    }
-}
-
-/// The collected parts of a value, or of the value of a field.
-#[derive(Default)]
-struct Collected {
-    scalar: Option<FieldValue>,
-    members: Vec<Vec<u8>>,
-    fields: Vec<(Field, FieldValue)>,
-}
-
-impl Collected {
-    fn into_field(self, kind: FieldKind) -> Result<FieldValue, CliError> {
-        match kind {
-            FieldKind::Set => Ok(FieldValue::Set(self.members)),
-            FieldKind::Map => Ok(FieldValue::Map(self.fields)),
-            _ => self.scalar.ok_or(CliError::UnexpectedReply),
-        }
-    }
-}
-
 /// Builds a value from its parts.
 fn value(is_map: bool, parts: Vec<InspectedPart>) -> Result<Json, CliError> {
-    let mut around: Vec<(Field, Collected)> = Vec::new();
-    let mut inner = Collected::default();
-    for part in parts {
-        match part {
-            InspectedPart::Counter(sum) => inner.scalar = Some(FieldValue::Counter(sum)),
-            InspectedPart::Register(value) => {
-                inner.scalar = Some(FieldValue::Register(value.map(|value| value.0.to_vec())));
-            }
-            InspectedPart::Flag(enabled) => inner.scalar = Some(FieldValue::Flag(enabled)),
-            InspectedPart::Hll(estimate) => return Ok(json!(estimate)),
-            InspectedPart::Member(member) => inner.members.push(member.0.to_vec()),
-            InspectedPart::FieldStart(field) => {
-                let field = Field { name: field.name.0.to_vec(), kind: kind_shown(field.kind) };
-                around.push((field, std::mem::take(&mut inner)));
-            }
-            InspectedPart::FieldEnd => {
-                let (field, outer) = around.pop().ok_or(CliError::UnexpectedReply)?;
-                let value = std::mem::replace(&mut inner, outer).into_field(field.kind)?;
-                inner.fields.push((field, value));
-            }
-        }
-    }
-    Ok(match inner.scalar {
-        _ if is_map => map_value(&inner.fields),
-        Some(scalar) => field_value(&scalar),
-        None => field_value(&FieldValue::Set(inner.members)),
-    })
+    let kind = match parts.first() {
+        _ if is_map => FieldKind::Map,
+        None | Some(InspectedPart::Member(_)) => FieldKind::Set,
+        // All values of a single part are written alike.
+        Some(_) => FieldKind::Register,
+    };
+    let mut json = JsonValue::new(Kind::Field(kind), Dialect::Extended, usize::MAX);
+    // Without a limit there is always room.
+    let _ = parts.into_iter().try_for_each(|part| match part {
+        InspectedPart::Counter(sum) => json.take(Part::Counter(sum)),
+        InspectedPart::Member(member) => json.take(Part::Member(&member.0)),
+        InspectedPart::Register(value) => json.take(Part::Register(value.as_ref().map(|value| &value.0))),
+        InspectedPart::Flag(enabled) => json.take(Part::Flag(enabled)),
+        InspectedPart::Hll(estimate) => json.take(Part::Hll(estimate)),
+        InspectedPart::FieldStart(at) => json.take(Part::FieldStart(&FieldName { name: at.name.0, kind: at.kind })),
+        InspectedPart::FieldEnd => json.take(Part::FieldEnd),
+    });
+    serde_json::from_slice(&json.finish()).map_err(|_| CliError::UnexpectedReply)
 }
 
 fn state(state: &InspectedState) -> Json {

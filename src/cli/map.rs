@@ -9,13 +9,13 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use super::entry::password;
-use super::json::bytes;
 use super::target::read_value;
 use super::{CliError, Outcome};
 use crate::control::{
     self, ControlReply, ControlRequest, MapChange, MapPlace, MapValue, StandbyLogin, StandbyPhase, StandbyProgress,
     StandbyRequest, WireBytes,
 };
+use crate::json::value::bytes;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\

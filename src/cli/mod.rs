@@ -1,7 +1,7 @@
 //! Job: the command line. Each command has a file. It talks to a server through its client port or its control socket, and returns
 //! what to print.
-//! Knows: the client, the control messages and the configuration.
-//! Must not know: the engine, the domain, stores.
+//! Knows: the client, the control messages, data types with their JSON, and the configuration.
+//! Must not know: the engine, stores.
 
 mod bench;
 mod bucket_type;
@@ -13,7 +13,6 @@ mod error;
 mod fetch;
 mod get;
 mod inspect;
-mod json;
 mod map;
 mod outcome;
 mod put;
@@ -31,8 +30,8 @@ use crate::config::{Effective, Flags, Sources};
 
 pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, print_check, print_slots};
 pub use self::error::CliError;
-pub use self::json::OperationError;
 pub use self::outcome::Outcome;
+pub use crate::json::error::OperationError;
 
 /// A server that Riak clients connect to unchanged, and the commands to look after it
 #[derive(Debug, Parser)]

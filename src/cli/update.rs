@@ -3,14 +3,16 @@
 use std::ffi::OsString;
 
 use bytes::Bytes;
-use clap::{Args, ValueEnum};
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
-use super::fetch::datatype;
-use super::json::parse_operation;
+use super::fetch::print;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
 use super::{CliError, Outcome};
-use crate::client::{Client, Datatype, DtFetchReq, DtUpdateReq};
+use crate::client::{Client, DtFetchReq, DtUpdateReq};
 use crate::config::Config;
+use crate::domain::datatype::DataType;
+use crate::json::operation::Parser;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -23,7 +25,10 @@ Operations:
                          \"m_map\": {\"update\": {...}, \"remove\": [...]}},
               \"remove\": [\"old_register\"]}
 A field's name ends in its type: _register, _counter, _flag, _set or _map.
-A text may be written as {\"base64\": \"...\"} where it is any bytes. `-` reads the operation from standard input.
+The changes of a set apply in the order in which they are written. A map's removes come before its updates.
+Bytes that are no UTF-8 are written as {\"base64\": \"...\"}, and in a field's name as `base64:...` before its type.
+The forms of Riak's HTTP API work too: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
+outermost object. `-` reads the operation from standard input.
 
 Prints nothing unless --return-body is given.
 
@@ -41,8 +46,8 @@ pub struct UpdateArgs {
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     context: Option<Bytes>,
     /// Data type of the operation; without it, the server is asked first
-    #[arg(long = "as", value_name = "DATATYPE")]
-    datatype: Option<DatatypeName>,
+    #[arg(long = "as", value_name = "DATATYPE", value_parser = data_type_names())]
+    datatype: Option<DataType>,
     /// Replicas that must confirm: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     w: Option<u32>,
@@ -51,13 +56,9 @@ pub struct UpdateArgs {
     return_body: bool,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum DatatypeName {
-    Counter,
-    Set,
-    Gset,
-    Hll,
-    Map,
+fn data_type_names() -> impl TypedValueParser<Value = DataType> {
+    PossibleValuesParser::new(DataType::ALL.map(DataType::name))
+        .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is no data type"))
 }
 
 pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, CliError> {
@@ -66,36 +67,31 @@ pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
     let text = std::str::from_utf8(&text)
         .map_err(|error| CliError::Argument { argument: "OPERATION", reason: format!("is not UTF-8: {error}") })?;
     // If the data type is given, a malformed operation is refused before the connection is opened.
-    let (mut client, datatype_known, operation) = match args.datatype {
-        Some(given) => {
-            let operation = parse_operation(text, given.into())?;
-            (args.target.connect(config).await?, given.into(), operation)
-        }
+    let ((operation, context), mut client) = match args.datatype {
+        Some(given) => (Parser::CLIENT.parse(given, text)?, args.target.connect(config).await?),
         None => {
             let mut client = args.target.connect(config).await?;
-            let found = ask_datatype(&mut client, &name).await?;
-            let operation = parse_operation(text, found)?;
-            (client, found, operation)
+            (Parser::CLIENT.parse(ask_datatype(&mut client, &name).await?, text)?, client)
         }
     };
+    if context.is_some() && args.context.is_some() {
+        return Err(CliError::Argument { argument: "--context", reason: "the operation has one too".to_owned() });
+    }
     let request = DtUpdateReq {
         bucket: Some(name.bucket),
         key: Some(name.key),
         r#type: Some(name.bucket_type),
-        context: args.context.clone(),
+        context: context.or_else(|| args.context.clone()),
         w: args.w,
         return_body: Some(args.return_body),
         ..DtUpdateReq::default()
     };
-    let updated = client.update_as(request, &operation).await?;
-    Ok(match &updated.value {
-        None => Outcome::default(),
-        Some(value) => Outcome::json(&datatype(datatype_known, value, updated.context.as_deref())),
-    })
+    let updated = client.update_data_type(request, &operation).await?;
+    if args.return_body { print(&updated) } else { Ok(Outcome::default()) }
 }
 
 /// Asks the server for the data type of the bucket type. The reply to a fetch has it even if the object does not exist.
-async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<Datatype, CliError> {
+async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType, CliError> {
     let request = DtFetchReq {
         bucket: Some(name.bucket.clone()),
         key: Some(name.key.clone()),
@@ -103,17 +99,5 @@ async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<Datatype
         include_context: Some(false),
         ..DtFetchReq::default()
     };
-    Ok(client.fetch(request).await?.datatype)
-}
-
-impl From<DatatypeName> for Datatype {
-    fn from(name: DatatypeName) -> Self {
-        match name {
-            DatatypeName::Counter => Self::Counter,
-            DatatypeName::Set => Self::Set,
-            DatatypeName::Gset => Self::Gset,
-            DatatypeName::Hll => Self::Hll,
-            DatatypeName::Map => Self::Map,
-        }
-    }
+    Ok(client.fetch_data_type(request).await?.data_type)
 }

@@ -25,13 +25,15 @@ use crate::message::generated::RpbAuthReq;
 use crate::message::{MessageError, Reply};
 use crate::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
+pub use crate::domain::cell::FieldKind;
 pub use crate::message::Request;
 pub use crate::message::generated::{
     DtFetchReq, DtUpdateReq, RpbContent, RpbDelReq, RpbGetReq, RpbGetResp, RpbLink, RpbPair, RpbPutReq, RpbPutResp,
 };
-pub use datatype::{Fetched, Updated, update_request};
+pub(crate) use datatype::{DataTypeReply, data_type_update};
 pub use operation::{
-    Datatype, Field, FieldKind, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Value,
+    Datatype, Fetched, Field, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Updated, Value,
+    update_request,
 };
 pub use pipeline::{Pipeline, Received};
 pub use stream::ReplyStream;

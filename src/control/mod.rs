@@ -19,8 +19,8 @@ pub(crate) use self::compact::{CompactReply, request_compaction};
 pub use self::error::ControlError;
 pub use self::message::bucket_type::{BucketTypeEntry, BucketTypeState};
 pub use self::message::inspection::{
-    Inspected, InspectedDot, InspectedField, InspectedKind, InspectedPart, InspectedSibling, InspectedState,
-    Inspection, MEMBERS_MAX, Question,
+    Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,
+    Question,
 };
 pub use self::message::map::{
     MapChange, MapPlace, MapValue, StandbyLogin, StandbyPhase, StandbyProgress, StandbyRequest,
@@ -30,6 +30,7 @@ pub use self::message::wire_bytes::WireBytes;
 pub use self::message::{ControlReply, ControlRequest};
 pub use self::security::administer_all;
 pub use self::server::ControlServer;
+pub use crate::domain::cell::FieldKind as InspectedKind;
 pub use crate::riak::PropsProblem;
 
 #[doc(hidden)]

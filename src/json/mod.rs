@@ -2,5 +2,17 @@
 //! Knows: the domain's operations and values, and JSON as Riak reads it.
 //! Must not know: connections, messages, the engine, Riak's error texts.
 
+pub(crate) mod error;
+pub(crate) mod field;
 pub(crate) mod operation;
 pub(crate) mod value;
+
+/// The spellings that are read and written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    /// Those of Riak's HTTP API. It has none for bytes that are not UTF-8.
+    Riak,
+    /// Those of Riak, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, and a member
+    /// or a list after each verb of a set.
+    Extended,
+}

@@ -1,43 +1,22 @@
-//! Operations on data types in JSON.
+//! Reads operations on data types. A name may repeat in an object, and counts each time.
 
 use std::collections::HashSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use thiserror::Error;
+use serde::de::IgnoredAny;
 
-use super::value::field;
+use super::error::{Fault, OperationError};
+use super::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::erlang::Term;
-use crate::erlang::json::{Object, ParseError, excerpt, has_more_commas, parse as parse_json};
+use crate::erlang::json::{self, Object, excerpt, has_more_commas};
 use crate::erlang::print::{self, QUOTED_BYTES_MAX};
 
-/// The greatest number of values in an operation, including nested ones.
-const TERMS_MAX: usize = 2_000_000;
-
-/// The reason why a body is not a valid operation.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum OperationError {
-    #[error("Couldn't decode JSON: {0}\n")]
-    Json(&'static str),
-    #[error("Couldn't decode JSON: {0}\n")]
-    Parsing(ParseError),
-    #[error("Malformed JSON submitted, invalid UTF-8")]
-    NotUtf8,
-    #[error("Invalid operation on datatype '{kind}': {shown}\n")]
-    Invalid { kind: &'static str, shown: String },
-    #[error("Invalid map field name '{0}'\n")]
-    FieldName(String),
-    #[error("Maps may be nested {0} deep.\n")]
-    TooDeep(usize),
-}
-
-fn invalid(kind: &'static str, operation: &Term) -> OperationError {
-    OperationError::Invalid { kind, shown: excerpt(operation, QUOTED_BYTES_MAX).unwrap_or_default() }
-}
+type Result<T, E = OperationError> = std::result::Result<T, E>;
 
 /// Refuses a body with far more than `max` members and fields, before it is parsed.
 pub(crate) fn check_elements(body: &[u8], max: usize) -> Result<(), LimitError> {
@@ -46,29 +25,156 @@ pub(crate) fn check_elements(body: &[u8], max: usize) -> Result<(), LimitError> 
     if has_more_commas(body, commas_max) { Err(LimitError::Elements { max }) } else { Ok(()) }
 }
 
-/// Reads an operation, and its context if there is one.
-pub(crate) fn parse(
-    data_type: DataType,
-    body: &[u8],
-    depth_max: usize,
-) -> Result<(Operation, Option<Bytes>), OperationError> {
-    if std::str::from_utf8(body).is_err() {
-        return Err(OperationError::NotUtf8);
+/// Reads operations in a dialect, within limits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Parser {
+    pub(crate) dialect: Dialect,
+    /// The greatest number of values and names in an operation.
+    pub(crate) terms_max: usize,
+    pub(crate) map_depth_max: usize,
+}
+
+impl Parser {
+    /// For clients, which leave the limits to the server.
+    pub(crate) const CLIENT: Self =
+        Self { dialect: Dialect::Extended, terms_max: usize::MAX, map_depth_max: usize::MAX };
+
+    /// Reads an operation, and its context if there is one.
+    pub(crate) fn parse(&self, data_type: DataType, text: &str) -> Result<(Operation, Option<Bytes>)> {
+        if self.is_extended() {
+            // Riak's reader overlooks some mistakes, such as unknown escapes.
+            serde_json::from_str::<IgnoredAny>(text).map_err(|error| Fault::Syntax(error.to_string()))?;
+        }
+        let mut term =
+            json::parse(text.as_bytes(), self.terms_max).map_err(|error| Fault::Syntax(error.to_string()))?;
+        let context = take_context(&mut term)?;
+        let operation = match data_type {
+            DataType::Counter => Operation::Counter(counter(&term)?),
+            DataType::Set => Operation::Set(self.set(data_type, &term)?),
+            DataType::GSet => Operation::GSet(self.set(data_type, &term)?.adds),
+            DataType::Hll => Operation::Hll(self.set(data_type, &term)?.adds),
+            DataType::Map => Operation::Map(self.map(&term, self.map_depth_max)?),
+        };
+        Ok((operation, context))
     }
-    let mut operation = parse_json(body, TERMS_MAX).map_err(OperationError::Parsing)?;
-    let context = take_context(&mut operation)?;
-    let operation = match data_type {
-        DataType::Counter => Operation::Counter(counter(&operation)?),
-        DataType::Set => Operation::Set(set("set", &operation, true)?),
-        DataType::GSet => Operation::GSet(set("gset", &operation, false)?.adds),
-        DataType::Hll => Operation::Hll(set("hll", &operation, false)?.adds),
-        DataType::Map => Operation::Map(map(&operation, depth_max, depth_max)?),
-    };
-    Ok((operation, context))
+
+    fn is_extended(&self) -> bool {
+        self.dialect == Dialect::Extended
+    }
+
+    /// The members to add and, if the type allows it, to remove. The changes apply one after another.
+    fn set(&self, data_type: DataType, operation: &Term) -> Result<SetOperation> {
+        let mut changes = Vec::new();
+        self.changes(data_type, operation, operation, &mut changes)?;
+        // A set operation makes all adds before all removes. So a member that is removed and then added again must only be
+        // added.
+        let mut added = HashSet::new();
+        let mut set = SetOperation::default();
+        for (is_added, member) in changes.into_iter().rev() {
+            if is_added {
+                added.insert(member.clone());
+                set.adds.push(member);
+            } else if !added.contains(&member) {
+                set.removes.push(member);
+            }
+        }
+        set.adds.reverse();
+        set.removes.reverse();
+        Ok(set)
+    }
+
+    /// Collects the members in a part of a set's operation, each with whether it is added.
+    fn changes(&self, data_type: DataType, whole: &Term, part: &Term, changes: &mut Vec<(bool, Bytes)>) -> Result<()> {
+        let (kind, has_removes) = (data_type.name(), data_type == DataType::Set);
+        let refuse = |reason: String| invalid(kind, whole, reason);
+        let (form, verbs) = if has_removes { (r#", "remove": [...]"#, " and `remove`") } else { ("", "") };
+        let object = Object::of(part).ok_or_else(|| refuse(format!(r#"a {kind} takes {{"add": [...]{form}}}"#)))?;
+        for (verb, value) in object.members() {
+            let is_added = match (verb, self.dialect) {
+                (b"add" | b"add_all", _) | (b"adds", Dialect::Extended) => true,
+                (b"remove" | b"remove_all", _) | (b"removes", Dialect::Extended) if has_removes => false,
+                (b"update", _) => {
+                    each(verb, value, |nested| self.changes(data_type, whole, nested, changes))?;
+                    continue;
+                }
+                _ => return Err(refuse(format!("a {kind} has no `{}`, only `add`{verbs}", print::text(verb)))),
+            };
+            if !self.is_extended() && verb.ends_with(b"_all") != matches!(value, Term::List(_)) {
+                return Err(refuse("a verb takes a list exactly if it ends in `_all`".to_owned()));
+            }
+            each(verb, value, |member| {
+                changes.push((is_added, self.bytes(member).map_err(refuse)?));
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn map(&self, operation: &Term, depth_left: usize) -> Result<MapOperation> {
+        let depth_left = depth_left.checked_sub(1).ok_or(Fault::TooDeep(self.map_depth_max))?;
+        let refuse = |reason| invalid("map", operation, reason);
+        let object =
+            Object::of(operation).ok_or_else(|| refuse(r#"a map takes {"update": {...}, "remove": [...]}"#))?;
+        let mut map = MapOperation::default();
+        for (verb, value) in object.members() {
+            match verb {
+                b"update" => {
+                    let updates = Object::of(value).ok_or_else(|| OperationError::from(Fault::Updates).within(verb))?;
+                    for (name, operation) in updates.members() {
+                        let update = self.update(name, operation, depth_left);
+                        map.updates.push(update.map_err(|error| error.within(name).within(verb))?);
+                    }
+                }
+                b"remove" => each(verb, value, |name| {
+                    let name = name.as_binary().ok_or_else(|| refuse("must be the name of a field"))?;
+                    map.removes.push(field::parse(name, self.dialect)?);
+                    Ok(())
+                })?,
+                _ => {
+                    let reason = format!("a map has no `{}`, only `update` and `remove`", print::text(verb));
+                    return Err(invalid("map", &Term::binary(verb), reason));
+                }
+            }
+        }
+        Ok(map)
+    }
+
+    fn update(&self, name: &[u8], operation: &Term, depth_left: usize) -> Result<FieldUpdate> {
+        let FieldName { name, kind } = field::parse(name, self.dialect)?;
+        let operation = match kind {
+            FieldKind::Counter => FieldOperation::Counter(counter(operation)?),
+            FieldKind::Set => FieldOperation::Set(self.set(DataType::Set, operation)?),
+            FieldKind::Map => FieldOperation::Map(self.map(operation, depth_left)?),
+            FieldKind::Flag => FieldOperation::Flag(match operation {
+                Term::Binary(word) if word == "enable" || word == "disable" => word == "enable",
+                Term::Atom(_) if self.is_extended() && !operation.is_atom("null") => operation.is_atom("true"),
+                _ => return Err(invalid("flag", operation, "a flag takes true or false")),
+            }),
+            FieldKind::Register => {
+                let bytes = |value| self.bytes(value).map_err(|reason| invalid("register", operation, reason));
+                FieldOperation::Register(Some(match Object::of(operation).and_then(Object::only) {
+                    Some((verb @ b"assign", value)) => bytes(value).map_err(|error| error.within(verb))?,
+                    _ => bytes(operation)?,
+                }))
+            }
+        };
+        Ok(FieldUpdate { name, operation })
+    }
+
+    fn bytes(&self, term: &Term) -> Result<Bytes, String> {
+        match (term, Object::of(term).and_then(Object::only)) {
+            (Term::Binary(text), _) => Ok(text.clone()),
+            (_, Some((b"base64", Term::Binary(text)))) if self.is_extended() => BASE64
+                .decode(text)
+                .map(Bytes::from)
+                .map_err(|error| format!("`{}` is not base64: {error}", print::text(text))),
+            _ => Err(r#"must be a text or {"base64": "..."}"#.to_owned()),
+        }
+    }
 }
 
 /// Removes the context from an operation. It is a member next to the operation itself.
-fn take_context(operation: &mut Term) -> Result<Option<Bytes>, OperationError> {
+fn take_context(operation: &mut Term) -> Result<Option<Bytes>> {
     let Term::Tuple(parts) = operation else { return Ok(None) };
     let Some(Term::List(members)) = parts.get_mut(1) else { return Ok(None) };
     let is_context = |member: &Term| matches!(member, Term::Tuple(pair) if pair[0].as_binary().is_some_and(|name| name == "context"));
@@ -77,219 +183,132 @@ fn take_context(operation: &mut Term) -> Result<Option<Bytes>, OperationError> {
         Term::Tuple(pair) => pair.get(1).and_then(Term::as_binary).and_then(|text| BASE64.decode(text).ok()),
         _ => None,
     };
-    context.map(|context| Some(context.into())).ok_or(OperationError::Json("the context is no base64"))
+    context.map(|context| Some(context.into())).ok_or_else(|| Fault::Context.into())
 }
 
 /// The amount by which a counter changes.
-fn counter(operation: &Term) -> Result<i64, OperationError> {
+fn counter(operation: &Term) -> Result<i64> {
+    const FORMS: &str = r#"a counter takes an integer of 64 bits, {"increment": N} or {"decrement": N}"#;
+    let refuse = || invalid("counter", operation, FORMS);
     let amount = |term: &Term| match term {
         Term::Integer(amount) => i64::try_from(*amount).ok(),
         _ => None,
     };
-    let change = match operation {
-        Term::Binary(word) if word == "increment" => Some(1),
-        Term::Binary(word) if word == "decrement" => Some(-1),
-        _ => match Object::of(operation).and_then(Object::only) {
-            Some((b"increment", by)) => amount(by),
-            Some((b"decrement", by)) => amount(by).and_then(i64::checked_neg),
-            _ => amount(operation),
-        },
-    };
-    change.ok_or_else(|| invalid("counter", operation))
-}
-
-/// The members to add to a set and, if its type allows it, to remove. The changes in the body apply one after another.
-fn set(kind: &'static str, operation: &Term, has_removes: bool) -> Result<SetOperation, OperationError> {
-    let mut changes = Vec::new();
-    read_changes(operation, has_removes, &mut changes).ok_or_else(|| invalid(kind, operation))?;
-    // A set operation makes all adds before all removes. So a member that is removed and then added again must only be
-    // added.
-    let mut added = HashSet::new();
-    let mut set = SetOperation::default();
-    for (is_added, member) in changes.into_iter().rev() {
-        if is_added {
-            added.insert(member.clone());
-            set.adds.push(member);
-        } else if !added.contains(&member) {
-            set.removes.push(member);
+    match (operation, Object::of(operation).and_then(Object::only)) {
+        (Term::Binary(word), _) if word == "increment" => Ok(1),
+        (Term::Binary(word), _) if word == "decrement" => Ok(-1),
+        (_, Some((verb @ b"increment", by))) => amount(by).ok_or_else(|| refuse().within(verb)),
+        (_, Some((verb @ b"decrement", by))) => {
+            amount(by).and_then(i64::checked_neg).ok_or_else(|| refuse().within(verb))
         }
+        _ => amount(operation).ok_or_else(refuse),
     }
-    set.adds.reverse();
-    set.removes.reverse();
-    Ok(set)
 }
 
-/// Collects the members that are added or removed. `None` if the body has anything else.
-fn read_changes(operation: &Term, has_removes: bool, changes: &mut Vec<(bool, Bytes)>) -> Option<()> {
-    for (name, value) in Object::of(operation)?.members() {
-        let is_added = match name {
-            b"add" | b"add_all" => true,
-            b"remove" | b"remove_all" if has_removes => false,
-            b"update" => {
-                match value {
-                    Term::List(nested) => {
-                        nested.iter().try_for_each(|nested| read_changes(nested, has_removes, changes))?;
-                    }
-                    nested => read_changes(nested, has_removes, changes)?,
-                }
-                continue;
-            }
-            _ => return None,
-        };
-        match value {
-            Term::Binary(member) if !name.ends_with(b"_all") => changes.push((is_added, member.clone())),
-            Term::List(members) if name.ends_with(b"_all") => {
-                for member in members {
-                    changes.push((is_added, member.as_binary()?.clone()));
-                }
-            }
-            _ => return None,
-        }
+/// Reads what follows a verb: each element of a list, or a single one.
+fn each(verb: &[u8], value: &Term, mut read: impl FnMut(&Term) -> Result<()>) -> Result<()> {
+    let Term::List(elements) = value else { return read(value).map_err(|error| error.within(verb)) };
+    for (index, element) in elements.iter().enumerate() {
+        read(element).map_err(|error| error.within(index.to_string().as_bytes()).within(verb))?;
     }
-    Some(())
+    Ok(())
 }
 
-fn map(operation: &Term, depth_left: usize, depth_max: usize) -> Result<MapOperation, OperationError> {
-    let depth_left = depth_left.checked_sub(1).ok_or(OperationError::TooDeep(depth_max))?;
-    let object = Object::of(operation).ok_or_else(|| invalid("map", operation))?;
-    let mut map = MapOperation::default();
-    for (name, value) in object.members() {
-        match name {
-            b"update" => {
-                let updates = Object::of(value).ok_or(OperationError::Json("the update is no object"))?;
-                for (name, operation) in updates.members() {
-                    let FieldName { name, kind } = field_name(name)?;
-                    let operation = field_operation(kind, operation, depth_left, depth_max)?;
-                    map.updates.push(FieldUpdate { name, operation });
-                }
-            }
-            b"remove" => match value {
-                Term::Binary(name) => map.removes.push(field_name(name)?),
-                Term::List(names) => {
-                    for name in names {
-                        let name = name.as_binary().ok_or_else(|| invalid("map", operation))?;
-                        map.removes.push(field_name(name)?);
-                    }
-                }
-                _ => return Err(invalid("map", operation)),
-            },
-            other => return Err(invalid("map", &Term::binary(other))),
-        }
-    }
-    Ok(map)
-}
-
-fn field_name(name: &[u8]) -> Result<FieldName, OperationError> {
-    field(name).ok_or_else(|| OperationError::FieldName(print::text(name)))
-}
-
-fn field_operation(
-    kind: FieldKind,
-    operation: &Term,
-    depth_left: usize,
-    depth_max: usize,
-) -> Result<FieldOperation, OperationError> {
-    Ok(match kind {
-        FieldKind::Counter => FieldOperation::Counter(counter(operation)?),
-        FieldKind::Set => FieldOperation::Set(set("set", operation, true)?),
-        FieldKind::Map => FieldOperation::Map(map(operation, depth_left, depth_max)?),
-        FieldKind::Flag => match operation.as_binary().map(|word| &word[..]) {
-            Some(b"enable") => FieldOperation::Flag(true),
-            Some(b"disable") => FieldOperation::Flag(false),
-            _ => return Err(invalid("flag", operation)),
-        },
-        FieldKind::Register => {
-            let assigned = match Object::of(operation).and_then(Object::only) {
-                Some((b"assign", value)) => value.as_binary(),
-                _ => operation.as_binary(),
-            };
-            let value = assigned.ok_or_else(|| invalid("register", operation))?;
-            FieldOperation::Register(Some(value.clone()))
-        }
-    })
+fn invalid(kind: &'static str, operation: &Term, reason: impl Into<String>) -> OperationError {
+    let excerpt = excerpt(operation, QUOTED_BYTES_MAX).unwrap_or_default();
+    Fault::Invalid { kind, excerpt, reason: reason.into() }.into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parsed(data_type: DataType, body: &str) -> Result<Operation, String> {
-        parse(data_type, body.as_bytes(), 3).map(|(operation, _)| operation).map_err(|error| error.to_string())
+    fn parsed(text: &str, data_type: DataType) -> Operation {
+        Parser::CLIENT.parse(data_type, text).unwrap().0
+    }
+
+    fn refused(text: &str, data_type: DataType) -> String {
+        Parser::CLIENT.parse(data_type, text).unwrap_err().to_string()
     }
 
     #[test]
-    fn counters_have_one_change() {
-        for (body, amount) in [
-            ("5", 5),
-            ("-3", -3),
-            ("\"increment\"", 1),
-            ("\"decrement\"", -1),
-            ("{\"increment\":-5}", -5),
-            ("{\"decrement\":3}", -3),
+    fn counters_take_amounts() {
+        for amount in [0, i64::MIN, i64::MAX] {
+            assert_eq!(parsed(&amount.to_string(), DataType::Counter), Operation::Counter(amount));
+        }
+        for text in ["\"5\"", "null", "[]", r#"{"add": 1}"#, r#"{"decrement": -9223372036854775808}"#] {
+            assert!(refused(text, DataType::Counter).contains("a counter takes"), "{text}");
+        }
+    }
+
+    #[test]
+    fn sets_take_members() {
+        let set = SetOperation { adds: vec!["a".into(), vec![0xff, 0].into()], removes: vec!["b".into()] };
+        for text in [
+            r#"{"add": ["a", {"base64": "/wA="}], "remove": "b"}"#,
+            r#"{"adds": ["a", {"base64": "/wA="}], "removes": ["b"]}"#,
         ] {
-            assert_eq!(parsed(DataType::Counter, body), Ok(Operation::Counter(amount)), "{body}");
+            assert_eq!(parsed(text, DataType::Set), Operation::Set(set.clone()));
         }
-        for body in ["{\"increment\":1,\"decrement\":1}", "{\"increment\":\"1\"}", "1.5", "9223372036854775808", "{}"] {
-            let text = format!("Invalid operation on datatype 'counter': {body}\n");
-            assert_eq!(parsed(DataType::Counter, body), Err(text));
-        }
-    }
-
-    #[test]
-    fn members_of_sets_are_changed_in_order() {
-        let operation = |adds: &[&'static str], removes: &[&'static str]| {
-            let members = |names: &[&'static str]| names.iter().map(|&name| name.into()).collect();
-            Ok(Operation::Set(SetOperation { adds: members(adds), removes: members(removes) }))
-        };
-        let body = r#"{"add":"a","remove":"b","add_all":["b","c"],"update":[{"remove_all":["c"]},{"add":"d"}]}"#;
-        assert_eq!(parsed(DataType::Set, body), operation(&["a", "b", "c", "d"], &["c"]));
-        assert_eq!(parsed(DataType::Set, "{}"), operation(&[], &[]));
-        assert_eq!(parsed(DataType::GSet, r#"{"update":{"add":"a"}}"#), Ok(Operation::GSet(vec!["a".into()])));
-        for body in [r#"{"add":["a"]}"#, r#"{"add_all":["a",1]}"#, r#"{"update":[1]}"#, "\"a\"", "[]"] {
-            let text = format!("Invalid operation on datatype 'set': {body}\n");
-            assert_eq!(parsed(DataType::Set, body), Err(text));
-        }
-        assert!(parsed(DataType::Hll, r#"{"remove":"a"}"#).unwrap_err().contains("'hll'"));
-    }
-
-    #[test]
-    fn maps_hold_fields_of_all_kinds() {
-        let body = r#"{"update":{"a_b_set":{"add":"x"},"r_register":{"assign":"y"},"m_map":{"update":{"f_flag":"enable"}}},
-            "remove":["c_counter"]}"#;
-        let update = |name: &'static str, operation| FieldUpdate { name: name.into(), operation };
-        let inner = MapOperation { updates: vec![update("f", FieldOperation::Flag(true))], ..MapOperation::default() };
-        let set = SetOperation { adds: vec!["x".into()], removes: Vec::new() };
-        let expected = MapOperation {
-            adds: Vec::new(),
-            removes: vec![FieldName { name: "c".into(), kind: FieldKind::Counter }],
-            updates: vec![
-                update("a_b", FieldOperation::Set(set)),
-                update("r", FieldOperation::Register(Some("y".into()))),
-                update("m", FieldOperation::Map(inner)),
-            ],
-        };
-        assert_eq!(parsed(DataType::Map, body), Ok(Operation::Map(expected)));
-        for (body, text) in [
-            (r#"{"foo":1}"#, "Invalid operation on datatype 'map': \"foo\"\n"),
-            (r#"{"remove":{"c":1}}"#, "Invalid operation on datatype 'map': {\"remove\":{\"c\":1}}\n"),
-            (r#"{"remove":"foo"}"#, "Invalid map field name 'foo'\n"),
-            (r#"{"update":{"c_Counter":1}}"#, "Invalid map field name 'c_Counter'\n"),
-            (r#"{"update":{"f_flag":true}}"#, "Invalid operation on datatype 'flag': true\n"),
-            (r#"{"update":5}"#, "Couldn't decode JSON: the update is no object\n"),
-            (r#"{"update":{"a_map":{"update":{"a_map":{"update":{"a_map":{}}}}}}}"#, "Maps may be nested 3 deep.\n"),
+        for (text, part) in [
+            (r#"{"put": []}"#, "operation: a set has no `put`, only `add` and `remove`"),
+            (r#"{"add": ["a", 1]}"#, r#"operation at add.1: must be a text or {"base64": "..."}"#),
+            (r#"{"add": {"base64": "?"}}"#, "is not base64"),
+            (r#"{"add": {"base64": "", "x": 1}}"#, "must be a text"),
+            ("5", "a set takes"),
+            ("{", "operation: is not JSON: "),
+            (r#"{1: "a"}"#, "operation: is not JSON: "),
         ] {
-            assert_eq!(parsed(DataType::Map, body), Err(text.to_owned()), "{body}");
+            assert!(refused(text, DataType::Set).contains(part), "{text}");
+        }
+        assert!(refused(r#"{"remove": ["a"]}"#, DataType::GSet).contains("a gset has no `remove`"));
+        assert!(refused(r#"["a"]"#, DataType::Hll).contains("a hll takes"));
+    }
+
+    #[test]
+    fn extended_spellings_mean_what_riaks_do() {
+        let riak = Parser { dialect: Dialect::Riak, ..Parser::CLIENT };
+        let field = |name, operation| format!(r#"{{"update": {{"{name}": {operation}}}}}"#);
+        for (data_type, extended, plain) in [
+            (DataType::GSet, r#"{"add": ["a", "b"]}"#.into(), r#"{"add_all": ["a", "b"]}"#.into()),
+            (DataType::Hll, r#"{"adds": "a"}"#.into(), r#"{"add": "a"}"#.into()),
+            (DataType::Map, field("s_set", r#"{"remove_all": "a"}"#), field("s_set", r#"{"remove": "a"}"#)),
+            (DataType::Map, field("f_flag", "true"), field("f_flag", r#""enable""#)),
+            (DataType::Map, field("f_flag", "false"), field("f_flag", r#""disable""#)),
+            (DataType::Map, field("_register", r#"{"base64": "eA=="}"#), field("_register", r#""x""#)),
+            (DataType::Map, field("_register", r#"{"assign": {"base64": "eA=="}}"#), field("_register", r#""x""#)),
+        ] {
+            assert_eq!(parsed(&extended, data_type), riak.parse(data_type, &plain).unwrap().0);
+            assert!(riak.parse(data_type, &extended).is_err(), "{extended}");
         }
     }
 
     #[test]
-    fn a_context_stands_beside_the_operation() {
-        let (operation, context) = parse(DataType::Set, br#"{"context":"Yw==","add":"a"}"#, 1).unwrap();
-        assert_eq!(operation, Operation::Set(SetOperation { adds: vec!["a".into()], removes: Vec::new() }));
-        assert_eq!(context.unwrap(), "c");
-        for body in [r#"{"context":"!"}"#, r#"{"context":1}"#, "x"] {
-            assert!(parsed(DataType::Set, body).unwrap_err().starts_with("Couldn't decode JSON: "), "{body}");
+    fn what_is_no_map_operation_names_the_place() {
+        for (text, line) in [
+            ("5", "operation: a map takes {\"update\": {...}, \"remove\": [...]}"),
+            (r#"{"n_counter": 1}"#, "operation: a map has no `n_counter`, only `update` and `remove`"),
+            (r#"{"update": ["n_counter"]}"#, "operation at update: must be an object of fields"),
+            (
+                r#"{"update": {"name": "x"}}"#,
+                "operation at update.name: `name` does not end in _counter, _set, _register, _flag or _map",
+            ),
+            (
+                r#"{"remove": ["a_map", "b_gset"]}"#,
+                "operation at remove.1: `b_gset` does not end in _counter, _set, _register, _flag or _map",
+            ),
+            (r#"{"remove": {"a_map": 1}}"#, "operation at remove: must be the name of a field"),
+            (r#"{"update": {"f_flag": 1}}"#, "operation at update.f_flag: a flag takes true or false"),
+            (
+                r#"{"update": {"m_map": {"update": {"r_register": 1}}}}"#,
+                "operation at update.m_map.update.r_register: must be a text or {\"base64\": \"...\"}",
+            ),
+            (
+                r#"{"update": {"r_register": {"assign": "a", "more": 1}}}"#,
+                "operation at update.r_register: must be a text or {\"base64\": \"...\"}",
+            ),
+        ] {
+            assert_eq!(refused(text, DataType::Map), line);
         }
-        assert_eq!(parse(DataType::Set, b"\"\xff\"", 1), Err(OperationError::NotUtf8));
     }
 }

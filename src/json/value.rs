@@ -1,24 +1,21 @@
 //! Encodes the values of data types as JSON.
 
-use crate::domain::cell::{FieldKind, FieldName};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::{Value as Json, json};
+
+use super::{Dialect, field};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
 
-/// The kinds of fields, and the suffixes of their names.
-const KINDS: [(FieldKind, &str); 5] = [
-    (FieldKind::Counter, "_counter"),
-    (FieldKind::Set, "_set"),
-    (FieldKind::Register, "_register"),
-    (FieldKind::Flag, "_flag"),
-    (FieldKind::Map, "_map"),
-];
+/// Bytes as text if they are, and otherwise as `{"base64": "…"}`.
+pub(crate) fn bytes(value: &[u8]) -> Json {
+    std::str::from_utf8(value).map_or_else(|_| json!({ "base64": base64(value) }), Json::from)
+}
 
-/// The field for a name in JSON. The suffix of the name is the kind of the field. `None` if there is no such suffix.
-pub(crate) fn field(name: &[u8]) -> Option<FieldName> {
-    KINDS.iter().find_map(|&(kind, suffix)| {
-        let name = name.strip_suffix(suffix.as_bytes())?;
-        Some(FieldName { name: bytes::Bytes::copy_from_slice(name), kind })
-    })
+/// Bytes as base64, for contexts.
+pub(crate) fn base64(value: &[u8]) -> String {
+    BASE64.encode(value)
 }
 
 /// Appends a text in quotes. JSON can only have UTF-8, so other bytes are replaced with a special character. The rest
@@ -32,6 +29,7 @@ pub(crate) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
 #[derive(Debug)]
 pub(crate) struct JsonValue {
     written: Vec<u8>,
+    dialect: Dialect,
     size_bytes_max: usize,
     /// The value itself, and the nested fields around the current position.
     open: Vec<Kind>,
@@ -39,9 +37,9 @@ pub(crate) struct JsonValue {
 
 impl JsonValue {
     /// A value with a size limit in bytes.
-    pub(crate) fn new(data_type: DataType, size_bytes_max: usize) -> Self {
-        let mut value = Self { written: Vec::new(), size_bytes_max, open: Vec::new() };
-        value.begin(Kind::Root(data_type));
+    pub(crate) fn new(kind: Kind, dialect: Dialect, size_bytes_max: usize) -> Self {
+        let mut value = Self { written: Vec::new(), dialect, size_bytes_max, open: Vec::new() };
+        value.begin(kind);
         value
     }
 
@@ -68,6 +66,20 @@ impl JsonValue {
         }
     }
 
+    fn push_bytes(&mut self, value: &[u8]) {
+        match self.dialect {
+            Dialect::Riak => push_text(&mut self.written, value),
+            Dialect::Extended => self.written.extend_from_slice(bytes(value).to_string().as_bytes()),
+        }
+    }
+
+    /// The JSON text of an object with the type, the whole value, and the context if there is one.
+    pub(crate) fn finish_typed(self, data_type: DataType, context: Option<&[u8]>) -> Vec<u8> {
+        let head = format!("{{\"type\":\"{}\",\"value\":", data_type.name());
+        let context = context.map(|context| format!(",\"context\":\"{}\"", base64(context))).unwrap_or_default();
+        [head.as_bytes(), &self.finish(), context.as_bytes(), b"}"].concat()
+    }
+
     /// The JSON text. The whole value must have been read.
     pub(crate) fn finish(mut self) -> Vec<u8> {
         if self.written.is_empty() {
@@ -85,16 +97,15 @@ impl ValueSink for JsonValue {
             Part::Counter(sum) => self.written.extend_from_slice(sum.to_string().as_bytes()),
             Part::Hll(estimate) => self.written.extend_from_slice(estimate.to_string().as_bytes()),
             Part::Flag(enabled) => self.written.extend_from_slice(if enabled { b"true" } else { b"false" }),
-            Part::Register(Some(value)) => push_text(&mut self.written, value),
+            Part::Register(Some(value)) => self.push_bytes(value),
             Part::Register(None) => self.written.extend_from_slice(b"null"),
             Part::Member(member) => {
                 self.separate();
-                push_text(&mut self.written, member);
+                self.push_bytes(member);
             }
             Part::FieldStart(field) => {
                 self.separate();
-                let suffix = KINDS.iter().find(|(kind, _)| *kind == field.kind).map_or("", |(_, suffix)| suffix);
-                push_text(&mut self.written, &[&field.name[..], suffix.as_bytes()].concat());
+                push_text(&mut self.written, &field::text(field, self.dialect));
                 self.written.push(b':');
                 self.begin(Kind::Field(field.kind));
             }
@@ -107,9 +118,10 @@ impl ValueSink for JsonValue {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::domain::cell::{FieldKind, FieldName};
 
     fn written(data_type: DataType, parts: &[Part<'_>]) -> String {
-        let mut value = JsonValue::new(data_type, 1000);
+        let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, 1000);
         for part in parts {
             value.take(*part).unwrap();
         }
@@ -121,10 +133,12 @@ mod tests {
         let (a, odd) = ("a".into(), bytes::Bytes::from_static(b"[\"\xff"));
         assert_eq!(written(DataType::Counter, &[Part::Counter(-3)]), "-3");
         assert_eq!(written(DataType::Counter, &[]), "0");
+        assert_eq!(written(DataType::Hll, &[Part::Hll(u64::MAX)]), "18446744073709551615");
         assert_eq!(written(DataType::Set, &[]), "[]");
         assert_eq!(written(DataType::GSet, &[Part::Member(&odd), Part::Member(&a)]), "[\"[\\\"\u{fffd}\",\"a\"]");
         assert_eq!(written(DataType::Map, &[]), "{}");
-        let fields = ["m_map", "s_set", "t_set", "f_flag", "r_register"].map(|name| field(name.as_bytes()).unwrap());
+        let fields = ["m_map", "s_set", "t_set", "f_flag", "r_register"]
+            .map(|name| field::parse(name.as_bytes(), Dialect::Riak).unwrap());
         let [map, set, other, flag, register] = &fields;
         let parts = [
             Part::FieldStart(map),
@@ -146,8 +160,24 @@ mod tests {
     }
 
     #[test]
+    fn the_extended_dialect_writes_any_bytes_and_reads_its_names_back() {
+        let mut value = JsonValue::new(Kind::Root(DataType::Map), Dialect::Extended, 1000);
+        for name in [&b"a"[..], b"base64:x", b"\xff"] {
+            let set = FieldName { name: name.into(), kind: FieldKind::Set };
+            assert_eq!(field::parse(&field::text(&set, Dialect::Extended), Dialect::Extended).as_ref(), Ok(&set));
+            for part in [Part::FieldStart(&set), Part::Member(&set.name), Part::FieldEnd] {
+                value.take(part).unwrap();
+            }
+        }
+        let expected =
+            r#"{"a_set":["a"],"base64:YmFzZTY0Ong=_set":["base64:x"],"base64:/w==_set":[{"base64":"/w=="}]}"#;
+        assert_eq!(value.finish(), expected.as_bytes());
+        assert_eq!(field::parse(b"base64:/w==_set", Dialect::Riak).unwrap().name, "base64:/w==");
+    }
+
+    #[test]
     fn a_value_that_is_too_large_ends_early() {
-        let mut value = JsonValue::new(DataType::Set, 10);
+        let mut value = JsonValue::new(Kind::Root(DataType::Set), Dialect::Riak, 10);
         assert_eq!(value.take(Part::Member(&"123456".into())), Ok(()));
         assert_eq!(value.take(Part::Member(&"1".into())), Err(Full));
     }

@@ -9,9 +9,9 @@ use fastrand::Rng;
 use super::args::{BenchArgs, Workload};
 use super::numbers::{EachOnce, NUMBERS};
 use crate::client::{
-    ClientError, DtUpdateReq, Field, FieldKind, FieldOperation, MapOperation, Operation, Request, RpbContent,
-    RpbGetReq, RpbPutReq, SetOperation, encode_request, update_request,
+    ClientError, DtUpdateReq, Request, RpbContent, RpbGetReq, RpbPutReq, data_type_update, encode_request,
 };
+use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 
 /// The numbers of members in a set of the workload `set`, and in a set inside a map.
 const SET_MEMBERS: u64 = 100;
@@ -216,15 +216,15 @@ impl Maker {
     }
 
     fn map(&self, key: u64, member: u64) -> Request {
-        let field = |name: &str, kind| Field { name: name.into(), kind };
-        let register = self.value[..self.value.len().min(REGISTER_BYTES_MAX)].into();
+        let field = |name: &'static str, operation| FieldUpdate { name: name.into(), operation };
+        let register = Some(self.value.slice(..self.value.len().min(REGISTER_BYTES_MAX)));
         let updates = vec![
-            (field("visits", FieldKind::Counter), FieldOperation::Counter(1)),
-            (field("name", FieldKind::Register), FieldOperation::Register(register)),
-            (field("active", FieldKind::Flag), FieldOperation::Flag(true)),
-            (field("tags", FieldKind::Set), FieldOperation::Set(add(member, 1))),
+            field("visits", FieldOperation::Counter(1)),
+            field("name", FieldOperation::Register(register)),
+            field("active", FieldOperation::Flag(true)),
+            field("tags", FieldOperation::Set(add(member, 1))),
         ];
-        self.update("maps", name_of_key(key), &Operation::Map(MapOperation { removes: Vec::new(), updates }))
+        self.update("maps", name_of_key(key), &Operation::Map(MapOperation { updates, ..MapOperation::default() }))
     }
 
     fn update(&self, bucket_type: &'static str, key: Bytes, operation: &Operation) -> Request {
@@ -234,7 +234,7 @@ impl Maker {
             r#type: Some(Bytes::from_static(bucket_type.as_bytes())),
             ..DtUpdateReq::default()
         };
-        update_request(request, operation)
+        data_type_update(request, operation)
     }
 }
 

@@ -1,11 +1,11 @@
 //! Reads parts of objects for `ombak inspect`.
 
 use crate::control::message::inspection::{
-    Inspected, InspectedDot, InspectedField, InspectedKind, InspectedPart, InspectedSibling, InspectedState,
-    Inspection, MEMBERS_MAX, Question,
+    Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,
+    Question,
 };
 use crate::control::message::wire_bytes::WireBytes;
-use crate::domain::cell::{FieldKind, FieldName, Path};
+use crate::domain::cell::{FieldName, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::dot::Dot;
@@ -37,7 +37,7 @@ async fn ask(engine: &Engine, inspection: Inspection, receipt: &mut Receipt) -> 
     let Inspection { bucket_type, bucket, key, path, question } = inspection;
     let bucket = BucketName { bucket_type: bucket_type.0, bucket: bucket.0 };
     let name = ObjectName { bucket, key: key.0 };
-    let field = |field: InspectedField| FieldName { name: field.name.0, kind: field.kind.into() };
+    let field = |field: InspectedField| FieldName { name: field.name.0, kind: field.kind };
     let path = Path::from(path.into_iter().map(field).collect::<Vec<_>>());
     Ok(match question {
         Question::Value => {
@@ -87,35 +87,11 @@ impl ValueSink for Parts {
             Part::Hll(estimate) => InspectedPart::Hll(estimate),
             Part::FieldStart(field) => {
                 let name = WireBytes(field.name.clone());
-                InspectedPart::FieldStart(InspectedField { name, kind: field.kind.into() })
+                InspectedPart::FieldStart(InspectedField { name, kind: field.kind })
             }
             Part::FieldEnd => InspectedPart::FieldEnd,
         });
         Ok(())
-    }
-}
-
-impl From<InspectedKind> for FieldKind {
-    fn from(kind: InspectedKind) -> Self {
-        match kind {
-            InspectedKind::Counter => Self::Counter,
-            InspectedKind::Register => Self::Register,
-            InspectedKind::Map => Self::Map,
-            InspectedKind::Flag => Self::Flag,
-            InspectedKind::Set => Self::Set,
-        }
-    }
-}
-
-impl From<FieldKind> for InspectedKind {
-    fn from(kind: FieldKind) -> Self {
-        match kind {
-            FieldKind::Counter => Self::Counter,
-            FieldKind::Register => Self::Register,
-            FieldKind::Map => Self::Map,
-            FieldKind::Flag => Self::Flag,
-            FieldKind::Set => Self::Set,
-        }
     }
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::wire_bytes::WireBytes;
+use crate::domain::cell::FieldKind;
 
 /// The largest number of members in one reply. For more, send another request.
 pub const MEMBERS_MAX: u32 = 4096;
@@ -29,23 +30,7 @@ pub struct InspectedField {
     /// Its name.
     pub name: WireBytes,
     /// Its kind.
-    pub kind: InspectedKind,
-}
-
-/// The kind of a map field.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum InspectedKind {
-    /// A counter.
-    Counter,
-    /// A register.
-    Register,
-    /// A map.
-    Map,
-    /// A flag.
-    Flag,
-    /// A set.
-    Set,
+    pub kind: FieldKind,
 }
 
 /// A question about an object or field.

@@ -234,6 +234,32 @@ pub enum FieldValue {
     Map(Vec<(FieldName, FieldValue)>),
 }
 
+impl Value {
+    /// Hands the parts of the value to a sink.
+    pub(crate) fn write(&self, sink: &mut impl ValueSink) -> Result<(), Full> {
+        match self {
+            Self::Counter(sum) => sink.take(Part::Counter(*sum)),
+            Self::Set(members) | Self::GSet(members) => members.iter().try_for_each(|one| sink.take(Part::Member(one))),
+            Self::Hll(estimate) => sink.take(Part::Hll(*estimate)),
+            Self::Map(fields) => write_fields(fields, sink),
+        }
+    }
+}
+
+fn write_fields(fields: &[(FieldName, FieldValue)], sink: &mut impl ValueSink) -> Result<(), Full> {
+    fields.iter().try_for_each(|(field, value)| {
+        sink.take(Part::FieldStart(field))?;
+        match value {
+            FieldValue::Counter(sum) => sink.take(Part::Counter(*sum))?,
+            FieldValue::Set(members) => members.iter().try_for_each(|member| sink.take(Part::Member(member)))?,
+            FieldValue::Register(value) => sink.take(Part::Register(value.as_ref()))?,
+            FieldValue::Flag(enabled) => sink.take(Part::Flag(*enabled))?,
+            FieldValue::Map(fields) => write_fields(fields, sink)?,
+        }
+        sink.take(Part::FieldEnd)
+    })
+}
+
 /// The value of an object's data type content.
 pub fn fold(data_type: DataType, cells: &LiveCells) -> Value {
     let mut builder = ValueBuilder::new(data_type);

@@ -1,13 +1,13 @@
 //! Data types: `/types/TYPE/buckets/BUCKET/datatypes/KEY`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 
 use super::object::location;
+use super::operation;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
+use crate::domain::datatype::value::Kind;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, name_to_write, text_elements};
 use crate::http::request::form_encoded;
@@ -19,7 +19,8 @@ use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::{Reader, Replicas};
 use crate::http::riak::route::Form;
-use crate::json::operation;
+use crate::json::Dialect;
+use crate::json::operation::check_elements;
 use crate::json::value::JsonValue;
 use crate::riak::datatype;
 
@@ -58,15 +59,8 @@ impl Typed {
         name: &ObjectName,
         context: Option<CausalContext>,
     ) -> Vec<u8> {
-        let mut shown = format!("{{\"type\":\"{}\",\"value\":", data_type.name()).into_bytes();
-        shown.extend_from_slice(&value.finish());
-        if let Some(context) = context.and_then(|seen| datatype::context(name, data_type, &seen, self.include_context))
-        {
-            let context = BASE64.encode(context);
-            shown.extend_from_slice(format!(",\"context\":\"{context}\"").as_bytes());
-        }
-        shown.push(b'}');
-        shown
+        let context = context.and_then(|seen| datatype::context(name, data_type, &seen, self.include_context));
+        value.finish_typed(data_type, context.as_deref())
     }
 }
 
@@ -100,7 +94,7 @@ impl Resource for Typed {
         let (Some(key), true) = (&self.key, ask.head.is_read()) else { return Ok(Some(Found::default())) };
         let data_type = bucket.data_type()?;
         let name = ObjectName { bucket: self.bucket.clone(), key: key.clone() };
-        let mut value = JsonValue::new(data_type, ask.api.service.reply_size_bytes_max);
+        let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, ask.api.service.reply_size_bytes_max);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
         let context = match ask.api.engine.fetch(&name, &bucket, read, &mut value, ask.receipt).await? {
             Fetched::NotFound => return Err(Refusal::NoValue(data_type)),
@@ -122,12 +116,12 @@ impl Resource for Typed {
         let _turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
         let depth_max = ask.api.service.map_depth_max;
         let (operation, context) = decode_aside(body.len(), || {
-            operation::check_elements(&body, ask.api.engine.update_elements_max()).map_err(EngineError::from)?;
-            operation::parse(data_type, &body, depth_max).map_err(|error| Refusal::malformed(error.to_string()))
+            check_elements(&body, ask.api.engine.update_elements_max()).map_err(EngineError::from)?;
+            operation::parse(data_type, &body, depth_max).map_err(Refusal::malformed)
         })?;
         let name = name_to_write(self.bucket.clone(), self.key.clone())?;
         let update = Update { operation, context, options: self.replicas.write };
-        let mut value = JsonValue::new(data_type, ask.api.service.reply_size_bytes_max);
+        let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, ask.api.service.reply_size_bytes_max);
         let sink = self.returns_body.then_some(&mut value as _);
         let context = ask.api.engine.update(&name, &bucket, update, sink, ask.receipt).await?;
 

@@ -11,6 +11,7 @@ mod listing;
 mod mapred;
 mod metrics;
 mod object;
+mod operation;
 mod pages;
 mod ping;
 mod props;

@@ -1,0 +1,42 @@
+//! The names of map fields: `NAME_KIND`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
+use super::Dialect;
+use super::error::{Fault, OperationError};
+use crate::domain::cell::{FieldKind, FieldName};
+use crate::erlang::print;
+
+const SUFFIXES: [(FieldKind, &[u8]); 5] = [
+    (FieldKind::Counter, b"_counter"),
+    (FieldKind::Set, b"_set"),
+    (FieldKind::Register, b"_register"),
+    (FieldKind::Flag, b"_flag"),
+    (FieldKind::Map, b"_map"),
+];
+
+const BASE64_PREFIX: &[u8] = b"base64:";
+
+fn needs_base64(name: &[u8]) -> bool {
+    name.starts_with(BASE64_PREFIX) || std::str::from_utf8(name).is_err()
+}
+
+/// Only the last suffix counts, so a register may be called `my_set`. Only names that [`text`] encodes are decoded. All
+/// others stand for themselves, as in Riak.
+pub(crate) fn parse(text: &[u8], dialect: Dialect) -> Result<FieldName, OperationError> {
+    let found = SUFFIXES.iter().find_map(|&(kind, suffix)| Some((text.strip_suffix(suffix)?, kind)));
+    let (name, kind) = found.ok_or_else(|| Fault::FieldName(print::text(text)))?;
+    let encoded = name.strip_prefix(BASE64_PREFIX).filter(|_| dialect == Dialect::Extended);
+    let decoded = encoded.and_then(|encoded| BASE64.decode(encoded).ok()).filter(|name| needs_base64(name));
+    Ok(FieldName { name: decoded.unwrap_or_else(|| name.to_vec()).into(), kind })
+}
+
+pub(super) fn text(field: &FieldName, dialect: Dialect) -> Vec<u8> {
+    let suffix = SUFFIXES.iter().find(|(kind, _)| *kind == field.kind).map_or(&[][..], |(_, suffix)| suffix);
+    if dialect == Dialect::Extended && needs_base64(&field.name) {
+        [BASE64_PREFIX, BASE64.encode(&field.name).as_bytes(), suffix].concat()
+    } else {
+        [&field.name, suffix].concat()
+    }
+}
