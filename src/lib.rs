@@ -23,6 +23,7 @@
 //! Then come the rooms that start the server, control it, or send requests to it:
 //!
 //! - [`server`]: starts and stops all rooms
+//! - `admin`: carries out what administrators ask for
 //! - [`control`]: serves the control socket for the commands of administrators
 //! - [`client`]: sends requests of Riak's protocol
 //! - [`cli`]: has a file for each command
@@ -35,6 +36,7 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 
+mod admin;
 pub mod cli;
 pub mod client;
 mod compat;

@@ -1,10 +1,11 @@
 //! Job: serve the control socket, a Unix socket in the data directory. `ombak` commands use it for bucket types, users,
 //! the server's status, Atomix maps and parts of objects. A request is one line of JSON, and so is its reply.
-//! Knows: the requests of administrators ([`ControlRequest`]), and the engine, which carries them out.
+//! Knows: the requests of administrators ([`ControlRequest`]), and `admin`, which carries them out.
 //! Must not know: the protocols of clients, sessions, stores.
 #![deny(clippy::indexing_slicing)]
 
-mod admin;
+mod answer;
+mod bucket_types;
 mod client;
 mod compact;
 mod error;
@@ -13,23 +14,23 @@ mod security;
 mod server;
 mod socket;
 
-pub use self::admin::{Admin, MapAdmin, StandbyFeeder};
 pub use self::client::{Replies, request, request_stream};
 pub(crate) use self::compact::{CompactReply, request_compaction};
 pub use self::error::ControlError;
-pub use self::message::bucket_type::{BucketTypeEntry, BucketTypeState};
-pub use self::message::inspection::{
-    Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,
-    Question,
-};
-pub use self::message::map::{
-    MapChange, MapPlace, MapValue, StandbyLogin, StandbyPhase, StandbyProgress, StandbyRequest,
-};
 pub use self::message::security::SecurityWords;
-pub use self::message::wire_bytes::WireBytes;
 pub use self::message::{ControlReply, ControlRequest};
 pub use self::security::administer_all;
 pub use self::server::ControlServer;
+pub use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
+pub use crate::admin::types::inspection::{
+    Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,
+    Question,
+};
+pub use crate::admin::types::map::{
+    MapChange, MapPlace, MapValue, StandbyLogin, StandbyPhase, StandbyProgress, StandbyRequest,
+};
+pub use crate::admin::types::wire_bytes::WireBytes;
+pub use crate::admin::{Admin, MapAdmin, StandbyFeeder};
 pub use crate::domain::cell::FieldKind as InspectedKind;
 pub use crate::riak::PropsProblem;
 

@@ -13,13 +13,14 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::admin::Admin;
+use super::answer::answer;
 use super::compact;
 use super::error::ControlError;
-use super::message::map::StandbyRequest;
 use super::message::{ControlReply, ControlRequest, decode, encode};
 use super::security::{Printed, administer};
 use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_request};
+use crate::admin::Admin;
+use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 use crate::engine::atomix::MapError;
 
@@ -126,7 +127,7 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
                     }
                     continue;
                 }
-                Ok(request) => match while_there(&mut reader, admin.answer(request)).await {
+                Ok(request) => match while_there(&mut reader, answer(admin, request)).await {
                     Some(reply) => (reply, false),
                     None => return Ok(()),
                 },
@@ -190,7 +191,11 @@ async fn feed(
     shutdown: &CancellationToken,
 ) -> io::Result<()> {
     let (progress, mut told) = watch::channel(None);
-    let feeding = admin.feed(standby, Box::new(move |now| drop(progress.send_replace(Some(now)))));
+    let standbys = match admin.maps() {
+        Ok(maps) => &maps.standbys,
+        Err(error) => return write_reply(writer, &ControlReply::failed(error)).await,
+    };
+    let feeding = standbys.feed(standby, Box::new(move |now| drop(progress.send_replace(Some(now)))));
     tokio::pin!(feeding);
     loop {
         let reply = tokio::select! {
@@ -218,11 +223,11 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
+    use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
+    use crate::admin::types::map::StandbyProgress;
+    use crate::admin::{MapAdmin, StandbyFeeder};
     use crate::config::Config;
-    use crate::control::admin::{MapAdmin, StandbyFeeder};
     use crate::control::message::LINE_SIZE_BYTES_MAX;
-    use crate::control::message::bucket_type::{BucketTypeEntry, BucketTypeState};
-    use crate::control::message::map::StandbyProgress;
     use crate::control::socket::read_reply;
     use crate::control::{request, request_stream};
     use crate::domain::dot::ActorId;

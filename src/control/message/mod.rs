@@ -1,17 +1,13 @@
 //! The requests and replies of the control socket, and their encoding.
 
-pub(super) mod bucket_type;
-pub(super) mod inspection;
-pub(super) mod map;
 pub(super) mod security;
-pub(super) mod wire_bytes;
 
 use serde::{Deserialize, Serialize};
 
-use self::bucket_type::{BucketTypeEntry, BucketTypeState};
-use self::inspection::{Inspected, Inspection};
-use self::map::{MapChange, MapPlace, MapValue, StandbyProgress, StandbyRequest};
 use self::security::SecurityWords;
+use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
+use crate::admin::types::inspection::{Inspected, Inspection};
+use crate::admin::types::map::{MapChange, MapPlace, MapValue, StandbyProgress, StandbyRequest};
 use crate::riak::PropsProblem;
 
 /// The longest request, in bytes, not counting the value of a map. A peer that sends more does not use this protocol.
@@ -266,9 +262,10 @@ pub(super) fn decode<T: for<'de> Deserialize<'de>>(line: &[u8]) -> Result<T, Str
 mod tests {
     use bytes::Bytes;
 
-    use super::inspection::{InspectedField, InspectedKind, Question};
-    use super::wire_bytes::WireBytes;
     use super::*;
+    use crate::admin::types::inspection::{InspectedField, Question};
+    use crate::admin::types::wire_bytes::WireBytes;
+    use crate::control::InspectedKind;
 
     #[test]
     fn a_request_is_one_line_of_json() {

@@ -1,16 +1,17 @@
 //! Reads parts of objects for `ombak inspect`.
 
-use crate::control::message::inspection::{
+use super::types::inspection::{
     Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,
     Question,
 };
-use crate::control::message::wire_bytes::WireBytes;
+use super::types::wire_bytes::WireBytes;
+use super::{Admin, AdminError};
 use crate::domain::cell::{FieldName, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{CausalState, Engine, InspectError, MemberRange};
+use crate::engine::{CausalState, MemberRange};
 use crate::receipt::Receipt;
 
 /// The largest number of bytes of names and values in a reply. A line has room for them in base64, with the JSON around
@@ -19,46 +20,38 @@ const REPLY_SIZE_BYTES_MAX: usize = 512 * 1024;
 /// The overhead of each part of a value in the reply.
 const PART_SIZE_BYTES: usize = 64;
 
-/// Answers one question. A missing object or field is not an error.
-pub(super) async fn inspect(
-    engine: &Engine,
-    inspection: Inspection,
-    receipt: &mut Receipt,
-) -> Result<Inspected, InspectError> {
-    match ask(engine, inspection, receipt).await {
-        Err(error @ (InspectError::NotFound | InspectError::NoSuchField)) => {
-            Ok(Inspected::NotFound { reason: error.to_string() })
-        }
-        answer => answer,
+impl Admin {
+    /// Answers one question. A missing object or field is an error.
+    pub(crate) async fn inspect(&self, inspection: Inspection, receipt: &mut Receipt) -> Result<Inspected, AdminError> {
+        let engine = &self.engine;
+        let Inspection { bucket_type, bucket, key, path, question } = inspection;
+        let bucket = BucketName { bucket_type: bucket_type.0, bucket: bucket.0 };
+        let name = ObjectName { bucket, key: key.0 };
+        let field = |field: InspectedField| FieldName { name: field.name.0, kind: field.kind };
+        let path = Path::from(path.into_iter().map(field).collect::<Vec<_>>());
+        Ok(match question {
+            Question::Value => {
+                let mut parts = Parts::default();
+                let kind = engine.value_at(&name, &path, &mut parts, receipt).await?;
+                Inspected::Value { is_map: kind.is_map(), parts: parts.parts }
+            }
+            Question::IsMember(member) => {
+                Inspected::IsMember(engine.is_member(&name, &path, &member.0, receipt).await?)
+            }
+            Question::Count => Inspected::Count(engine.count(&name, &path, receipt).await?),
+            Question::Members { from, limit } => {
+                let range = MemberRange {
+                    from: from.map(|member| member.0),
+                    count_max: limit.min(MEMBERS_MAX) as usize,
+                    size_bytes_max: REPLY_SIZE_BYTES_MAX,
+                };
+                let found = engine.members(&name, &path, range, receipt).await?;
+                let members = found.members.into_iter().map(WireBytes).collect();
+                Inspected::Members { members, next: found.next.map(WireBytes) }
+            }
+            Question::State => Inspected::State(engine.causal_state(&name, receipt).await?.into()),
+        })
     }
-}
-
-async fn ask(engine: &Engine, inspection: Inspection, receipt: &mut Receipt) -> Result<Inspected, InspectError> {
-    let Inspection { bucket_type, bucket, key, path, question } = inspection;
-    let bucket = BucketName { bucket_type: bucket_type.0, bucket: bucket.0 };
-    let name = ObjectName { bucket, key: key.0 };
-    let field = |field: InspectedField| FieldName { name: field.name.0, kind: field.kind };
-    let path = Path::from(path.into_iter().map(field).collect::<Vec<_>>());
-    Ok(match question {
-        Question::Value => {
-            let mut parts = Parts::default();
-            let kind = engine.value_at(&name, &path, &mut parts, receipt).await?;
-            Inspected::Value { is_map: kind.is_map(), parts: parts.parts }
-        }
-        Question::IsMember(member) => Inspected::IsMember(engine.is_member(&name, &path, &member.0, receipt).await?),
-        Question::Count => Inspected::Count(engine.count(&name, &path, receipt).await?),
-        Question::Members { from, limit } => {
-            let range = MemberRange {
-                from: from.map(|member| member.0),
-                count_max: limit.min(MEMBERS_MAX) as usize,
-                size_bytes_max: REPLY_SIZE_BYTES_MAX,
-            };
-            let found = engine.members(&name, &path, range, receipt).await?;
-            let members = found.members.into_iter().map(WireBytes).collect();
-            Inspected::Members { members, next: found.next.map(WireBytes) }
-        }
-        Question::State => Inspected::State(engine.causal_state(&name, receipt).await?.into()),
-    })
 }
 
 /// Collects the parts of a value, until the reply is full.

@@ -1,0 +1,148 @@
+//! Words the answers about bucket types. The texts are those of Riak's own command.
+
+use super::message::ControlReply;
+use crate::admin::types::bucket_type::BucketTypeState;
+use crate::admin::{Admin, AdminError};
+use crate::domain::key::DEFAULT_TYPE;
+use crate::domain::props::{BucketProps, Property, PropertyError, PropsError, Reason};
+use crate::engine::{CreateError, TypeError};
+use crate::erlang::print;
+
+const UNDEFINED: ControlReply = ControlReply::BucketTypeStatus { state: BucketTypeState::Undefined, props: Vec::new() };
+
+/// The state and properties of a type, `default` included.
+pub(super) fn status(admin: &Admin, name: &str) -> ControlReply {
+    let Some(found) = admin.engine.buckets().find_type(name.as_bytes()) else { return UNDEFINED };
+    let state = if found.active { BucketTypeState::Active } else { BucketTypeState::Ready };
+    let mut props = printed(&found.props);
+    // Riak does not show these properties for the default type.
+    if name.as_bytes() != DEFAULT_TYPE {
+        props.push(("active".into(), found.active.to_string()));
+        props.push(("claimant".into(), print::atom(&admin.node_name)));
+    }
+    props.sort();
+    ControlReply::BucketTypeStatus { state, props }
+}
+
+pub(super) async fn create(admin: &Admin, name: &str, props: Option<&str>) -> ControlReply {
+    let created = ControlReply::BucketTypeCreated { none_active: none_active(admin) };
+    admin.create_type(name, props).await.map_or_else(|error| refusal(name, error), |()| created)
+}
+
+pub(super) async fn update(admin: &Admin, name: &str, props: &str) -> ControlReply {
+    admin.update_type(name, props).await.map_or_else(|error| refusal(name, error), |()| ControlReply::BucketTypeUpdated)
+}
+
+pub(super) async fn activate(admin: &Admin, name: &str) -> ControlReply {
+    let none_active = none_active(admin);
+    match admin.activate_type(name).await {
+        Ok(()) => ControlReply::BucketTypeActivated { none_active },
+        Err(AdminError::Type(TypeError::Undefined)) => UNDEFINED,
+        Err(error) => ControlReply::failed(error),
+    }
+}
+
+/// Whether no type was active before this command. Riak then prints a warning.
+fn none_active(admin: &Admin) -> bool {
+    !admin.bucket_types().iter().any(|entry| entry.active)
+}
+
+fn refusal(name: &str, error: AdminError) -> ControlReply {
+    let reason = match error {
+        AdminError::MalformedProps(problem) => return ControlReply::BucketTypeBadProps { problem },
+        AdminError::Create(CreateError::Props(error)) | AdminError::Type(TypeError::Props(error)) => {
+            return ControlReply::BucketTypeRefused { reasons: reasons(&error) };
+        }
+        AdminError::Create(CreateError::Reserved) if name == "any" => "The name 'any' may not be used for bucket types",
+        AdminError::Create(CreateError::Reserved) => "default_type",
+        AdminError::Create(CreateError::AlreadyActive) => "already_active",
+        AdminError::Type(TypeError::Undefined | TypeError::NotActive) => "not_active",
+        AdminError::Type(TypeError::Default) => "no_default_update",
+        error => return ControlReply::failed(error),
+    };
+    ControlReply::BucketTypeRefused { reasons: vec![reason.to_owned()] }
+}
+
+fn reasons(error: &PropsError) -> Vec<String> {
+    let reason = |error: &PropertyError| match &error.reason {
+        Reason::Atom("not_integer") => format!("{} must be an integer", error.property),
+        Reason::Atom("not_boolean") => format!("{} should be \"true\" or \"false\"", error.property),
+        Reason::Atom("not_valid_quorum") => format!("{} must be an integer or (one|quorum|all)", error.property),
+        Reason::Atom(other) => format!("{}: {other}", error.property),
+        Reason::Text(text) => text.clone(),
+    };
+    error.0.iter().map(reason).collect()
+}
+
+/// The properties, sorted by name and printed as Erlang terms.
+fn printed(props: &BucketProps) -> Vec<(String, String)> {
+    let printed =
+        |property: Property| (print::atom(property.name().as_bytes()), print::term(&property.to_term(), usize::MAX));
+    props.properties().into_iter().map(printed).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::bucket_types::change_of;
+
+    /// Creates a type with these properties. Returns the properties that it shows, or the reasons why it was refused.
+    fn created(props: &str) -> Result<Vec<(String, String)>, Vec<String>> {
+        let change = change_of(&format!(r#"{{"props":{{{props}}}}}"#)).unwrap();
+        BucketProps::created(3, change).map(|props| printed(&props)).map_err(|error| reasons(&error))
+    }
+
+    #[track_caller]
+    fn shows(props: &str, name: &str, value: &str) {
+        let shown = created(props).unwrap();
+        assert_eq!(shown.iter().find(|(shown, _)| shown == name).map(|(_, value)| &value[..]), Some(value));
+    }
+
+    #[test]
+    fn values_are_taken_as_riaks_administrators_write_them() {
+        shows(r#""allow_mult": "false""#, "allow_mult", "false");
+        shows(r#""w": "quorum""#, "w", "quorum");
+        shows(r#""w": 2"#, "w", "2");
+        shows(r#""datatype": "map""#, "datatype", "map");
+        shows(r#""precommit": [{"name": "f"}]"#, "precommit", r#"[{struct,[{<<"name">>,<<"f">>}]}]"#);
+        shows(r#""node_confirms": 1"#, "node_confirms", "1");
+        shows(r#""sync_on_write": "one""#, "sync_on_write", "one");
+        shows(r#""stat_tracked": "True""#, "stat_tracked", "true");
+        shows(r#""#, "sync_on_write", "backend");
+    }
+
+    #[test]
+    fn unknown_properties_are_shown_as_riak_reads_json() {
+        for (value, shown) in [
+            (r#""green""#, r#"<<"green">>"#),
+            ("-5", "-5"),
+            ("1.5", "1.5"),
+            ("null", "null"),
+            (r#"[true, {"b": [], "a": {}}]"#, r#"[true,{struct,[{<<"b">>,[]},{<<"a">>,{struct,[]}}]}]"#),
+        ] {
+            shows(&format!(r#""colour": {value}"#), "colour", shown);
+        }
+        shows(r#""A b": 1"#, "'A b'", "1");
+    }
+
+    #[test]
+    fn refusals_are_riaks_texts() {
+        for (props, reason) in [
+            (r#""n_val": "x""#, "n_val must be an integer"),
+            (r#""allow_mult": 1"#, "allow_mult should be \"true\" or \"false\""),
+            (r#""w": "some""#, "w must be an integer or (one|quorum|all)"),
+            (r#""node_confirms": -1"#, "node_confirms must be an integer or (one|quorum|all)"),
+            (r#""sync_on_write": "x""#, "sync_on_write: not_valid_sync_param"),
+            (r#""active": true"#, "Cannot modify active property"),
+            (r#""datatype": 5"#, "5 not supported for bucket datatype property"),
+            (r#""consistent": "x""#, "<<\"x\">> is not a valid value for consistent. Use \"true\" or \"false\""),
+        ] {
+            assert_eq!(created(props), Err(vec![reason.to_owned()]));
+        }
+        let reasons = created(r#""datatype": "hll", "hll_precision": "x""#).unwrap_err();
+        assert!(reasons[0].starts_with("<<\"x\">> not supported for Hyperloglog precision"), "{reasons:?}");
+        let reasons = created(r#""n_val": "x", "w": 0, "r": "some""#).unwrap_err();
+        assert_eq!(reasons.len(), 3);
+        assert!(reasons[0].starts_with("w ") && reasons[2].starts_with("n_val "), "{reasons:?}");
+    }
+}
