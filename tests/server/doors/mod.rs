@@ -2,6 +2,8 @@
 //! through one, the other shows, with the same contexts, vclocks and continuations. gRPC is not here, because its maps
 //! are different objects.
 
+mod data_types;
+
 use std::io::{Read, Write};
 
 use base64::Engine as _;
