@@ -2,6 +2,7 @@
 //! lines of rooms, and documents that repeat parts of the code.
 
 mod circles;
+mod commands;
 mod documents;
 mod released_paths;
 mod source;
