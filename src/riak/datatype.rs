@@ -17,7 +17,7 @@ pub(crate) fn bucket(engine: &Engine, name: &BucketName) -> Result<DataTypeBucke
 
 /// The context for a client. It gets one if the data type has removes, unless it says not to `include` it.
 pub(crate) fn context(name: &ObjectName, of: DataType, seen: &CausalContext, include: Option<bool>) -> Option<Bytes> {
-    (of.has_context() && include != Some(false)).then(|| seen.encode(ObjectIdentity::of(name)))
+    (of.has_context() && include.unwrap_or(true)).then(|| seen.encode(ObjectIdentity::of(name)))
 }
 
 /// Reads a counter of the default type. `None` if there is no object.
