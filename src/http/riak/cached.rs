@@ -7,23 +7,11 @@ use std::time::{Duration, Instant};
 const NEW: Duration = Duration::from_secs(1);
 
 /// The last value. Clones share it.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::http) struct Cached<T>(Arc<Mutex<Made<T>>>);
 
 /// A value with its creation time. `None` if there has been none yet.
 type Made<T> = Option<(Instant, Arc<T>)>;
-
-impl<T> Clone for Cached<T> {
-    fn clone(&self) -> Self {
-        Self(self.0.clone())
-    }
-}
-
-impl<T> Default for Cached<T> {
-    fn default() -> Self {
-        Self(Arc::default())
-    }
-}
 
 impl<T> Cached<T> {
     /// The last value. If it is old, `make` makes a new one, and other callers wait for it.
