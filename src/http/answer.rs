@@ -57,7 +57,7 @@ pub(super) async fn answer<A: Api>(
             });
             counted(trace.span(), began.take(), caught("an HTTP request", answering)).await
         };
-        held.drop_body();
+        held.drop_body(&head);
         let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
         let outcome = Outcome::of(answered.is_ok());
         let mut response = answered.unwrap_or_else(|error| {

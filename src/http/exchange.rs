@@ -43,7 +43,10 @@ impl Held {
     }
 
     /// Frees the body and its part of the budget, once the answer is made.
-    pub(super) fn drop_body(&mut self) {
+    pub(super) fn drop_body(&mut self, head: &Head) {
+        // A client that waits to be asked for its body may send it or not. Its next request could be taken for it.
+        self.closes |=
+            self.body.as_ref().is_some_and(|body| !body.is_end_stream() && head.headers.contains_key("expect"));
         (self.body, self.share) = (None, Share::default());
     }
 }

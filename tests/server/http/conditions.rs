@@ -3,7 +3,7 @@
 use std::sync::Barrier;
 use std::time::Duration;
 
-use crate::http::{TEXT, ask, expect_status};
+use crate::http::{TEXT, ask, exchange, expect_status};
 use crate::support::Server;
 
 const WRITERS: usize = 8;
@@ -136,4 +136,13 @@ fn a_condition_that_is_stale_or_unreadable_writes_nothing() {
     }
     assert_eq!(condition(&server, path, "If-Match", "ETag"), before);
     expect_status(409, &ask(&server, "PUT /buckets/b/keys/missing", &[TEXT, &stale], "v"));
+}
+
+#[test]
+fn a_loser_that_waits_to_send_its_body_is_told_that_the_connection_ends() {
+    let headers = "Host: x\r\nIf-Match: *\r\nExpect: 100-continue\r\nContent-Length: 5";
+    let request = format!("PUT /buckets/b/keys/k HTTP/1.1\r\n{TEXT}\r\n{headers}\r\n\r\n");
+    let answer = exchange(&Server::start(), request.as_bytes());
+    expect_status(412, &answer);
+    assert_eq!(header(&answer, "Connection"), "close");
 }
