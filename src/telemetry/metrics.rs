@@ -145,7 +145,7 @@ metrics! {
     // Maps and standbys
     MAP_PARTITIONS: Gauge, "ombak_map_partitions", [], "partitions of the Atomix maps";
     MAP_CHANGES: Counter, "ombak_map_changes_total", [], "changes of the Atomix maps since the data directory was made";
-    MAP_STREAMS: Gauge, "ombak_map_streams", [], "open streams to gRPC clients, for events of maps and for the state of the cluster";
+    MAP_STREAMS: Gauge, "ombak_map_streams", [], "open streams to gRPC clients, for backups and for the state of partitions and cluster";
     STANDBY_CONNECTED: Gauge, "ombak_standby_connected", ["standby"], "1 while changes are sent to the standby, else 0";
     STANDBY_BEHIND: Gauge, "ombak_standby_changes_behind", ["standby"], "changes of maps that the standby has not acknowledged yet";
     STANDBY_ACKNOWLEDGED: Counter, "ombak_standby_acknowledged_total", ["standby"], "map entries that the standby has acknowledged since the command began to feed it";
