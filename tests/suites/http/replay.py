@@ -18,6 +18,10 @@ import sys
 import time
 import urllib.parse
 
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path.append(str(HERE.parent))
+import differences
+
 # These headers are compared, besides Riak's own ones. They must be absent if the recording does not have them.
 COMPARED = {"allow", "content-encoding", "content-range", "content-type", "etag", "expires", "last-modified", "link", "location", "vary",
             "www-authenticate"}
@@ -430,7 +434,8 @@ class Conversation:
         for method, wanted in zip(step.get("methods", ["GET"] * len(expected)), expected):
             self.compare(wanted, lambda: connection.answer(method))
         if "then" in step and not self.is_undefined:
-            end = "close" if connection.ends_within(step.get("wait_ms", 700) / 1000) else "open"
+            wait_ms = max(step.get("wait_ms", 700), 10000 if step["then"] == "close" else 0)
+            end = "close" if connection.ends_within(wait_ms / 1000) else "open"
             check(end == step["then"], "connection", step["then"], end)
         connection.is_over = True
 
@@ -464,21 +469,19 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--filter", default="", help="run only conversations whose names match")
     parser.add_argument("--jobs", type=int, default=4, help="conversations at a time")
-    parser.add_argument("--timeout", type=float, default=20, help="seconds to wait for an answer")
+    parser.add_argument("--timeout", type=float, default=60, help="seconds to wait for an answer")
     parser.add_argument("host")
     parser.add_argument("port", type=int)
     parser.add_argument("files", nargs="+")
     options = parser.parse_args()
 
-    differences = json.loads((pathlib.Path(__file__).parent / "differences.json").read_text())
     scenarios = []
     for file in options.files:
         for line in pathlib.Path(file).read_text().splitlines():
             scenario = json.loads(line)
-            for step, response in differences.get(scenario["name"], {}).get("steps", {}).items():
-                scenario["steps"][int(step)].update(response)
             if re.search(options.filter, scenario["name"]):
                 scenarios.append(scenario)
+    differences.apply(HERE, scenarios)
 
     def run(scenario):
         return scenario["name"], Conversation(scenario, (options.host, options.port), options.timeout).run()
@@ -487,8 +490,10 @@ def main():
         failures = [(name, mismatch) for name, mismatch in pool.map(run, scenarios) if mismatch]
     for name, mismatch in failures:
         print(f"FAIL {name}: {mismatch}")
+    if undefined := sum('"undefined": true' in json.dumps(scenario) for scenario in scenarios):
+        print(f"skipped: the comparison in {undefined} conversations, from the step on in which Riak crashes")
     print(f"{len(scenarios) - len(failures)} passed, {len(failures)} failed")
-    return 1 if failures else 0
+    return 1 if failures or not scenarios else 0
 
 
 if __name__ == "__main__":

@@ -3,17 +3,16 @@
 # server. The script prints 'FILE: N passed, N failed', and writes failed scenarios to $LOGS/FILE.log.
 #   OMBAK   the program (default: target/release/ombak)
 #   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
-#   LOGS    the directory of the logs (default: target/transcripts)
+#   LOGS    the directory of the logs (default: target/transcripts/STORE)
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../../.." && pwd)
-LOGS=${LOGS:-$root/target/transcripts}
+LOGS=${LOGS:-$root/target/transcripts/${OMBAK_STORE:-embedded}}
 # shellcheck source=../../support/server.sh
 . "$root/tests/support/server.sh"
 need_program
 
-# In the file misc_undefined, Riak itself crashes or hangs, so it is left out.
-files=${*:-framing kv bucket datatype_counter datatype_set datatype_map datatype_other index mapreduce misc}
+files=${*:-$(basename -s .jsonl "$here"/*.jsonl)}
 
 # shellcheck source=../../support/venv.sh
 . "$root/tests/support/venv.sh"
@@ -32,7 +31,7 @@ for file in $files; do
     counts=$(sed -nE 's/^([0-9]+ passed, [0-9]+ failed).*/\1/p' "$log" | tail -1)
     echo "$file: ${counts:-did not run}"
     [ -n "$counts" ] || tail -5 "$log" >&2
-    sed -nE 's/^FAIL ([^:]+):.*/    failed: \1/p' "$log"
+    sed -nE '/^(FAIL| )/p' "$log"
     stop_server || status=1
     expect_no_warnings "$work/$file" || status=1
 done
