@@ -7,6 +7,7 @@
 #   -n  rounds (default 5)      -s  seconds for each in a round (default 5)      OMBAK  the program (default: target/release/ombak)
 # The script installs wrk and nginx if they are missing.
 set -euo pipefail
+shopt -s inherit_errexit
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 rounds=5 seconds=5
 while getopts n:s: option; do
@@ -78,7 +79,7 @@ measure() { # door operation
     before=$(ticks)
     if [ "$1" = http ]; then
         wrk -t 2 -c 64 -d "${seconds}s" -s "$work/$2.lua" "http://127.0.0.1:$HTTP_PORT" >"$work/wrk"
-        ! grep 'Non-2xx' "$work/wrk" >&2
+        if grep 'Non-2xx' "$work/wrk" >&2; then return 1; fi
         requests=$(sed -nE 's/^ *([0-9]+) requests in.*/\1/p' "$work/wrk")
     else
         "$OMBAK" bench "$2" --host "127.0.0.1:$PORT" --connections 64 --keys 1000 --filled --warm-up-ms 0 --seconds "$seconds" --json >"$work/bench"
@@ -95,7 +96,9 @@ measure pbc put >/dev/null
 seconds=$seconds_of_load
 for operation in get put; do
     for _ in $(seq "$rounds"); do
-        echo "$(measure pbc $operation) $(measure http $operation)" >>"$work/$operation"
+        pbc=$(measure pbc $operation)
+        http=$(measure http $operation)
+        echo "$pbc $http" >>"$work/$operation"
     done
     printf '%s: %.1f us of CPU a request, over HTTP %.1f, which is %.2f times as much; %.0f requests a second, over HTTP %.0f (%.2f)\n' \
         "$operation" "$(awk '{ print $1 }' "$work/$operation" | median)" "$(awk '{ print $3 }' "$work/$operation" | median)" \
@@ -120,14 +123,17 @@ head -c 1024 /dev/zero | curl -sf -X PUT -H 'Content-Type: application/octet-str
 start_nginx
 rate() { # URL
     wrk -t 2 -c 64 -d "${seconds}s" -s "$work/secure.lua" "$1" | tee "$work/wrk" | sed -nE 's/^Requests\/sec: *([0-9.]+)/\1/p'
-    ! grep 'Non-2xx' "$work/wrk" >&2
+    if grep 'Non-2xx' "$work/wrk" >&2; then return 1; fi
 }
 for _ in $(seq "$rounds"); do
     security disable
     plain=$(rate "http://127.0.0.1:$HTTP_PORT/buckets/web/keys/k")
     security enable
-    echo "$plain $(rate "https://127.0.0.1:$HTTPS_PORT/buckets/web/keys/k")" >>"$work/secure-rates"
-    echo "$(rate "http://127.0.0.1:$nginx_port/k") $(rate "https://127.0.0.1:$((nginx_port + 1))/k")" >>"$work/nginx-rates"
+    secure=$(rate "https://127.0.0.1:$HTTPS_PORT/buckets/web/keys/k")
+    echo "$plain $secure" >>"$work/secure-rates"
+    plain=$(rate "http://127.0.0.1:$nginx_port/k")
+    secure=$(rate "https://127.0.0.1:$((nginx_port + 1))/k")
+    echo "$plain $secure" >>"$work/nginx-rates"
 done
 printf 'HTTPS with a password: %.2f times as many requests a second; nginx over HTTPS: %.2f\n' \
     "$(awk '{ print $2 / $1 }' "$work/secure-rates" | median)" "$(awk '{ print $2 / $1 }' "$work/nginx-rates" | median)"
