@@ -8,6 +8,7 @@ rounds=${1:-5} seconds=${2:-3}
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
+need_tools openssl ss
 
 work=$(mktemp -d)
 openssl_pid=
@@ -19,7 +20,10 @@ start_server "$work/server"
 
 openssl s_server -accept 0 -cert cert.pem -key key.pem -no_ticket -num_tickets 0 -no_cache -quiet >/dev/null 2>&1 < <(sleep infinity) &
 openssl_pid=$!
-until openssl_port=$(ss -ltnp | sed -n "s/.*:\([0-9]*\) .*pid=$openssl_pid,.*/\1/p" | head -1) && [ -n "$openssl_port" ]; do sleep 0.05; done
+until openssl_port=$(ss -ltnp | sed -n "s/.*:\([0-9]*\) .*pid=$openssl_pid,.*/\1/p" | head -1) && [ -n "$openssl_port" ]; do
+    kill -0 "$openssl_pid"
+    sleep 0.05
+done
 
 ticks() { awk '{ print $14 + $15 }' "/proc/$1/stat"; }
 # Prints the CPU time of the server for a handshake, in microseconds.

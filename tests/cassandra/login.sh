@@ -29,7 +29,7 @@ result "a server with a password and a certificate" $status
 # Starts a server with one wrong setting. It must print TEXT and exit.
 refused() { # NAME TEXT VARIABLE=VALUE...
     local name=$1 text=$2; shift 2
-    if env "$@" "$OMBAK" --data-dir "$work/wrong" serve --pbc 127.0.0.1:0 >"$work/out" 2>&1; then
+    if timeout 120 env "$@" "$OMBAK" --data-dir "$work/wrong" serve --pbc 127.0.0.1:0 >"$work/out" 2>&1; then
         result "$name" 1
     elif grep -q "$text" "$work/out"; then
         result "$name" 0

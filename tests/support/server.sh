@@ -1,6 +1,7 @@
 # For scripts that need a server of their own (sourced by bash). OMBAK is the program.
 #   need_program                        sets OMBAK to the release build if it is not set; ends the script if the program is missing
-#   need_prometheus                     installs Debian's package `prometheus`, which has `promtool`, if it is missing
+#   need_tools COMMAND...               ends the script if one of the commands is missing
+#   wait_for_line PID FILE PATTERN      waits until FILE has such a line; fails if the process ends first, or after ten minutes
 #   start_server DIR [flags of serve]   starts a server on DIR/data and free ports, with its log in DIR/log. PBC_PORT can set a port.
 #                                       It sets SERVER_PID, PORT, HTTP_PORT, HTTPS_PORT and GRPC_PORT.
 #   stop_server                         sends SIGTERM, and waits; fails if the exit status is not 0
@@ -15,13 +16,23 @@ need_program() {
     [ -x "$OMBAK" ] || { echo "no program $OMBAK: build it, or set OMBAK" >&2; exit 2; }
 }
 
-need_prometheus() {
-    command -v promtool >/dev/null && return
-    local sudo=
-    [ "$(id -u)" = 0 ] || sudo=sudo
-    $sudo apt-get update
-    # The package has a service. With this run level it does not start.
-    $sudo env RUNLEVEL=1 apt-get install -y --no-install-recommends prometheus
+need_tools() {
+    local tool
+    for tool; do
+        command -v "$tool" >/dev/null || { echo "no program $tool: install it" >&2; exit 2; }
+    done
+}
+
+wait_for_line() {
+    local deadline=$((SECONDS + 600))
+    until grep -qs "$3" "$2"; do
+        if ! kill -0 "$1" 2>/dev/null || [ "$SECONDS" -ge "$deadline" ]; then
+            echo "process $1 wrote no line like '$3', but:" >&2
+            cat "$2" >&2
+            return 1
+        fi
+        sleep 0.05
+    done
 }
 
 start_server() {
@@ -40,10 +51,7 @@ start_server() {
         "$OMBAK" --data-dir "$dir/data" serve --pbc "127.0.0.1:${PBC_PORT:-0}" "$@" >"$dir/out" 2>>"$dir/log" &
     SERVER_PID=$!
     # The server prints this line last, when all its listeners are ready.
-    until grep -q '^data in ' "$dir/out"; do
-        kill -0 "$SERVER_PID" 2>/dev/null || { echo "the server did not start:" >&2; cat "$dir/log" >&2; return 1; }
-        sleep 0.05
-    done
+    wait_for_line "$SERVER_PID" "$dir/out" '^data in ' || { echo "the server did not start:" >&2; cat "$dir/log" >&2; kill_server; return 1; }
     PORT=$(sed -n 's/.* serves Riak clients on .*:\([0-9]*\)$/\1/p' "$dir/out")
     HTTP_PORT=$(sed -n "s/.* serves Riak's HTTP API on .*:\([0-9]*\)$/\1/p" "$dir/out")
     HTTPS_PORT=$(sed -n "s/.* serves Riak's HTTP API over TLS on .*:\([0-9]*\)$/\1/p" "$dir/out")
@@ -66,6 +74,7 @@ kill_server() {
 
 # Prints what the server on DIR logged as a warning or an error, and fails if there is any.
 expect_no_warnings() { # DIR
+    [ -f "$1/log" ] || { echo "no log in $1" >&2; return 1; }
     if grep -E '^[^ ]+ +(WARN|ERROR) ' "$1/log" | grep -v ' ombak::store::cassandra::setup: '; then
         echo "the server warned (above)" >&2
         return 1

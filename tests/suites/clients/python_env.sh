@@ -13,7 +13,9 @@ fi
 v=$("$py" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
 env=$base/py$v
 mkdir -p "$base"
-if ! "$env/bin/python" -c 'import riak' >/dev/null 2>&1; then
+exec 9>"$base/python.lock"
+flock 9 || return 2
+if ! "$env/bin/python" -c 'import riak, pytz' >/dev/null 2>&1; then
     rm -rf "$env"
     if [ "$v" = 2.7 ]; then
         # This is the last version of virtualenv that supports Python 2.7. Its pip can also install old build
@@ -25,4 +27,5 @@ if ! "$env/bin/python" -c 'import riak' >/dev/null 2>&1; then
     fi
     "$env/bin/python" -m pip install -q riak==2.7.0 pytz >>"$base/install.log" 2>&1 || { cat "$base/install.log" >&2; return 2; }
 fi
+exec 9>&-
 CLIENT_PYTHON=$env/bin/python

@@ -180,6 +180,9 @@ def main():
         r.addSkip(t, why)
     failed = len(r.failures) + len(r.errors)
     print('python %d.%d, riak 2.7.0, %.0f s' % (sys.version_info[0], sys.version_info[1], time.time() - started))
+    reasons = ['%s (%s)' % (short(t).split('.')[0], why) for t, why in r.skipped]
+    for reason in sorted(set(reasons)):
+        print('skipped: %d of %s' % (reasons.count(reason), reason))
     print('%d passed, %d failed, %d skipped' % (r.passed, failed, len(r.skipped)))
     sys.stdout.flush()
     os._exit(1 if failed or not r.passed else 0)     # the worker threads would otherwise keep the process running

@@ -389,4 +389,4 @@ for function in checks:
         failed += 1
         print("FAIL %s: %s: %s" % (function.__name__, type(error).__name__, error))
 print("%d passed, %d failed" % (passed, failed))
-sys.exit(1 if failed else 0)
+sys.exit(1 if failed or not passed else 0)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# run.sh : tests maps with a standard gRPC client: Python's grpcio, with stubs made from proto/. It checks every row of the specification's
-# tables of operations and errors. The script starts the server, and prints 'N passed, N failed'. The exit code is 0 only if nothing
-# failed. Then it runs the examples of docs/atomix.md.
+# run.sh : tests maps with a standard gRPC client: Python's grpcio, with stubs made from proto/. It checks the operations and their errors.
+# Then it runs the examples of docs/atomix.md. The script starts the server, and prints 'N passed, N failed' for both parts. The exit code
+# is 0 only if nothing failed.
 #   OMBAK   the program (default: target/release/ombak)
 #   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
 set -euo pipefail
@@ -32,6 +32,16 @@ grpcurl() { "$VENV/bin/python" "$here/grpcurl.py" "$@"; }
 ombak() { :; }
 examples=$(awk '/^```$/ { take = 0 } take; /^```sh$/ { take = 1 }' "$root/docs/atomix.md")
 eval "${examples//127.0.0.1:5678/127.0.0.1:$GRPC_PORT}" >"$work/examples"
-grep -q '"value": "YmFy"' "$work/examples" && grep -q SERVING "$work/examples"
 stop_server
 expect_no_warnings "$work"
+passed=0 failed=0
+for wanted in '"value": "YmFy"' '"SERVING"'; do
+    if grep -qF "$wanted" "$work/examples"; then
+        passed=$((passed + 1))
+    else
+        echo "FAIL the examples did not print $wanted"
+        failed=$((failed + 1))
+    fi
+done
+echo "examples: $passed passed, $failed failed"
+[ "$failed" = 0 ]

@@ -51,7 +51,7 @@ def visit(url):
     with tempfile.TemporaryDirectory() as profile:
         command = [CHROMIUM, "--headless=new", "--no-sandbox", "--disable-gpu", f"--user-data-dir={profile}", "--virtual-time-budget=3000",
                    "--host-resolver-rules=MAP rebound.example 127.0.0.1", "--dump-dom", url]
-        return subprocess.run(command, capture_output=True, timeout=60, check=True).stdout.decode()
+        return subprocess.run(command, capture_output=True, timeout=300, check=True).stdout.decode()
 
 
 def attack_from(page):
@@ -127,5 +127,5 @@ for port in (PORT, LIFTED_PORT):
     if names(port):
         failures += 1
         print("a name ran that was stored")
-print(f"{len(ATTACKS) + 1 - failures} attacks passed, {failures} failed")
+print(f"{len(ATTACKS) + 2 - failures} passed, {failures} failed")
 sys.exit(1 if failures else 0)

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# browser.sh : attacks a server from web pages in Chromium, and prints the result of each attack. It installs Chromium if it is missing.
+# browser.sh : attacks a server from web pages in Chromium, and prints the result of each attack. It needs `chromium`.
 #   OMBAK   the program (default: target/release/ombak)
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -7,11 +7,7 @@ root=$(cd "$here/../../.." && pwd)
 # shellcheck source=../../support/server.sh
 . "$root/tests/support/server.sh"
 need_program
-if ! command -v chromium >/dev/null; then
-    sudo=
-    [ "$(id -u)" = 0 ] || sudo=sudo
-    $sudo apt-get update >/dev/null && $sudo apt-get install -y --no-install-recommends chromium >/dev/null
-fi
+need_tools chromium
 
 work=$(mktemp -d)
 protected=

@@ -49,7 +49,8 @@ def start(command, **options):
 
 def wait_for(process, log, pattern):
     """Waits until a process has written a line, and returns the groups of the pattern."""
-    while True:
+    deadline = time.monotonic() + 600
+    while time.monotonic() < deadline:
         ended = process.poll() is not None
         found = re.search(pattern, log.read_text())
         if found:
@@ -57,6 +58,7 @@ def wait_for(process, log, pattern):
         if ended:
             sys.exit(f"{process.args} ended:\n{log.read_text()}")
         time.sleep(0.05)
+    sys.exit(f"{process.args} did not start:\n{log.read_text()}")
 
 
 class Server:
@@ -88,7 +90,7 @@ class Server:
         headers = {name.replace("_", "-"): value for name, value in headers.items()}
         request = urllib.request.Request(f"http://{self.http}{path}", data, headers, method=method)
         try:
-            with urllib.request.urlopen(request) as answer:
+            with urllib.request.urlopen(request, timeout=120) as answer:
                 answer.read()
                 return answer.status
         except urllib.error.HTTPError as refusal:
@@ -151,7 +153,7 @@ class Prometheus:
         self.url = f"http://{address}/api/v1"
 
     def ask(self, path, **parameters):
-        with urllib.request.urlopen(f"{self.url}/{path}?{urllib.parse.urlencode(parameters)}") as answer:
+        with urllib.request.urlopen(f"{self.url}/{path}?{urllib.parse.urlencode(parameters)}", timeout=120) as answer:
             return json.load(answer)["data"]
 
     def alerts(self):

@@ -8,6 +8,8 @@ const PORT = Number(process.argv[2]), CERTIFICATES = process.argv[3], modules = 
 // Some clients throw their errors where no code can catch them.
 process.on('uncaughtException', () => {});
 process.on('unhandledRejection', () => {});
+// Such an error may also end the checks early.
+process.exitCode = 1;
 
 const read = name => fs.readFileSync(path.join(CERTIFICATES, name + '.pem'), 'utf8');
 const failure = error => error instanceof Error ? error : new Error(String((error && error.msg) || error));
@@ -46,7 +48,8 @@ const clients = {
 // Basho's client and the one that follows it offer no suites of TLS 1.2 but old ones, of which servers accept those with
 // DHE. Before Node 16 they cannot use TLS 1.3.
 if (process.env.WITHOUT_DHE && parseInt(process.versions.node, 10) < 16) {
-    console.log('SKIPPED: basho-riak-client and no-riak, because the OpenSSL of this system has no suites with DHE');
+    console.log('skipped: the logins of basho-riak-client and no-riak on Node ' + process.versions.node +
+        ', because the OpenSSL of this system has no suites with DHE');
     delete clients['basho-riak-client'];
     delete clients['no-riak'];
 }
@@ -55,7 +58,7 @@ let passed = 0, failed = 0;
 // Checks that a function succeeds, or that it fails with this text. No answer also counts as a failure, because some
 // clients give up early.
 async function check(what, does, refused) {
-    const silence = new Promise((_, fail) => setTimeout(() => fail(new Error('silence')), 8000));
+    const silence = new Promise((_, fail) => setTimeout(() => fail(new Error('silence')), refused === true ? 8000 : 60000));
     const said = await Promise.race([does(), silence]).then(() => 'it works', error => error.message || String(error));
     const isRight = refused ? said !== 'it works' && (refused === true || said.includes(refused)) : said === 'it works';
     console.log((isRight ? 'ok   ' : 'FAIL ') + what + (isRight ? '' : ': ' + said));

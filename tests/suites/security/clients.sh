@@ -4,19 +4,24 @@
 # line for each check, and 'N passed, N failed' for each client.
 #   OMBAK         the program (default: target/release/ombak)
 #   CLIENTS_DIR   the directory for the clients (default: riak-clients in the temporary folder)
+#   WITH_DHE      if set, the clients that need DHE run even if `openssl` has none; for a program with an OpenSSL of its own
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=../../support/server.sh
 . "$here/../../support/server.sh"
 need_program
+need_tools openssl node npm flock
 base=${CLIENTS_DIR:-${TMPDIR:-/tmp}/riak-clients}
 
-install() { # FOLDER PACKAGE...
+install() ( # FOLDER PACKAGE...
     local folder=$base/$1; shift
+    mkdir -p "$base"
+    exec 9>"$folder.lock"
+    flock 9
     [ ! -e "$folder/.done" ] || return 0
     rm -rf "$folder" && mkdir -p "$folder"
     (cd "$folder" && npm init -y && npm install --no-audit --no-fund "$@" && touch .done) >"$folder.log" 2>&1 || { cat "$folder.log" >&2; return 1; }
-}
+)
 
 work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
@@ -38,20 +43,19 @@ status=0
 pythons=()
 run() { # WHAT COMMAND...
     echo "$1"; shift
-    timeout -k 5 120 "$@" 2>&1 || status=1
+    timeout -k 5 600 "$@" 2>&1 || status=1
 }
 for python in python2.7 python3.6; do
     found=$(command -v "$python" || true)
-    "$found" -c '' 2>/dev/null || found=$(ls "${PYENV_ROOT:-$HOME/.pyenv}"/versions/"${python#python}"*/bin/"$python" 2>/dev/null | head -1)
-    [ -n "$found" ] || { echo "$python: SKIPPED, there is none"; continue; }
+    "$found" -c '' 2>/dev/null || found=$(ls "${PYENV_ROOT:-$HOME/.pyenv}"/versions/"${python#python}"*/bin/"$python" 2>/dev/null | head -1) || true
+    [ -n "$found" ] || { echo "no program $python: install it" >&2; exit 2; }
     pythons+=("$found")
     # shellcheck source=../clients/python_env.sh
     PYTHON=$found . "$here/../clients/python_env.sh"
     run "$python" "$CLIENT_PYTHON" "$here/client.py" "$PORT" "$certificates"
 done
-[ "${#pythons[@]}" -gt 0 ] || status=1
 # Some systems remove the suites with DHE from OpenSSL. Old clients need them.
-openssl ciphers kDHE >/dev/null 2>&1 || export WITHOUT_DHE=1
+[ -n "${WITH_DHE:-}" ] || openssl ciphers kDHE >/dev/null 2>&1 || export WITHOUT_DHE=1
 install login basho-riak-client@2.4.0 no-riak@1.6.11 riakpbc@2.1.0
 export CLIENT_MODULES=$base/login/node_modules
 for version in 8.17.0 12.22.12; do

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# reset.sh DIR [stop] : restarts the server on DIR with a new copy of the data in DIR/fresh. It listens on the port in DIR/port. HTTP and
-# HTTPS use the next two ports. With `stop`, the script only ends the server.
+# reset.sh DIR [stop] : restarts the server on DIR with a new copy of the data in DIR/fresh. It listens on free ports, and
+# the script prints them as options of replay.py. With `stop`, the script only ends the server.
 set -euo pipefail
 # shellcheck source=../../support/server.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../support/server.sh"
@@ -15,6 +15,6 @@ if [ -f "$1/pid" ]; then
 fi
 [ "${2:-}" != stop ] || exit 0
 cp -a "$1/fresh" "$1/data"
-port=$(cat "$1/port")
-OMBAK_HTTP_LISTEN=127.0.0.1:$((port + 1)) OMBAK_HTTPS_LISTEN=127.0.0.1:$((port + 2)) PBC_PORT=$port start_server "$1"
+OMBAK_HTTPS_LISTEN=127.0.0.1:0 start_server "$1"
 echo "$SERVER_PID" >"$1/pid"
+printf -- '--%s=127.0.0.1:%s\n' pbc "$PORT" http "$HTTP_PORT" https "$HTTPS_PORT"

@@ -9,8 +9,15 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=../../support/server.sh
 . "$here/../../support/server.sh"
 need_program
+need_tools python3 openssl ps
+OMBAK=$(realpath "$OMBAK")
 export OMBAK
 parts=${PARTS:-6}
+cd "$here"
+read -ra files <<<"${FILES:-commands.jsonl conversations.jsonl http.jsonl}"
+[[ " $* " != *" --list "* ]] || exec python3 replay.py "$@" "${files[@]}"
+total=$(python3 replay.py --list "$@" "${files[@]}" | wc -l)
+[ "$total" -gt 0 ] || { echo "no scenario matches" >&2; exit 2; }
 
 work=$(mktemp -d)
 stop() {
@@ -30,28 +37,30 @@ stop_server
 
 # Replays one part of the scenarios after another, with its own server.
 replay() { # PART OPTION...
-    local dir=$work/part-$1; shift
-    "$here/reset.sh" "$dir"
+    local part=$1 dir=$work/part-$1 addresses; shift
+    "$here/reset.sh" "$dir" >"$dir/addresses"
+    mapfile -t addresses <"$dir/addresses"
     python3 "$here/replay.py" --security "$OMBAK --data-dir $dir/data security {}" --bucket-type "$OMBAK --data-dir $dir/data bucket-type {}" \
-        --reset "$here/reset.sh $dir" --pbc "127.0.0.1:$(cat "$dir/port")" \
-        --http "127.0.0.1:$(($(cat "$dir/port") + 1))" --https "127.0.0.1:$(($(cat "$dir/port") + 2))" --proto "$here/../../../proto" --certs "$work/certs" "$@" \
-        "$dir/scenarios.jsonl"
+        --reset "$here/reset.sh $dir" "${addresses[@]}" --proto "$here/../../../proto" --certs "$work/certs" --part "$part" "$parts" \
+        "$@" "${files[@]}"
 }
 
-# The system never assigns these ports to others. Each server needs the same ports after a restart.
-mapfile -t ports < <(shuf -i 1000-3000 -n "$parts" | sed 's/$/0/')
+pids=()
 for ((part = 0; part < parts; part++)); do
     mkdir -p "$work/part-$part"
-    echo "${ports[part]}" >"$work/part-$part/port"
     cp -a "$work/first/data" "$work/part-$part/fresh"
-    (cd "$here" && cat ${FILES:-commands.jsonl conversations.jsonl http.jsonl}) | awk "NR % $parts == $part" >"$work/part-$part/scenarios.jsonl"
     replay "$part" "$@" >"$work/part-$part/result" 2>&1 &
+    pids+=($!)
 done
-wait
 
-cat "$work"/part-*/result | grep -vE '^[0-9]+ (passed|shown), ' || true
 status=0
-for ((part = 0; part < parts; part++)); do expect_no_warnings "$work/part-$part" || status=1; done
-awk '/^[0-9]+ passed, [0-9]+ failed$/ { passed += $1; failed += $3 } END { print passed + 0 " passed, " failed + 0 " failed"; exit !(passed && !failed) }' \
-    "$work"/part-*/result || status=1
+for ((part = 0; part < parts; part++)); do
+    wait "${pids[part]}" || { echo "part $part ended with $?"; status=1; }
+    sed -E '/^[0-9]+ passed, /d' "$work/part-$part/result"
+    expect_no_warnings "$work/part-$part" || status=1
+done
+# A scenario without a result has failed.
+passed=$(awk '/^[0-9]+ passed, [0-9]+ failed$/ { passed += $1 } END { print passed + 0 }' "$work"/part-*/result)
+echo "$passed passed, $((total - passed)) failed"
+[ "$passed" = "$total" ] || status=1
 exit $status

@@ -7,6 +7,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=../../support/server.sh
 . "$here/../../support/server.sh"
 need_program
+need_tools openssl python3
 
 # The allowed suites: those of TLS 1.3, and those of TLS 1.2 for a certificate with an RSA key and with an ECDSA key.
 TLS_1_3="TLS_AES_128_GCM_SHA256 TLS_AES_256_GCM_SHA384 TLS_CHACHA20_POLY1305_SHA256"
@@ -34,9 +35,10 @@ accepted() { # PORT
     for suite in $TLS_1_3 TLS_AES_128_CCM_SHA256 TLS_AES_128_CCM_8_SHA256; do
         echo "-tls1_3 -ciphersuites $suite tls1_3:$suite"
     done >>"$work/attempts"
-    # Each attempt is a process, so only two run at the same time.
+    # Each attempt is a process, so only two run at the same time. Reading the system's authorities would take most of its time.
     PORT=$1 xargs -P 2 -L 1 bash -c '
-        openssl s_client -connect "127.0.0.1:$PORT" "$0" "$1" "$2" </dev/null 2>/dev/null | grep -q "^New, .* Cipher is [^(]" && echo "$3" || true' \
+        openssl s_client -no-CAfile -no-CApath -no-CAstore -connect "127.0.0.1:$PORT" "$0" "$1" "$2" </dev/null 2>/dev/null |
+            grep -q "^New, .* Cipher is [^(]" && echo "$3" || true' \
         <"$work/attempts" | sort
 }
 
@@ -54,10 +56,11 @@ check() { # WHAT WANTED FOUND
 sorted() { tr -s ' \n' '\n\n' | grep . | sort | xargs; }
 
 cd "$work/certificates"
-openssl s_server -accept 0 -cert server.pem -key server-key.pem -dcert ec.pem -dkey ec-key.pem -cipher "$ALL" \
-    -quiet -naccept 100000 -www >"$work/openssl" 2>&1 &
+openssl s_server -accept 127.0.0.1:0 -cert server.pem -key server-key.pem -dcert ec.pem -dkey ec-key.pem -cipher "$ALL" \
+    -naccept 100000 -www >"$work/openssl" 2>&1 &
 openssl_pid=$!
-until port=$(ss -ltnp 2>/dev/null | sed -n "s/.*:\([0-9]*\) .*pid=$openssl_pid,.*/\1/p" | head -1) && [ -n "$port" ]; do sleep 0.05; done
+wait_for_line "$openssl_pid" "$work/openssl" '^ACCEPT '
+port=$(sed -n 's/^ACCEPT .*://p' "$work/openssl")
 everything=$(for protocol in tls1 tls1_1 tls1_2 tls1_3; do openssl ciphers -s "-$protocol" "$KEYLESS" | tr : '\n' | sed "s/^/$protocol:/"; done)
 check "a server of OpenSSL that accepts everything" "$(sorted <<<"$everything")" "$(accepted "$port" | sorted)"
 kill "$openssl_pid"
@@ -68,7 +71,7 @@ removed=
 for suite in $RSA $ECDSA; do
     openssl ciphers "$suite" >/dev/null 2>&1 || removed+=" $suite"
 done
-[ -z "$removed" ] || echo "SKIPPED: the OpenSSL of this system does not have$removed"
+[ -z "$removed" ] || echo "skipped: $(wc -w <<<"$removed") cipher suites, which the OpenSSL of this system does not have:$removed"
 list() {
     { printf 'tls1_3:%s\n' $TLS_1_3; for suite in $1; do [[ $removed == *" $suite"* ]] || echo "tls1_2:$suite"; done; } | sorted
 }
@@ -82,7 +85,8 @@ for kind in RSA:server ECDSA:ec; do
     : >"$work/relay"
     python3 "$here/starttls.py" "$PORT" >"$work/relay" &
     relay_pid=$!
-    until relay_port=$(cat "$work/relay") && [ -n "$relay_port" ]; do sleep 0.05; done
+    wait_for_line "$relay_pid" "$work/relay" .
+    relay_port=$(cat "$work/relay")
     suites=${kind%:*}
     for door in "$PORT Riak's protocol, TLS first" "$relay_port Riak's protocol, RpbStartTls" "$HTTPS_PORT HTTPS" "$GRPC_PORT gRPC"; do
         check "${door#* }, $suites" "$(list "${!suites}")" "$(accepted "${door%% *}" | sorted)"
