@@ -1,4 +1,6 @@
-//! The keys, commands, flags and output of earlier releases keep working (`docs/compatibility.md`).
+//! The keys, commands, flags, routes and output of earlier releases keep working (`docs/compatibility.md`).
+
+use std::process::Command;
 
 use serde_json::Value as Json;
 
@@ -41,6 +43,23 @@ fn every_released_command_has_its_flags() {
                 flag => assert!(command.get_arguments().any(|known| known.get_long() == flag), "{line}: {word}"),
             }
         }
+    }
+}
+
+#[test]
+fn every_released_route_answers_with_its_status() {
+    let server = Server::start();
+    for line in include_str!("routes.txt").lines().filter(|line| !line.starts_with('#')) {
+        let words: Vec<_> = line.split(' ').collect();
+        let [status, method, path, ref body @ ..] = words[..] else { panic!("{line}") };
+        let mut curl = Command::new("curl");
+        curl.args(["-sSg", "--noproxy", "*", "-w", "%{stderr}%{http_code}", "-H", "Content-Type: application/json"]);
+        match method {
+            "HEAD" => curl.arg("--head"),
+            _ => curl.args(["-X", method]).args(body.iter().flat_map(|body| ["-d", body])),
+        };
+        let output = curl.arg(format!("http://{}{path}", server.http.unwrap())).output().expect("this test needs curl");
+        assert_eq!(text(&output.stderr), status, "{line}: {output:?}");
     }
 }
 
