@@ -22,9 +22,12 @@ export OMBAK_CRASH_TAKE_OVER_ROUNDS=${OMBAK_CRASH_TAKE_OVER_ROUNDS:-50}
 export OMBAK_CRASH_REPLAY_ROUNDS=${OMBAK_CRASH_REPLAY_ROUNDS:-50}
 export OMBAK_CRASH_ROUNDS=${OMBAK_CRASH_ROUNDS:-10} OMBAK_CRASH_SECONDS=${OMBAK_CRASH_SECONDS:-30}
 
+# Cargo succeeds if a filter matches no test.
+some_passed() { awk '{ print; fflush() } /^test result: ok\. [1-9]/ { passed = 1 } END { exit !passed }'; }
+
 run() { # binary filter...
     local binary=$1; shift
-    cargo test --locked --release --test "$binary" -- --nocapture --test-threads 1 "$@"
+    cargo test --locked --release --test "$binary" -- --nocapture --test-threads 1 "$@" | some_passed
 }
 
 power() { run power; }
@@ -43,7 +46,7 @@ soak() {
 }
 cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
-        cargo test --locked --release --test cassandra -- --nocapture disasters::
+        cargo test --locked --release --test cassandra -- --nocapture disasters:: | some_passed
 }
 
 for part in "$@"; do

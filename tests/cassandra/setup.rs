@@ -162,7 +162,7 @@ fn slow_node() -> Option<SocketAddr> {
 #[test]
 fn a_server_starts_although_a_node_does_not_answer_at_once() {
     let Some(node) = slow_node() else {
-        println!("SKIPPED: the node is on another machine");
+        println!("skipped: a start with a slow node, since the node is on another machine");
         return;
     };
     let keyspace = Keyspace::new("slow");

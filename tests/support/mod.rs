@@ -213,9 +213,13 @@ impl Server {
 
     /// A number of `/proc/PID/status`, in bytes. Only Linux has this file.
     pub fn memory(&self, key: &str) -> Option<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).ok()?;
-        let line = status.lines().find(|line| line.starts_with(key))?;
-        Some(line.split_whitespace().nth(1)?.parse::<u64>().ok()? * 1024)
+        if !cfg!(target_os = "linux") {
+            println!("skipped: a check of memory, which needs /proc");
+            return None;
+        }
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let line = status.lines().find(|line| line.starts_with(key)).expect(key);
+        Some(line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024)
     }
 }
 

@@ -51,6 +51,7 @@ fn send(server: &Server, connections: usize, requests: usize, request: impl Fn(u
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs strace")]
 fn a_slow_disk() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");

@@ -9,7 +9,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use crate::examples::{Block, blocks, expect_output};
 use crate::support::{Server, ombak, text};
@@ -42,22 +42,15 @@ fn blocks_of(language: &str) -> Vec<(PathBuf, Block)> {
     found
 }
 
-fn is_installed(interpreter: &str) -> bool {
-    Command::new(interpreter).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
-}
-
 /// Runs all scripts of a language. Those that need Riak's client are run by `tests/suites/clients/python.sh`.
 fn run_scripts(language: &str, interpreter: &str) {
-    if !is_installed(interpreter) {
-        println!("skipped: there is no {interpreter} here");
-        return;
-    }
     let all = blocks_of(language).into_iter().filter(|(document, _)| document != Path::new(SET_UP));
     for (document, block) in all.filter(|(_, block)| !block.text.contains("from riak")) {
         let server = Server::start();
         let script = block.text.replace("8087", &server.address.port().to_string());
         let script = script.replace("8098", &server.http.unwrap().port().to_string());
-        let output = Command::new(interpreter).args(["-c", &script]).output().unwrap();
+        let output = Command::new(interpreter).args(["-c", &script]).output();
+        let output = output.unwrap_or_else(|error| panic!("this test needs {interpreter}: {error}"));
         expect_output(&document, &block, &output);
     }
 }

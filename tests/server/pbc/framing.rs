@@ -102,12 +102,10 @@ fn a_frame_of_the_greatest_length_is_refused_at_once_behind_the_replies_that_wer
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn a_length_alone_costs_no_memory() {
     let server = Server::start();
-    let Some(before) = server.memory("VmSize") else {
-        println!("skipped: there is no /proc/PID/status here");
-        return;
-    };
+    let before = server.memory("VmSize").unwrap();
     let mut connections: Vec<_> = (0..64).map(|_| server.connect()).collect();
     for connection in &mut connections {
         // The header announces 100 MiB, but only a few bytes follow.

@@ -6,13 +6,6 @@ use crate::support::{Connection, Server};
 const CONNECTIONS_WANTED: usize = 1_000;
 const BYTES_EACH_MAX: u64 = 32 * 1024;
 
-/// How many files this process and the server may open, less a reserve for other tests.
-fn connections_possible() -> Option<usize> {
-    let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
-    let line = limits.lines().find(|line| line.starts_with("Max open files"))?;
-    Some(line.split_whitespace().nth(3)?.parse::<usize>().ok()?.saturating_sub(500))
-}
-
 /// Sends a request of 4 KiB and receives a reply of 4 KiB. The store keeps nothing of it.
 fn use_it(connection: &mut Connection) {
     let large_key = "k".repeat(4096);
@@ -21,12 +14,11 @@ fn use_it(connection: &mut Connection) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn idle_connections_are_cheap() {
-    let Some(possible) = connections_possible() else {
-        println!("skipped: there is no /proc/self/limits here");
-        return;
-    };
-    let count = CONNECTIONS_WANTED.min(possible);
+    let count = CONNECTIONS_WANTED;
+    // Other tests have files open too.
+    rlimit::increase_nofile_limit(4 * count as u64).unwrap();
     let server = Server::start();
     let mut first = server.connect();
     first.ask(&put("default", "b", "k", &"v".repeat(4096)));

@@ -1,6 +1,5 @@
 //! Clients leave in several ways. The server then stops the work for them.
 
-use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use ombak::message::generated::RpbMapRedReq;
@@ -18,7 +17,9 @@ pub fn by_reset(connection: Connection) {
 }
 
 /// Closes the connection as most clients do. The system forgets the socket after a second instead of a minute.
+#[cfg(target_os = "linux")]
 fn by_closing(connection: Connection) {
+    use std::os::fd::AsRawFd;
     let (seconds, length): (libc::c_int, _) = (1, size_of::<libc::c_int>() as libc::socklen_t);
     let socket = connection.stream.as_raw_fd();
     // SAFETY: the pointer is to an integer that lives through the call, and the length is that of the integer.
@@ -82,6 +83,7 @@ fn a_job_ends_when_its_client_resets_the_connection() {
     expect_end_of_job_when_its_client_leaves(by_reset);
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn a_job_ends_when_its_client_closes_the_connection() {
     expect_end_of_job_when_its_client_leaves(by_closing);

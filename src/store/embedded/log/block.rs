@@ -2,7 +2,10 @@
 //! damage another.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{Dev, major, minor};
 
 use super::frame::BLOCK_BYTES_MIN;
 
@@ -20,18 +23,11 @@ pub(crate) fn size_bytes(device_bytes: Option<usize>) -> usize {
 }
 
 /// The physical block of the device with this directory, in bytes. `None` if there is no such number, as for a file
-/// system on several devices or on none.
-#[cfg(target_os = "linux")]
+/// system on several devices or on none, and on other systems than Linux.
 pub(crate) fn physical_block_bytes(dir: &Path) -> Option<usize> {
-    use std::os::linux::fs::MetadataExt;
-    let device = fs::metadata(dir).ok()?.st_dev();
-    let device = Path::new("/sys/dev/block").join(format!("{}:{}", libc::major(device), libc::minor(device)));
+    let device = fs::metadata(dir).ok()?.dev() as Dev;
+    let device = Path::new("/sys/dev/block").join(format!("{}:{}", major(device), minor(device)));
     block_bytes_of(&device)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn physical_block_bytes(_dir: &Path) -> Option<usize> {
-    None
 }
 
 /// The number that the device reports. For a partition, it is the one of its disk.
