@@ -52,11 +52,11 @@ fn every_released_route_answers_with_its_status() {
     for line in include_str!("routes.txt").lines().filter(|line| !line.starts_with('#')) {
         let words: Vec<_> = line.split(' ').collect();
         let [status, method, path, ref body @ ..] = words[..] else { panic!("{line}") };
-        let mut curl = Command::new("curl");
-        curl.args(["-sSg", "--noproxy", "*", "-w", "%{stderr}%{http_code}", "-H", "Content-Type: application/json"]);
+        let (mut curl, json) = (Command::new("curl"), "Content-Type: application/json");
+        curl.args(["-sSg", "--noproxy", "*", "-w", "%{stderr}%{http_code}"]);
         match method {
             "HEAD" => curl.arg("--head"),
-            _ => curl.args(["-X", method]).args(body.iter().flat_map(|body| ["-d", body])),
+            _ => curl.args(["-X", method]).args(body.iter().flat_map(|body| ["-H", json, "-d", body])),
         };
         let output = curl.arg(format!("http://{}{path}", server.http.unwrap())).output().expect("this test needs curl");
         assert_eq!(text(&output.stderr), status, "{line}: {output:?}");
