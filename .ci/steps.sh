@@ -1,0 +1,102 @@
+#!/usr/bin/env bash
+# steps.sh STEP : what each step of .ci/run does.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# shellcheck source=tests/support/server.sh
+. tests/support/server.sh
+
+# Installs the Debian packages whose programs are missing.
+tools() {
+    local missing=() tool sudo=()
+    for tool in openssl pkg-config g++ strace curl shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven; do
+        command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
+    done
+    pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
+    python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv python3-pip)
+    [[ $(java -version 2>&1) =~ version\ \"(11|17)\. ]] || missing+=(openjdk-17-jre-headless)
+    if [ ${#missing[@]} -gt 0 ]; then
+        [ "$(id -u)" = 0 ] || sudo=(sudo)
+        "${sudo[@]}" apt-get update
+        # With this run level the service of Prometheus does not start.
+        "${sudo[@]}" env RUNLEVEL=1 apt-get install -y --no-install-recommends "${missing[@]}"
+    fi
+    if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 18 ? 0 : 1)' || ! npm --version; then
+        echo "Node 18 or later and npm are missing."
+        return 1
+    fi
+}
+
+new_server() {
+    work=$(mktemp -d)
+    trap 'kill_server; rm -rf "$work"' EXIT
+    start_server "$work"
+}
+
+# Runs the test suite of a client against a new server with the necessary bucket types.
+client_suite() { # script [argument...]
+    new_server
+    tests/suites/clients/setup-types.sh "$OMBAK" "$work/data"
+    [ -z "${OVER_HTTP:-}" ] || export CLIENTS_HTTP_PORT=$HTTP_PORT
+    "tests/suites/clients/$1" 127.0.0.1 "$PORT" "${@:2}"
+    stop_server
+}
+
+# Shows the output of passed tests too, for the summary. Fails if no test ran.
+cargo_test() {
+    cargo test --locked "$@" -- --show-output | awk '{ print } /^test result: ok\. [1-9]/ { ran = 1 } END { exit !ran }'
+}
+
+case $1 in
+    tools) tools ;;
+    format)
+        cargo fmt --check
+        (cd fuzz; cargo fmt --check) ;;
+    # The other two packages must have the dependencies of the server.
+    locks)
+        (cd fuzz; cargo metadata --locked --format-version 1 >/dev/null)
+        (cd benches/rocksdb; cargo update --workspace --locked) ;;
+    lint | deny) ".ci/$1.sh" ;;
+    clippy)
+        cargo clippy --locked --all-targets -- -D warnings
+        # The tests that need a cluster are not among all targets.
+        cargo clippy --locked --test cassandra -- -D warnings ;;
+    without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
+    rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps ;;
+    # `cargo build` would compile the dependencies again, with other features.
+    program) cargo test --locked --no-run --test house ;;
+    tests) cargo_test ;;
+    unit-tests) cargo_test --lib --test house ;;
+    # The step `tests` plays only 1,000 of them.
+    histories) OMBAK_SEEDS=0..20000 cargo_test --test core cassandra_sim::nothing_acknowledged ;;
+    first-start) nice tests/first_start.sh ;;
+    # For ten seconds of fuzzing, a short build is worth more than fast code.
+    fuzz) CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_PROFILE_RELEASE_DEBUG=false nice fuzz/run.sh 10 ;;
+    # These three check only that the benches run. The speed does not matter.
+    bench)
+        new_server
+        for workload in ping get put counter set map bigset mixed; do
+            "$OMBAK" bench "$workload" --host "127.0.0.1:$PORT" --connections 4 --pipeline 4 --keys 100 --seconds 1 --json
+        done
+        "$OMBAK" bench counter --host "127.0.0.1:$PORT" --connections 4 --rate 1000 --seconds 1 --json
+        "$OMBAK" bench fsync --dir "$work" --seconds 1 --json
+        stop_server
+        expect_no_warnings "$work" ;;
+    large)
+        benches/large.sh --objects 100000 --values text --counters 10000 --members 10000 --seconds 1 --rewrites 0 --few 1000 --few-seconds 1 ;;
+    bench-scripts)
+        benches/stalls.sh steady --rate 500 --seconds 1 --objects 1000
+        benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
+        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 ;;
+    transcripts | compat | http | metrics | prometheus | security | grpc) "tests/suites/$1/run.sh" ;;
+    http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
+    python-client) tests/suites/clients/python.sh ;;
+    python-suite) client_suite python_suite.sh ;;
+    python-http) OVER_HTTP=1 client_suite python_suite.sh ;;
+    python-javascript) CLIENTS_ALL=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh test_mapreduce ;;
+    node-*) client_suite node.sh "${1#node-}" ;;
+    cassandra-servers) cargo_test --test cassandra ;;
+    cassandra-login) tests/cassandra/login.sh ;;
+    # The environment names the cluster.
+    cassandra-*) exec .ci/steps.sh "${1#cassandra-}" ;;
+    *) echo "there is no step $1" >&2; exit 2 ;;
+esac
