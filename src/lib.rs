@@ -28,6 +28,7 @@
 //! - [`client`]: sends requests of Riak's protocol
 //! - [`cli`]: has a file for each command
 //! - [`config`]: reads the configuration from a file, from the environment, and from flags
+//! - `text_file`: reads the text files that users write
 //! - [`maintenance`]: checks, repairs and compacts a data directory
 //! - [`telemetry`]: reports the state of the running server
 //! - `otlp`: sends the spans of requests to a collector
@@ -63,4 +64,5 @@ pub mod service;
 pub mod session;
 pub mod store;
 pub mod telemetry;
+mod text_file;
 pub mod tls;
