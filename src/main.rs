@@ -13,7 +13,7 @@ use ombak::cli::{
     AskCommand, CassandraCommand, Cli, CliError, Command, DatabaseArg, Outcome, SchemaArgs, SlotLine, print_check,
     print_slots,
 };
-use ombak::config::{Config, Effective, Flags, Sources};
+use ombak::config::{Config, Effective, Flags, Settings, Sources};
 use ombak::maintenance::MaintenanceCommand;
 use ombak::server::options::store_memory_bytes;
 use ombak::server::{Idleness, Release};
@@ -48,7 +48,7 @@ fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
         return finish(&small_runtime()?.block_on(command.run(&ombak::config::load(&sources)?.config))?);
     }
     let cli = Cli::from_arg_matches(arguments)?;
-    let effective = ombak::config::load(&cli.sources(current_dir, env))?;
+    let effective = Settings::load(&cli.sources(current_dir, env))?;
     match &cli.command {
         Command::Serve(_) => serve(&effective),
         Command::Cassandra(command) => {
@@ -59,7 +59,7 @@ fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
 }
 
-fn serve(effective: &Effective) -> anyhow::Result<ExitCode> {
+fn serve(effective: &Settings) -> anyhow::Result<ExitCode> {
     let config = &effective.config;
     // The process also needs memory for requests, and the allocator cannot use every byte.
     memory::keep_freed(store_memory_bytes(config) / 4 * 5);

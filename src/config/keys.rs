@@ -15,25 +15,30 @@ pub(super) const SECTION: &str = "bucket_defaults";
 
 /// Declares each key once. So the struct, its defaults and the table of meanings always have the same keys.
 macro_rules! config_keys {
-    ($($(#[serde($($serde:tt)+)])? $key:ident: $type:ty = $default:expr, $doc:literal;)+) => {
-        /// Everything that can be configured. [`load`](super::load) has checked the values.
+    ($(#[$meta:meta])* $name:ident, $docs:ident; $($(#[serde($($serde:tt)+)])? $key:ident: $type:ty = $default:expr, $doc:literal;)*) => {
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields)]
-        pub struct Config {
-            $(#[doc = $doc] $(#[serde($($serde)+)])? pub $key: $type,)+
+        $(#[$meta])*
+        pub struct $name {
+            $(#[doc = $doc] $(#[serde($($serde)+)])? pub $key: $type,)*
         }
 
-        impl Default for Config {
+        impl Default for $name {
             fn default() -> Self {
-                Self { $($key: $default,)+ }
+                Self { $($key: $default,)* }
             }
         }
 
-        pub(super) const KEY_DOCS: &[(&str, &str)] = &[$((stringify!($key), $doc),)+];
+        pub(super) const $docs: &[(&str, &str)] = &[$((stringify!($key), $doc),)*];
     };
 }
 
 config_keys! {
+    /// The keys of release 0.1.0. [`load`](super::load) has checked the values.
+    ///
+    /// Programs may build it with a literal, so it gets no new fields. Later keys are in [`ExtraConfig`].
+    Config, KEY_DOCS;
+
     data_dir: PathBuf = PathBuf::from("./ombak-data"),
         "Directory of the store and the control socket. It is created when missing. A relative path starts at the current directory.";
     store: StoreKind = StoreKind::Embedded,
@@ -303,7 +308,13 @@ config_keys! {
         "Threads that serve requests; 0 means one per processor.";
 }
 
-/// Every key with its meaning, in the order in which they are shown.
+config_keys! {
+    /// The keys that [`Config`] does not have. Each new key goes here.
+    #[non_exhaustive]
+    ExtraConfig, EXTRA_KEY_DOCS;
+}
+
+/// Every key of [`Config`] with its meaning, in the order in which they are shown.
 pub fn key_docs() -> &'static [(&'static str, &'static str)] {
     KEY_DOCS
 }

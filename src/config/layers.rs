@@ -3,13 +3,13 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-use figment::value::{Dict, Map, Value};
-use figment::{Metadata, Profile, Provider};
+use figment::value::{Dict, Value};
 use regex::Regex;
 use serde::Serialize;
 
 use super::error::{ConfigError, Origin};
-use super::keys::{Config, SECTION};
+use super::keys::{Config, ExtraConfig, SECTION};
+use crate::text_file;
 
 /// The configuration file that is read from the current directory if no other one is named.
 pub const FILE_NAME_DEFAULT: &str = "ombak.toml";
@@ -83,22 +83,8 @@ impl Layer {
     }
 
     pub(super) fn defaults() -> Self {
-        Self { source: LayerSource::Default, values: to_dict(&Config::default()).unwrap_or_default() }
-    }
-}
-
-impl Provider for Layer {
-    fn metadata(&self) -> Metadata {
-        Metadata::named(match self.source {
-            LayerSource::Default => "defaults",
-            LayerSource::File(_) => "file",
-            LayerSource::Env => "environment",
-            LayerSource::Flag => "flags",
-        })
-    }
-
-    fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        Ok(Profile::Default.collect(self.values.clone()))
+        let parts = [to_dict(&Config::default()), to_dict(&ExtraConfig::default())];
+        Self { source: LayerSource::Default, values: parts.into_iter().flatten().flatten().collect() }
     }
 }
 
@@ -113,7 +99,7 @@ pub(super) fn file_layer(sources: &Sources) -> Result<Layer, ConfigError> {
             path
         }
     };
-    let text = match std::fs::read_to_string(&path) {
+    let text = match text_file::read(&path) {
         Ok(text) => text,
         Err(cause) => return Err(ConfigError::FileUnreadable { path, cause }),
     };

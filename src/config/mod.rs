@@ -1,25 +1,29 @@
 //! Job: load the configuration. The file overrides the defaults, the environment (`OMBAK_…`) overrides the file, and
 //! flags override the environment. For each value it is known which layer set it.
 //! Knows: the keys, their types and their ranges.
-//! Must not know: any other room. `server` turns the configuration into the options of each room.
+//! Must not know: any room but `text_file`. `server` turns the configuration into the options of each room.
 
 mod check;
 mod error;
 mod keys;
 mod layers;
+mod units;
 mod values;
 
 use std::fmt::Write as _;
+use std::ops::Deref;
 
-use figment::Figment;
+use figment::value::{Dict, Value};
+use serde::de::DeserializeOwned;
 
 use self::check::check;
-use self::keys::{KEY_DOCS, SECTION};
+use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION};
 use self::layers::{Layer, env_layer, file_layer, flag_layer, to_dict};
 
 pub use self::error::{ConfigError, Origin};
-pub use self::keys::{Config, key_docs};
+pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
+pub(crate) use self::units::{parse_duration, parse_size};
 pub use self::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, OFF, PasswordHash, Replicas, StoreKind,
     WritingDatacenters, keyspace_by_n_val,
@@ -33,49 +37,83 @@ const DEPRECATED_KEYS: [(&str, &str); 1] = [("unapplied_size_bytes_max", "store_
 pub struct Effective {
     /// The values.
     pub config: Config,
-    /// The layer of each key, in the order of [`key_docs`]. Deprecated keys follow, if they are set.
+    /// The layer of each key, in the order of [`key_docs`]. Other keys follow, if they are set.
     pub origins: Vec<(&'static str, Origin)>,
 }
 
-/// Merges all layers and checks the result.
+/// The whole configuration: an [`Effective`], and the keys that its [`Config`] does not have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The keys of [`Config`], and the layers of all keys.
+    pub effective: Effective,
+    /// The other keys.
+    pub extra: ExtraConfig,
+}
+
+/// Does the same as [`Settings::load`], but leaves out the values of [`ExtraConfig`].
 ///
 /// # Errors
-/// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
+/// Those of [`Settings::load`].
 pub fn load(sources: &Sources) -> Result<Effective, ConfigError> {
-    let defaults = Layer::defaults();
-    let layers = [file_layer(sources)?, env_layer(sources, &defaults)?, flag_layer(&sources.flags)?];
-    let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
-    let mut figment = Figment::from(defaults);
-    for mut layer in layers {
-        for (key, _) in DEPRECATED_KEYS {
-            if layer.values.remove(key).is_some() {
-                origins.push((key, layer.source.origin(key)));
-            }
-        }
-        for key in layer.values.keys() {
-            let origin = layer.source.origin(key);
-            match origins.iter_mut().find(|(known, _)| known == key) {
-                Some(entry) => entry.1 = origin,
-                None => {
-                    return Err(ConfigError::UnknownKey { key: key.clone(), origin });
+    Settings::load(sources).map(|settings| settings.effective)
+}
+
+impl Settings {
+    /// Merges all layers and checks the result.
+    ///
+    /// # Errors
+    /// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
+    pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
+        let defaults = Layer::defaults();
+        let layers = [file_layer(sources)?, env_layer(sources, &defaults)?, flag_layer(&sources.flags)?];
+        let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
+        let mut values = defaults.values.clone();
+        for layer in layers {
+            for (key, value) in layer.values {
+                let origin = layer.source.origin(&key);
+                let Some((known, _)) = Self::key_docs().chain(DEPRECATED_KEYS).find(|(known, _)| *known == key) else {
+                    return Err(ConfigError::UnknownKey { key, origin });
+                };
+                values.insert(key, value);
+                match origins.iter_mut().find(|(key, _)| *key == known) {
+                    Some(entry) => entry.1 = origin,
+                    None => origins.push((known, origin)),
                 }
             }
         }
-        figment = figment.merge(layer);
-    }
-    let mut config: Config = figment.extract().map_err(|error| {
-        let key = error.path.first().cloned().unwrap_or_default();
-        ConfigError::BadValue { origin: origin_of(&origins, &key), key, reason: error.kind.to_string() }
-    })?;
-    // Maps need the embedded store. With another store, this address is off by default. If it is set, `check` refuses it.
-    if config.store == StoreKind::Cassandra && origin_of(&origins, "grpc_listen") == Origin::Default {
-        OFF.clone_into(&mut config.grpc_listen);
-    }
-    match check(&config) {
-        Ok(()) => Ok(Effective { config, origins }),
-        Err((key, reason)) => {
-            Err(ConfigError::BadValue { key: key.to_owned(), origin: origin_of(&origins, key), reason })
+        let mut config: Config = extract(&values, KEY_DOCS, &origins)?;
+        let extra = extract(&values, EXTRA_KEY_DOCS, &origins)?;
+        // Maps need the embedded store. With another store, this address is off by default. If it is set, `check` refuses it.
+        if config.store == StoreKind::Cassandra && origin_of(&origins, "grpc_listen") == Origin::Default {
+            OFF.clone_into(&mut config.grpc_listen);
         }
+        check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
+        Ok(Self { effective: Effective { config, origins }, extra })
+    }
+
+    /// Every key with its meaning, in the order in which they are shown.
+    pub fn key_docs() -> impl Iterator<Item = (&'static str, &'static str)> {
+        KEY_DOCS.iter().chain(EXTRA_KEY_DOCS).copied()
+    }
+
+    /// Does the same as [`Effective::to_toml`], with all keys.
+    pub fn to_toml(&self) -> String {
+        self.effective.to_toml_with(toml::Table::try_from(&self.extra).unwrap_or_default())
+    }
+}
+
+impl From<Effective> for Settings {
+    fn from(effective: Effective) -> Self {
+        Self { effective, extra: ExtraConfig::default() }
+    }
+}
+
+impl Deref for Settings {
+    type Target = Effective;
+
+    fn deref(&self) -> &Effective {
+        &self.effective
     }
 }
 
@@ -104,13 +142,18 @@ impl Effective {
 
     /// The configuration as a TOML file with the same values. Comments give the meaning and the layer of each.
     pub fn to_toml(&self) -> String {
-        let values = toml::Table::try_from(&self.config).unwrap_or_default();
+        self.to_toml_with(toml::Table::new())
+    }
+
+    fn to_toml_with(&self, mut values: toml::Table) -> String {
+        values.extend(toml::Table::try_from(&self.config).unwrap_or_default());
         let (mut text, mut section) = (String::new(), format!("[{SECTION}]\n\n"));
-        for ((key, doc), (_, origin)) in KEY_DOCS.iter().zip(&self.origins) {
-            if let Some(value) = values.get(*key) {
+        for (key, doc) in Settings::key_docs() {
+            let origin = self.origin(key);
+            if let Some(value) = values.get(key) {
                 let (text, key) = match key.strip_prefix(SECTION) {
                     Some(rest) => (&mut section, &rest[1..]),
-                    None => (&mut text, *key),
+                    None => (&mut text, key),
                 };
                 // Writing to a string cannot fail.
                 let _ = writeln!(text, "# {doc}\n# Set by: {origin}\n{key} = {value}\n");
@@ -118,6 +161,22 @@ impl Effective {
         }
         text + &section
     }
+}
+
+/// Builds the struct that has these keys.
+fn extract<T: DeserializeOwned>(
+    values: &Dict,
+    keys: &[(&str, &str)],
+    origins: &[(&'static str, Origin)],
+) -> Result<T, ConfigError> {
+    let mut values = values.clone();
+    values.retain(|key, _| keys.iter().any(|(known, _)| known == key));
+    let key = |error: &figment::Error| error.path.first().cloned().unwrap_or_default();
+    Value::from(values).deserialize().map_err(|error| bad_value(origins, &key(&error), error.kind.to_string()))
+}
+
+fn bad_value(origins: &[(&'static str, Origin)], key: &str, reason: String) -> ConfigError {
+    ConfigError::BadValue { key: key.to_owned(), origin: origin_of(origins, key), reason }
 }
 
 fn origin_of(origins: &[(&'static str, Origin)], key: &str) -> Origin {

@@ -28,7 +28,7 @@ use self::options::{engine_options, map_options};
 use self::preflight::Preflight;
 use self::signals::Signals;
 use self::stores::OpenStore;
-use crate::config::{Config, Effective};
+use crate::config::{Config, Effective, Settings};
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::store::maps::MapStore;
@@ -43,7 +43,7 @@ pub use crate::store::embedded::Idleness;
 /// # Errors
 /// When the server cannot start.
 pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerError> {
-    serve(&Effective::of(config), idleness).await
+    serve(&Effective::of(config).into(), idleness).await
 }
 
 /// Runs the server until a signal stops it.
@@ -52,7 +52,7 @@ pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerEr
 ///
 /// # Errors
 /// When the server cannot start.
-pub async fn serve(effective: &Effective, idleness: Arc<Idleness>) -> Result<(), ServerError> {
+pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), ServerError> {
     let config = &effective.config;
     let mut signals = Signals::listen().map_err(ServerError::Signals)?;
     guard::hide_memory();

@@ -6,7 +6,7 @@ use super::error::ServerError;
 use super::guard::GuardFiles;
 use super::options::engine_options;
 use super::sockets::Sockets;
-use crate::config::{Effective, StoreKind};
+use crate::config::{Settings, StoreKind};
 use crate::control::ControlServer;
 use crate::store::embedded::OpenError;
 
@@ -19,7 +19,7 @@ pub(super) struct Preflight {
 
 impl Preflight {
     /// This changes nothing in the data directory.
-    pub(super) async fn run(effective: &Effective) -> Result<Self, ServerError> {
+    pub(super) async fn run(effective: &Settings) -> Result<Self, ServerError> {
         let config = &effective.config;
         let data_dir = &config.data_dir;
         // The store's lock would tell this too. But the other server often has the same addresses, which fail earlier.

@@ -45,7 +45,7 @@ fn leads_somewhere(documents: &BTreeMap<String, String>, link: &str) -> bool {
 
 #[test]
 fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
-    let shown = ombak::config::load(&ombak::config::Sources::default()).unwrap().to_toml();
+    let shown = ombak::config::Settings::load(&ombak::config::Sources::default()).unwrap().to_toml();
     let mut defaults = BTreeMap::new();
     let mut section = String::new();
     for line in shown.lines().filter(|line| !line.starts_with('#')) {
@@ -58,7 +58,7 @@ fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
     let document = read("docs/configuration.md");
     let rows: BTreeSet<&str> = document.lines().filter(|line| line.starts_with("| `")).collect();
     let expected =
-        ombak::config::key_docs().iter().map(|(key, doc)| format!("| `{key}` | `{}` | {doc} |", defaults[*key]));
+        ombak::config::Settings::key_docs().map(|(key, doc)| format!("| `{key}` | `{}` | {doc} |", defaults[key]));
     let expected: Vec<String> = expected.collect();
     assert_eq!(rows, expected.iter().map(String::as_str).collect());
 }
