@@ -101,6 +101,7 @@ pub(super) async fn answer<A: Api>(
         }
         api.add_headers(&mut response);
         server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);
+        at_work.spell(A::spellings(&response), head.headers.contains_key("expect")).await;
         return response.map(|body| body.with(share).keeping(at_work));
     }
 }

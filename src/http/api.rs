@@ -6,6 +6,7 @@ use super::error::HttpError;
 use super::exchange::Exchange;
 use super::request::Head;
 use super::response::Response;
+use super::spelling::Spellings;
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
 use crate::receipt::Receipt;
@@ -32,6 +33,9 @@ pub(super) trait Api {
         exchange: Exchange<'_>,
         receipt: &mut Receipt,
     ) -> impl Future<Output = Result<Response, Self::Error>> + Send;
+
+    /// The names of those headers of an answer that are not written with a capital for each word.
+    fn spellings(response: &Response) -> Spellings;
 
     /// Adds the headers that all answers have, errors too.
     fn add_headers(&self, response: &mut Response);

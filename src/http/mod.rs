@@ -15,6 +15,7 @@ mod oversize;
 mod request;
 mod response;
 mod riak;
+mod spelling;
 mod stranger;
 mod token;
 mod wire;

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use smallvec::SmallVec;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -47,6 +48,8 @@ pub(super) struct Wire<S> {
     is_between_answers: bool,
     /// The unwritten part of an answer that replaces one of the library.
     replacement: Option<Bytes>,
+    /// The unwritten part of a head with corrected names. It stands for as many bytes of the library.
+    corrected: Bytes,
     /// Resolves when the connection is broken.
     left: Option<Pin<Box<dyn Future<Output = io::Error> + Send>>>,
 }
@@ -59,6 +62,7 @@ impl<S> Wire<S> {
             has_ended: false,
             is_between_answers: true,
             replacement: None,
+            corrected: Bytes::new(),
             left: None,
             patience,
             in_work,
@@ -182,6 +186,30 @@ impl<S: AsyncRead + Unpin> AsyncRead for Wire<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Wire<S> {
+    /// Writes the parts. If they begin with a head, its names get their spelling.
+    fn poll_write_corrected(&mut self, ctx: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        let Some((first, others)) = parts.split_first() else { return Poll::Ready(Ok(0)) };
+        if let Some(spellings) = self.in_work.take_spellings() {
+            self.corrected = spellings.corrected(first).unwrap_or_default();
+        }
+        let stream = Pin::new(&mut self.stream);
+        if self.corrected.is_empty() {
+            return stream.poll_write_vectored(ctx, parts);
+        }
+        let count = {
+            let rest = first.get(self.corrected.len()..).unwrap_or_default();
+            let parts: SmallVec<[_; 4]> =
+                [&self.corrected[..], rest].map(io::IoSlice::new).into_iter().chain(others.iter().copied()).collect();
+            ready!(stream.poll_write_vectored(ctx, &parts))?
+        };
+        self.corrected.advance(count.min(self.corrected.len()));
+        if self.corrected.is_empty() {
+            // An idle connection must not keep the memory.
+            self.corrected = Bytes::new();
+        }
+        Poll::Ready(Ok(count))
+    }
+
     /// Writes another answer if these bytes are one that lacks its reason. Returns whether it has done so.
     fn poll_replace(&mut self, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<bool>> {
         if std::mem::take(&mut self.is_between_answers) {
@@ -202,12 +230,7 @@ impl<S: AsyncWrite + Unpin> Wire<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_write(self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let wire = self.get_mut();
-        if ready!(wire.poll_replace(ctx, bytes))? {
-            return Poll::Ready(Ok(bytes.len()));
-        }
-        let written = Pin::new(&mut wire.stream).poll_write(ctx, bytes);
-        wire.wrote(written, ctx)
+        self.poll_write_vectored(ctx, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -221,7 +244,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         {
             return Poll::Ready(Ok(first.len()));
         }
-        let written = Pin::new(&mut wire.stream).poll_write_vectored(ctx, parts);
+        let written = wire.poll_write_corrected(ctx, parts);
         wire.wrote(written, ctx)
     }
 
@@ -232,6 +255,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let wire = self.get_mut();
         // The library flushes only when it has written all that it holds.
+        wire.in_work.note_flush();
         wire.is_between_answers = wire.in_work.is_none();
         let flushed = Pin::new(&mut wire.stream).poll_flush(ctx);
         wire.is_taken(flushed, false, ctx)
@@ -351,6 +375,16 @@ mod tests {
             assert_eq!(wire.read(&mut [0]).await.unwrap(), 0);
             assert_eq!(began.elapsed(), if is_let_in { 10 * SECOND } else { 4 * SECOND });
         }
+    }
+
+    #[tokio::test]
+    async fn a_head_is_corrected_in_small_writes_too() {
+        let (mut wire, mut far, in_work) = pair();
+        in_work.begin(false).spell(["ETag".into()].into_iter().collect(), false).await;
+        let answer = format!("HTTP/1.1 200 OK\r\nEtag: Etag\r\n\r\n{}", "Etag: x\r\n".repeat(3000));
+        let mut read = vec![0; answer.len()];
+        tokio::try_join!(wire.write_all(answer.as_bytes()), far.read_exact(&mut read)).unwrap();
+        assert_eq!(read, answer.replacen("Etag", "ETag", 1).as_bytes());
     }
 
     /// Counts how often it is woken.

@@ -1,9 +1,12 @@
 //! Tells the stream below a connection about its requests. The stream itself only sees bytes.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::spelling::Spellings;
 
 /// The state of a connection's requests. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +20,11 @@ struct Known {
     untaken: AtomicUsize,
     /// Whether the client has logged in.
     is_let_in: AtomicBool,
+    /// Whether the library may hold bytes of an earlier answer that it has not written.
+    is_unflushed: AtomicBool,
+    flushed: Notify,
+    /// The spellings for the head with which the next write begins.
+    spellings: Mutex<Option<Spellings>>,
 }
 
 impl InWork {
@@ -24,6 +32,18 @@ impl InWork {
     pub(super) fn begin(&self, is_http_2: bool) -> AtWork {
         self.0.requests.fetch_add(1, Ordering::Relaxed);
         AtWork { known: self.0.clone(), is_http_2 }
+    }
+
+    /// Notes that the library has written all that it holds.
+    pub(super) fn note_flush(&self) {
+        if self.0.is_unflushed.swap(false, Ordering::Relaxed) {
+            self.0.flushed.notify_one();
+        }
+    }
+
+    /// The spellings, if the next write begins with a head that needs them.
+    pub(super) fn take_spellings(&self) -> Option<Spellings> {
+        self.0.spellings.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Whether there are no requests in work.
@@ -55,6 +75,19 @@ impl AtWork {
         self.known.is_let_in.store(true, Ordering::Relaxed);
     }
 
+    /// Passes the spellings of the answer to the stream, just before the library gets this answer. It waits until
+    /// earlier answers and any `100 Continue` are written. So the stream never takes a part of a body for a head.
+    pub(super) async fn spell(&self, spellings: Spellings, expects_continue: bool) {
+        if self.is_http_2 || spellings.is_empty() {
+            return;
+        }
+        self.known.is_unflushed.fetch_or(expects_continue, Ordering::Relaxed);
+        while self.known.is_unflushed.load(Ordering::Relaxed) {
+            self.known.flushed.notified().await;
+        }
+        *self.known.spellings.lock().unwrap_or_else(PoisonError::into_inner) = Some(spellings);
+    }
+
     /// Counts a piece of the answer until the client has taken it.
     pub(super) fn sent(&self, piece: Bytes) -> Bytes {
         if !self.is_http_2 || piece.is_empty() {
@@ -67,6 +100,7 @@ impl AtWork {
 
 impl Drop for AtWork {
     fn drop(&mut self) {
+        self.known.is_unflushed.store(true, Ordering::Relaxed);
         self.known.requests.fetch_sub(1, Ordering::Relaxed);
     }
 }

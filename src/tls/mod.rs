@@ -39,8 +39,8 @@ impl Protocols {
     pub const HTTP_2: Self = Self(b"\x02h2");
     /// HTTP/1.1.
     pub const HTTP_1: Self = Self(b"\x08http/1.1");
-    /// Both versions of HTTP. HTTP/2 is preferred.
-    pub const HTTP: Self = Self(b"\x02h2\x08http/1.1");
+    /// Both versions of HTTP. HTTP/1.1 is preferred, since Riak's clients need the capitals in the names of headers.
+    pub const HTTP: Self = Self(b"\x08http/1.1\x02h2");
 }
 
 /// An error of TLS.

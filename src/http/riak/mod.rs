@@ -13,6 +13,7 @@ mod negotiate;
 mod parameter;
 mod resource;
 mod route;
+mod spelling;
 
 use std::sync::LazyLock;
 
@@ -25,6 +26,7 @@ use super::api::{Api, Label};
 use super::exchange::Exchange;
 use super::request::Head;
 use super::response::Response;
+use super::spelling::Spellings;
 use crate::door::Door;
 use crate::receipt::Receipt;
 use crate::telemetry::requests::RequestKind;
@@ -78,6 +80,10 @@ impl Api for RiakApi {
             ask.exchange.skip_body().await;
         }
         answered
+    }
+
+    fn spellings(response: &Response) -> Spellings {
+        spelling::of_response(response)
     }
 
     fn add_headers(&self, response: &mut Response) {

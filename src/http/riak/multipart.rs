@@ -5,6 +5,8 @@ use std::io::Write;
 use bytes::Bytes;
 use hyper::HeaderMap;
 
+use super::spelling::{self, title_case};
+use crate::domain::content::Content;
 use crate::engine::{EngineError, generate_key};
 use crate::http::response::MULTIPART;
 
@@ -35,21 +37,26 @@ impl Multipart {
         self.written.len()
     }
 
-    /// Adds a part.
-    pub(super) fn push(&mut self, headers: &HeaderMap, body: &[u8]) {
+    /// Adds a part with a value.
+    pub(super) fn push(&mut self, headers: &HeaderMap, content: &Content) {
         self.begin();
+        let start = self.written.len();
         for (name, value) in headers {
-            let name = match name.as_str() {
-                "x-riak-sibling-vtags" => "X-Riak-Sibling-VTags".into(),
-                name => title_case(name),
-            };
-            self.written.extend_from_slice(name.as_bytes());
+            self.written.extend_from_slice(title_case(name.as_str()).as_bytes());
             self.written.extend_from_slice(b": ");
             self.written.extend_from_slice(value.as_bytes());
             self.written.extend_from_slice(b"\r\n");
         }
+        spelling::of_part(headers, content).correct(&mut self.written[start..]);
         self.written.extend_from_slice(b"\r\n");
-        self.written.extend_from_slice(body);
+        self.written.extend_from_slice(&content.value);
+    }
+
+    /// Adds a part that has parts itself.
+    pub(super) fn push_parts(&mut self, parts: Self) {
+        self.begin();
+        let _ = write!(self.written, "Content-Type: {}\r\n\r\n", parts.content_type());
+        self.written.extend_from_slice(&parts.finish());
     }
 
     /// Adds a part with JSON.
@@ -76,17 +83,6 @@ impl Multipart {
     }
 }
 
-/// The name of a header with capitals, as Riak writes it.
-pub(super) fn title_case(name: &str) -> String {
-    let mut is_first = true;
-    let letter = |letter: char| {
-        let written = if is_first { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() };
-        is_first = letter == '-';
-        written
-    };
-    name.chars().map(letter).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,7 +90,8 @@ mod tests {
     #[test]
     fn parts_stand_between_boundaries() {
         let mut parts = Multipart { boundary: "b".into(), written: Vec::new() };
-        parts.push(&HeaderMap::from_iter([("x-riak-meta-a".parse().unwrap(), "1".parse().unwrap())]), b"one");
+        let content = Content { value: "one".into(), ..Content::default() };
+        parts.push(&HeaderMap::from_iter([("x-riak-meta-a".parse().unwrap(), "1".parse().unwrap())]), &content);
         assert_eq!(parts.take(), "\r\n--b\r\nX-Riak-Meta-A: 1\r\n\r\none");
         parts.push_json(b"{}");
         assert_eq!(parts.finish(), "\r\n--b\r\nContent-Type: application/json\r\n\r\n{}\r\n--b--\r\n");

@@ -7,9 +7,11 @@ mod conditions;
 mod durability;
 mod large;
 mod report;
+mod spelling;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -55,6 +57,37 @@ fn ask(server: &Server, request_line: &str, headers: &[&str], body: &str) -> Str
 #[track_caller]
 fn expect_status(status: u16, answer: &str) {
     assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "wanted {status}: {answer}");
+}
+
+/// The value of the first header with exactly this name.
+#[track_caller]
+fn exact_header<'a>(answer: &'a str, name: &str) -> &'a str {
+    let value = answer.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    value.unwrap_or_else(|| panic!("no {name}: {answer}"))
+}
+
+/// Starts a server with HTTPS. Its certificate is `server.pem` in `dir`.
+fn start_with_https(dir: &Path) -> Server {
+    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out server.pem \
+                     -subj /CN=test -addext subjectAltName=IP:127.0.0.1";
+    let made = Command::new("openssl").args(arguments.split(' ')).current_dir(dir).output().unwrap();
+    assert!(made.status.success(), "{made:?}");
+    Server::start_with(&[
+        ("OMBAK_TLS_CERTIFICATE_FILE", dir.join("server.pem").to_str().unwrap()),
+        ("OMBAK_TLS_KEY_FILE", dir.join("key.pem").to_str().unwrap()),
+        ("OMBAK_TLS_REQUIRED", "false"),
+        ("OMBAK_HTTPS_LISTEN", "127.0.0.1:0"),
+    ])
+}
+
+/// The head and body that curl gets. It trusts the certificate in `dir`.
+#[track_caller]
+fn curl_trusting(dir: &Path, arguments: &[&str]) -> String {
+    let mut curl = Command::new("curl");
+    curl.args(["-q", "-sSi", "--noproxy", "*", "--cacert", "server.pem"]).args(arguments).current_dir(dir);
+    let output = curl.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    text(&output.stdout)
 }
 
 const TEXT: &str = "Content-Type: text/plain";

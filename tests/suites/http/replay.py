@@ -324,7 +324,17 @@ def parts_of(media_type, body):
     for part in parts:
         head, _, rest = part.partition(b"\r\n\r\n")
         answers.append(Answer(0, headers_of(head.decode("latin-1").split("\r\n")), rest, []))
+        check_spelling(answers[-1], ["X-Riak-Sibling-VTags"])
     return answers
+
+
+def check_spelling(got, exceptions):
+    """The recordings have all names in lower case, so this has Riak's rules for them."""
+    for name, _ in got.headers:
+        lower = name.lower()
+        usual = lower if lower.startswith("x-riak-index-") else "-".join(word.capitalize() for word in lower.split("-"))
+        wanted = next((exception for exception in exceptions if exception.lower() == lower), usual)
+        check(name == wanted, "spelling", wanted, name)
 
 
 def compare_part(wanted, got, known, what):
@@ -385,6 +395,7 @@ def compare(wanted, got, known):
     else:
         statuses = status if isinstance(status, list) else [status]
         check(got.status in statuses, "status", status, f"{got.status} {got.body[:300]}")
+    check_spelling(got, ["ETag", "WWW-Authenticate"])
     if "interim" in wanted:
         check(got.interim == wanted["interim"], "interim answers", wanted["interim"], got.interim)
     if "headers" in wanted:

@@ -11,12 +11,9 @@ use crate::http::request::Head;
 use crate::http::response::{HEADERS_MAX, set};
 use crate::http::riak::condition::http_date;
 use crate::http::riak::error::Refusal;
-use crate::http::riak::multipart::title_case;
 use crate::http::riak::route::Form;
+use crate::http::riak::spelling::{INDEX, METADATA, is_metadata, title_case};
 use crate::riak::ReplyValue;
-
-const METADATA: &str = "x-riak-meta-";
-const INDEX: &str = "x-riak-index-";
 
 /// The media type of a value if its writer gave none.
 const TYPE_DEFAULT: &str = "application/octet-stream";
@@ -56,7 +53,7 @@ impl Sibling {
         }
         let mut joined = HeaderMap::default();
         for (name, value) in user_metadata {
-            append(&mut joined, METADATA, name, value)?;
+            append(&mut joined, if is_metadata(name) { "" } else { METADATA }, name, value)?;
         }
         for (name, value) in indexes {
             append(&mut joined, INDEX, name, value)?;
@@ -70,11 +67,10 @@ impl Sibling {
     }
 }
 
-/// Appends a header whose name begins with `prefix`. The prefix is added if `name` does not have it yet. Names that are
-/// not allowed in headers are left out. If several names become the same one, their values are joined.
+/// Appends a header with `prefix` before its name. Names that are not allowed in headers are left out.
+/// If several names become the same one, their values are joined.
 fn append(headers: &mut HeaderMap<Vec<u8>>, prefix: &str, name: &[u8], value: &Bytes) -> Result<(), Refusal> {
-    let has_prefix = name.get(..prefix.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(prefix.as_bytes()));
-    let name = if has_prefix { name.to_vec() } else { [prefix.as_bytes(), name].concat() };
+    let name = [prefix.as_bytes(), name].concat();
     let (Ok(name), Ok(_)) = (HeaderName::from_bytes(&name), HeaderValue::from_maybe_shared(value.clone())) else {
         return Ok(());
     };

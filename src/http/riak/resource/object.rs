@@ -25,6 +25,7 @@ use crate::http::riak::multipart::Multipart;
 use crate::http::riak::negotiate::{Chosen, Encoding, Offer, media_type};
 use crate::http::riak::parameter::{Reader, Replicas, timeout};
 use crate::http::riak::route::Form;
+use crate::http::riak::spelling::MetadataNames;
 use crate::riak::ReplyValue;
 
 /// An object. Without a key, this is a new object, which gets a generated key.
@@ -193,15 +194,19 @@ impl Seen {
         let mut response = if siblings.len() == 1 {
             let sibling = siblings.remove(0);
             let headers = sibling.describe(bucket, form)?;
+            let names = MetadataNames::of(&sibling.content);
             let mut response = Response::new(sibling.content.value.into());
             *response.headers_mut() = headers;
+            if let Some(names) = names {
+                response.extensions_mut().insert(names);
+            }
             response
         } else if media_type == MULTIPART {
             let mut parts = Multipart::new()?;
             for sibling in &siblings {
                 let mut headers = sibling.describe(bucket, form)?;
                 set(&mut headers, "etag", sibling.vtag.clone());
-                parts.push(&headers, &sibling.content.value);
+                parts.push(&headers, &sibling.content);
             }
             let content_type = parts.content_type();
             let mut response = response::with_body(StatusCode::MULTIPLE_CHOICES, MULTIPART, parts.finish());

@@ -155,9 +155,7 @@ impl Resource for Walk {
                 }
             }
             if step.is_kept {
-                let mut headers = HeaderMap::new();
-                set(&mut headers, "content-type", found.content_type());
-                kept.push(&headers, &found.finish());
+                kept.push_parts(found);
             }
             links = next;
         }
@@ -190,7 +188,7 @@ fn push(parts: &mut Multipart, name: &ObjectName, object: &Seen, form: Form) -> 
     }
     headers.extend(first.describe(&name.bucket.bucket, form)?);
     set(&mut headers, "etag", first.vtag.clone());
-    parts.push(&headers, &first.content.value);
+    parts.push(&headers, &first.content);
     Ok(())
 }
 
