@@ -25,6 +25,7 @@ pub(crate) mod precondition;
 pub mod props;
 pub mod quorum;
 pub mod replica;
+pub(crate) mod riak_clock;
 #[doc(hidden)]
 pub mod ring;
 pub mod selection;

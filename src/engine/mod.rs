@@ -35,6 +35,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Level;
+use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
 use crate::store::write_budget::WritePermit;
@@ -292,11 +293,12 @@ impl Inner {
         // The bytes after the longest allowed context are not read.
         let bytes_max = CausalContext::bytes_of(self.options.context_actors_max);
         let read = bytes.get(..bytes_max).unwrap_or(bytes);
-        let mut context = CausalContext::decode(read, || ObjectIdentity::of(name)).map_err(|error| match error {
+        let mut context = CausalContext::decode(read, || ObjectIdentity::of(name)).or_else(|error| match error {
             ContextError::Checksum if bytes.len() > bytes_max => {
-                EngineError::TooManyActors(CausalContext::actors_in(bytes))
+                Err(EngineError::TooManyActors(CausalContext::actors_in(bytes)))
             }
-            other => other.into(),
+            _ if is_riak_clock(bytes) => Ok(CausalContext::new()),
+            other => Err(other.into()),
         })?;
         let Dot { actor, time } = self.clock.issued();
         context.clamp_to_issued(actor, time);

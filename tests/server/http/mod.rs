@@ -7,6 +7,7 @@ mod conditions;
 mod durability;
 mod large;
 mod report;
+mod riak_clocks;
 mod spelling;
 
 use std::io::{ErrorKind, Read, Write};

@@ -90,8 +90,8 @@ fn a_broken_context_is_refused_at_once_and_changes_nothing() {
         broken.push(flipped);
     }
     broken.push(b"garbage".to_vec());
-    // This is a vclock of Riak.
-    broken.push(b"\x83l\0\0\0\x01h\x02m\0\0\0\x0cAAAAAAAAAAAAa\x02j".to_vec());
+    // This context of Riak lacks its end.
+    broken.push(b"\x83l\0\0\0\x01h\x02m\0\0\0\x0cAAAAAAAAAAAAa\x02".to_vec());
     for context in &broken {
         let refused = connection.refused(&update_with("sets", "k", set(&["y"], &["x"]), context));
         assert_eq!(refused, "invalid_context", "{context:?}");
