@@ -23,10 +23,15 @@ pub fn check_job(access: &Access, job: &Job) -> Result<(), NoAccess> {
             on(Permission::LIST_KEYS, bucket).and_then(|()| run(bucket))
         }
         Inputs::Index(input) => on(Permission::INDEX, &input.bucket).and_then(|()| run(&input.bucket)),
-        Inputs::Function { .. } => access.require(Permission::MAPREDUCE, Place::Any),
-        // Search needs no permission, because there is none.
-        Inputs::Search => Ok(()),
+        Inputs::Function { .. } | Inputs::Search => access.require(Permission::MAPREDUCE, Place::Any),
     }
+}
+
+/// Like [`check_job`], for a job that may name the index of a search. As in Riak 3, nobody can have `search.query`.
+pub(crate) fn check_job_or_search(access: &Access, job: &Job, search_index: Option<&[u8]>) -> Result<(), NoAccess> {
+    let Some(index) = search_index else { return check_job(access, job) };
+    access.require(Permission::MAPREDUCE, Place::Type(index))?;
+    access.check("search.query", Place::Bucket(b"index", index))
 }
 
 /// Checks the buckets that phases read. Phases can add inputs of their own, and the sender must be allowed to run jobs

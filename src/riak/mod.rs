@@ -20,6 +20,7 @@ mod value;
 
 pub use index_failure::index_failure;
 pub(crate) use index_failure::{FAILURES_SHOWN_MAX, pattern_failure};
+pub(crate) use job_access::check_job_or_search;
 pub use job_access::{check_job, read_guard};
 pub(crate) use metadata_limit::metadata_limit;
 pub use options::ServiceOptions;

@@ -28,8 +28,13 @@ pub(super) fn check(access: &Access, request: &Request) -> Result<(), Refusal> {
 }
 
 /// Checks whether a client may run a job. While security is on, nobody may follow links.
-pub(super) fn check_job(service: &Service, access: &Access, job: &Job) -> Result<(), Refusal> {
-    riak::check_job(access, job)?;
+pub(super) fn check_job(
+    service: &Service,
+    access: &Access,
+    job: &Job,
+    search_index: Option<&[u8]>,
+) -> Result<(), Refusal> {
+    riak::check_job_or_search(access, job, search_index)?;
     let follows_links = job.phases.iter().any(|phase| matches!(phase.kind, PhaseKind::Link(_)));
     // This also holds for connections from before security was switched on.
     if follows_links && service.asks_for_logins() { Err(Refusal::Links) } else { Ok(()) }

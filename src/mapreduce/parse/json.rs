@@ -22,6 +22,12 @@ pub(super) fn parse(request: &[u8], limits: TermLimits) -> Result<Job, JobError>
     Ok(Job { inputs, phases: query, timeout: timeout(job.get("timeout")), encoding: Encoding::Json })
 }
 
+pub(super) fn search_index(request: &[u8], limits: TermLimits) -> Option<bytes::Bytes> {
+    let job = json::parse_counting_all(request, limits.terms_max).ok()?;
+    let inputs = Object::of(Object::of(&job)?.get("inputs")?)?;
+    inputs.get("index").or(inputs.get("bucket"))?.as_binary().cloned()
+}
+
 /// Parses a timeout. Anything but a positive number counts as absent.
 fn timeout(value: Option<&Term>) -> Duration {
     match value {

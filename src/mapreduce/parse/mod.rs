@@ -6,7 +6,7 @@ mod term;
 use bytes::Bytes;
 
 use super::error::{JobError, QueryError};
-use super::job::Job;
+use super::job::{Encoding, Inputs, Job};
 use crate::erlang::external::TermLimits;
 
 impl Job {
@@ -24,5 +24,15 @@ impl Job {
             return Err(QueryError::TooManyPhases { max: limits.depth_max }.into());
         }
         Ok(job)
+    }
+
+    /// The index that the job searches, if it names one. [`Inputs::Search`] does not keep the name, so this reads it
+    /// from the job's `request`.
+    pub(crate) fn search_index(&self, request: &Bytes, limits: TermLimits) -> Option<Bytes> {
+        match (&self.inputs, self.encoding) {
+            (Inputs::Search, Encoding::Json) => json::search_index(request, limits),
+            (Inputs::Search, Encoding::Term) => term::search_index(request, limits),
+            _ => None,
+        }
     }
 }

@@ -26,6 +26,12 @@ pub(super) fn parse(request: &Bytes, limits: TermLimits) -> Result<Job, JobError
     Ok(Job { inputs, phases, timeout, encoding: Encoding::Term })
 }
 
+pub(super) fn search_index(request: &Bytes, limits: TermLimits) -> Option<Bytes> {
+    let Term::List(properties) = decode(request, limits).ok()? else { return None };
+    let Term::Tuple(parts) = property(&properties, "inputs")? else { return None };
+    parts.get(1)?.as_binary().cloned()
+}
+
 fn parse_inputs(inputs: &Term) -> Result<Inputs, InputsError> {
     let unrecognized = || InputsError::UnrecognizedTerm(inputs.clone());
     match inputs {

@@ -20,8 +20,9 @@ pub(in crate::service) fn map_reduce(
 ) -> Result<ReplyStream, Refusal> {
     let options = &service.options.map_reduce;
     service.options.check(Switch::MapReduce)?;
-    let job = Job::parse(&required(request.request), &required(request.content_type), options.term_limits())?;
-    check_job(service, &state.access, &job)?;
+    let body = required(request.request);
+    let job = Job::parse(&body, &required(request.content_type), options.term_limits())?;
+    check_job(service, &state.access, &job, job.search_index(&body, options.term_limits()).as_deref())?;
     let guard = read_guard(&state.access);
     let charge = mapreduce::reserve(&service.engine, &job, options)?;
     let sent = mapreduce::start(service.engine.clone(), guard, job, options)?;

@@ -17,7 +17,7 @@ use crate::http::riak::error::{Refusal, job_failure};
 use crate::http::riak::multipart::Multipart;
 use crate::http::riak::negotiate::{Chosen, Offer};
 use crate::mapreduce::{self, Charge, Job, PhaseResults, Sent};
-use crate::riak::{Switch, check_job, read_guard};
+use crate::riak::{Switch, check_job_or_search, read_guard};
 
 const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of the form:\n{\n \
     \"inputs\":[...list of inputs...],\n \"query\":[...list of map/reduce phases...]\n}\n";
@@ -26,6 +26,7 @@ const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of 
 #[derive(Default)]
 pub(super) struct MapReduce {
     job: Option<Job>,
+    search_index: Option<Bytes>,
     turn: Turn,
 }
 
@@ -39,14 +40,16 @@ impl Resource for MapReduce {
         let limits = ask.api.service.map_reduce.term_limits();
         let body = ask.body_to_check().await?;
         self.turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
-        self.job = Some(Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?);
+        let job = Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?;
+        self.search_index = job.search_index(&body, limits);
+        self.job = Some(job);
         Ok(())
     }
 
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         ask.api.service.check(Switch::MapReduce)?;
         if let Some(job) = &self.job {
-            check_job(ask.let_in().await?, job)?;
+            check_job_or_search(ask.let_in().await?, job, self.search_index.as_deref())?;
         }
         Ok(Some(Found::default()))
     }
