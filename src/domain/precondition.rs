@@ -54,12 +54,17 @@ impl Preconditions {
         };
         // The dates of clients have no fractions of a second.
         let is_newer = |since: Option<Duration>| Some(version.modified?.as_secs() > since?.as_secs());
-        if !self.if_match.as_ref().is_none_or(matches) || is_newer(self.if_unmodified_since) == Some(true) {
+        // A tag is more exact than a date, and overrules it (RFC 9110, 13.2.2).
+        if !self.if_match.as_ref().map_or(is_newer(self.if_unmodified_since) != Some(true), matches) {
             return Err(Unmet::Changed);
         }
         if self.if_none_match.as_ref().is_some_and(matches) {
             return Err(Unmet::Matches(version.clone()));
         }
-        if is_newer(self.if_modified_since) == Some(false) { Err(Unmet::Unchanged(version.clone())) } else { Ok(()) }
+        if self.if_none_match.is_none() && is_newer(self.if_modified_since) == Some(false) {
+            Err(Unmet::Unchanged(version.clone()))
+        } else {
+            Ok(())
+        }
     }
 }

@@ -4,15 +4,15 @@
 use std::pin::pin;
 use std::time::Instant;
 
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
+use hyper::{Method, Request};
 
 use super::api::{Api, ApiError, Label};
 use super::connection::Server;
 use super::exchange::{Exchange, Held};
 use super::request::Head;
-use super::response::Response;
+use super::response::{Response, drop_body};
 use super::work::AtWork;
 use crate::door::{Caller, Share};
 use crate::engine::EngineError;
@@ -98,6 +98,9 @@ pub(super) async fn answer<A: Api>(
         drop((held.in_flight, answered, traced));
         if held.closes {
             response.headers_mut().insert("connection", HeaderValue::from_static("close"));
+        }
+        if head.method == Method::HEAD {
+            drop_body(&mut response);
         }
         api.add_headers(&mut response);
         server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);

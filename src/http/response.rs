@@ -40,6 +40,14 @@ pub(super) fn json(status: StatusCode, json: impl Into<Bytes>) -> Response {
     with_body(status, JSON, json.into())
 }
 
+/// Turns the answer to a GET into that to a HEAD. Over HTTP/2, the library would send the body.
+pub(super) fn drop_body(response: &mut Response) {
+    let length = hyper::body::Body::size_hint(&std::mem::take(response.body_mut())).exact();
+    if let Some(length) = length.filter(|_| response.status() != StatusCode::NOT_MODIFIED) {
+        response.headers_mut().insert("content-length", length.into());
+    }
+}
+
 /// Sets a header, unless the value has bytes that headers may not have.
 pub(super) fn set(headers: &mut HeaderMap, name: &'static str, value: impl Into<Bytes>) {
     if let Ok(value) = HeaderValue::from_maybe_shared(value.into()) {

@@ -52,6 +52,11 @@ impl Origin {
     }
 }
 
+/// Whether a URL is only a path, and so names no other origin.
+fn is_path(url: &str) -> bool {
+    url.is_empty() || url.starts_with('/') && !url.starts_with("//")
+}
+
 /// The host and port in the request.
 fn authority(head: &Head) -> Option<Authority> {
     match head.text("host") {
@@ -87,9 +92,9 @@ impl Guests {
         let is_own = |origin: &str| Origin::of(origin).is_some_and(|origin| Some(origin) == own);
         let is_welcome = |origin: &str| is_own(origin) || self.has_listed(origin);
         let from = match (header("origin"), header("referer")) {
+            (_, Some(referer)) if !referer.is_empty() && referer.parse::<Uri>().is_err() => Some(referer),
             (Some(origin), _) => Some(origin),
-            // A relative URL does not name a page.
-            (None, referer) => referer.filter(|referer| Origin::of(referer).is_some()),
+            (None, referer) => referer.filter(|referer| !is_path(referer)),
         };
         let is_stranger = from.is_some_and(|from| !is_welcome(from))
             // Another site may have redirected a page of this server to this request.

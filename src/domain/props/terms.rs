@@ -159,6 +159,9 @@ fn is_text(value: &Term, text: &str) -> bool {
 }
 
 fn boolean(value: &Term) -> Result<bool, Reason> {
+    if let Term::Integer(number) = value {
+        return Ok(*number > 0);
+    }
     let text = value.as_binary().map(|text| text.to_ascii_lowercase());
     let is = |word: &str| value.is_atom(word) || text.as_deref() == Some(word.as_bytes());
     if is("true") || is("false") { Ok(is("true")) } else { Err(Reason::Atom("not_boolean")) }

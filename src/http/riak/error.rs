@@ -85,7 +85,7 @@ pub(in crate::http) enum Refusal {
     Props(#[from] PropsError),
     #[error(transparent)]
     Type(#[from] TypeError),
-    #[error("the answer is larger than one may be")]
+    #[error("the answer is larger than one may be\n")]
     AnswerTooLarge,
     #[error("The object has more than {HEADERS_MAX} names of metadata and indexes: read it with Protocol Buffers.\n")]
     TooManyHeaders,
@@ -98,9 +98,9 @@ pub(in crate::http) enum Refusal {
     Job(#[from] JobError),
     #[error("{0}\n")]
     Busy(#[from] Busy),
-    #[error("the metrics cannot be written: {0}")]
+    #[error("the metrics cannot be written: {0}\n")]
     Metrics(String),
-    #[error(transparent)]
+    #[error("{0}\n")]
     Panicked(#[from] Panicked),
 }
 
@@ -222,8 +222,10 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
         EngineError::Quorum(error @ QuorumError::InsufficientNodes { .. }) => {
             other(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
         }
-        EngineError::Object(ObjectError::MatchFound) => (StatusCode::PRECONDITION_FAILED, error.to_string()),
-        EngineError::Object(ObjectError::Modified | ObjectError::NotFound) => (StatusCode::CONFLICT, error.to_string()),
+        EngineError::Object(ObjectError::MatchFound) => (StatusCode::PRECONDITION_FAILED, format!("{error}\n")),
+        EngineError::Object(ObjectError::Modified | ObjectError::NotFound) => {
+            (StatusCode::CONFLICT, format!("{error}\n"))
+        }
         EngineError::Object(ObjectError::TooLarge(bytes)) => {
             other(StatusCode::PAYLOAD_TOO_LARGE, format!("{{too_large,{bytes}}}"))
         }

@@ -2,6 +2,7 @@
 
 mod access;
 mod ask;
+mod bom;
 mod cached;
 mod condition;
 mod decide;

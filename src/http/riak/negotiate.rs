@@ -82,6 +82,7 @@ struct Accepted<'a> {
     name: &'a str,
     /// All parameters except the quality.
     parameters: Vec<&'a str>,
+    /// From 0 to 1, so never NaN. An invalid quality counts as 1.
     quality: f32,
 }
 
@@ -90,7 +91,8 @@ fn accepted(header: &str) -> impl Iterator<Item = Accepted<'_>> {
         let mut parts = part.split(';').map(str::trim);
         let name = parts.next().unwrap_or_default();
         let (quality, parameters): (Vec<_>, Vec<_>) = parts.partition(|parameter| parameter.starts_with("q="));
-        let quality = quality.first().and_then(|quality| quality[2..].parse().ok()).unwrap_or(1.0);
+        let quality = quality.first().and_then(|quality| quality[2..].parse::<f32>().ok());
+        let quality = quality.filter(|quality| (0.0..=1.0).contains(quality)).unwrap_or(1.0);
         Accepted { name, parameters, quality }
     })
 }

@@ -8,6 +8,7 @@ mod durability;
 mod job_access;
 mod large;
 mod report;
+mod request_forms;
 mod riak_clocks;
 mod spelling;
 

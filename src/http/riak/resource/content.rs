@@ -98,7 +98,7 @@ pub(super) fn index_entries(head: &Head) -> Vec<(Bytes, Option<Bytes>)> {
         let values = joined(head, name);
         let mut entries = Vec::new();
         let mut begin = 0;
-        while let Some(length) = values[begin..].windows(2).position(|pair| pair == b", ") {
+        while let Some(length) = values[begin..].windows(2).position(|pair| pair == b", " || pair == b",\t") {
             entries.push((index.clone(), Some(values.slice(begin..begin + length))));
             begin += length + 2;
         }

@@ -13,6 +13,7 @@ use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, 
 use crate::http::request::form_encoded;
 use crate::http::response::{self, JSON, Response, set};
 use crate::http::riak::ask::Ask;
+use crate::http::riak::bom::without_bom;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
@@ -112,7 +113,7 @@ impl Resource for Typed {
         let mut bucket = self.find_bucket(ask)?;
         bucket.sync_on_write = self.replicas.sync_on_write;
         let data_type = bucket.data_type()?;
-        let body = ask.body().await?;
+        let body = without_bom(ask.body().await?)?;
         let _turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
         let depth_max = ask.api.service.map_depth_max;
         let (operation, context) = decode_aside(body.len(), || {

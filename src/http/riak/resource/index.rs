@@ -1,7 +1,9 @@
 //! Queries of secondary indexes: `/buckets/BUCKET/index/INDEX/VALUE` or `…/FROM/TO`.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 
 use super::pages::{Format, Items};
 use crate::domain::index::{BUCKET_INDEX, IndexRange, lower_case};
@@ -69,6 +71,14 @@ fn results_max(head: &Head) -> Result<Option<usize>, Refusal> {
     }
 }
 
+fn query_timeout(head: &Head) -> Result<Option<Duration>, Refusal> {
+    const ENDING: &str = ". Must be a non-negative integer\n";
+    match head.parameter("timeout").and_then(|value| integer(value)) {
+        Some(negative @ ..0) => Err(Refusal::malformed(format!("Bad timeout value {negative}{ENDING}"))),
+        _ => timeout(head, ENDING),
+    }
+}
+
 impl Resource for Index {
     /// Checks the parameters in Riak's order, since the first error decides the answer.
     async fn read(&mut self, ask: &mut Ask<'_>) -> Result<(), Refusal> {
@@ -85,7 +95,7 @@ impl Resource for Index {
         };
         let pattern = head.parameter("term_regex").map(compile).transpose()?;
         let (range, results_max) = (range?, results_max(head)?);
-        let timeout = timeout(head, ". Must be a non-negative integer")?;
+        let timeout = query_timeout(head)?;
         self.is_stream = head.says("stream", "true");
         let Some(range) = range else { return Ok(()) };
         let (bucket, is_exact) = (self.bucket.clone(), self.values.len() == 1);
@@ -102,9 +112,6 @@ impl Resource for Index {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        if ask.head.method == Method::HEAD {
-            return Ok(response::json(StatusCode::OK, Bytes::new()));
-        }
         let Some(query) = self.query else { return Ok(response::json(StatusCode::OK, r#"{"keys":[]}"#)) };
         let member = if query.has_terms() { "results" } else { "keys" };
         let items = Items::Postings(Box::new(query.start(&ask.api.engine, &ask.api.service)?));

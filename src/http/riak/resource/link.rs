@@ -1,8 +1,13 @@
 //! The links of objects, in the format of the header `Link`.
 
+use percent_encoding::{AsciiSet, percent_encode};
+
 use crate::domain::content::Link;
 use crate::http::request::{decoded, form_encoded};
 use crate::http::riak::route::Form;
+
+/// The most places in a piece of the header at which a link is tried. Each try may read the whole piece.
+const STARTS_MAX: usize = 16;
 
 /// The header `Link` for an object. The first link is that to its bucket.
 pub(super) fn header(bucket: &[u8], links: &[Link], form: Form) -> String {
@@ -29,24 +34,30 @@ fn bucket_path(bucket: &[u8], form: Form) -> String {
 ///
 /// # Errors
 /// When a part of the header is not a link. The error shows the correct format.
-pub(super) fn parse(header: &str, bucket: &[u8], form: Form) -> Result<Vec<Link>, String> {
+pub(super) fn parse(header: impl AsRef<[u8]>, bucket: &[u8], form: Form) -> Result<Vec<Link>, String> {
+    // Names may have any bytes. They are decoded again later.
+    let header = percent_encode(header.as_ref(), &AsciiSet::EMPTY).to_string();
+    // Riak splits at every comma. If that cuts a link in two, the comma belongs to a name.
+    links(header.split(','), bucket, form).or_else(|| links(split(&header), bucket, form)).ok_or_else(|| {
+        let form = if form == Form::Old { "/riak/BUCKET/KEY" } else { "/buckets/BUCKET/keys/KEY" };
+        format!("Invalid Link header. Links must be of the form\n<{form}>; riaktag=\"TAG\"\n")
+    })
+}
+
+/// The first link in each piece. The text around it is ignored. `None` if a piece has no link.
+fn links<'a>(pieces: impl Iterator<Item = &'a str>, bucket: &[u8], form: Form) -> Option<Vec<Link>> {
     let mut links = Vec::new();
-    for text in split(header) {
-        match link(text, bucket, form) {
-            Some(link) => links.extend(link),
-            None => {
-                let form = if form == Form::Old { "/riak/BUCKET/KEY" } else { "/buckets/BUCKET/keys/KEY" };
-                return Err(format!("Invalid Link header. Links must be of the form\n<{form}>; riaktag=\"TAG\"\n"));
-            }
-        }
+    for piece in pieces.filter(|piece| !piece.trim().is_empty()) {
+        let mut starts = piece.match_indices("</").take(STARTS_MAX);
+        links.extend(starts.find_map(|(start, _)| link(&piece[start..], bucket, form))?);
     }
-    Ok(links)
+    Some(links)
 }
 
 /// Splits the header at commas, except inside quotes and URLs.
 fn split(header: &str) -> impl Iterator<Item = &str> {
     let (mut in_quotes, mut in_url) = (false, false);
-    let parts = header.split(move |letter| {
+    header.split(move |letter| {
         match letter {
             '"' if !in_url => in_quotes = !in_quotes,
             '<' if !in_quotes => in_url = true,
@@ -54,15 +65,14 @@ fn split(header: &str) -> impl Iterator<Item = &str> {
             _ => {}
         }
         letter == ',' && !in_quotes && !in_url
-    });
-    parts.map(str::trim).filter(|part| !part.is_empty())
+    })
 }
 
-/// A link, or `Some(None)` for the link to the bucket. `None` if the text is neither.
+/// The link at the start of the text, or `Some(None)` for the link to the bucket. `None` if it is neither.
 fn link(text: &str, own_bucket: &[u8], form: Form) -> Option<Option<Link>> {
     let (url, parameter) = text.strip_prefix('<')?.split_once('>')?;
     let (name, value) = parameter.strip_prefix(';')?.trim_start().split_once('=')?;
-    let value = value.strip_prefix('"')?.strip_suffix('"').filter(|value| !value.is_empty() && !value.contains('"'))?;
+    let value = value.strip_prefix('"')?.split_once('"').map(|(value, _)| value).filter(|value| !value.is_empty())?;
     let segments: Vec<_> = url.strip_prefix('/')?.split('/').collect();
     let (bucket, key) = match (form, &segments[..]) {
         (Form::Old, ["riak", bucket]) | (Form::New | Form::Typed, ["buckets", bucket]) => (bucket, None),

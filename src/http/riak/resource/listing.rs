@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 
 use crate::domain::key::BucketName;
 use crate::engine::{EngineError, Listing};
@@ -95,9 +95,6 @@ impl Resource for Names {
             let nothing = if member == "keys" { "{}" } else { r#"{"buckets":[]}"# };
             return Ok(response::json(StatusCode::OK, nothing));
         };
-        if ask.head.method == Method::HEAD {
-            return Ok(response::json(StatusCode::OK, Bytes::new()));
-        }
         let shown = match &self.listed {
             Listed::Keys(bucket, Form::Old) if !ask.head.says("props", "false") => {
                 Some(props::of_bucket(bucket, &*ask.props(bucket)?, &ask.api.service.node_name))

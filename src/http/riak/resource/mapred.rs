@@ -11,6 +11,7 @@ use crate::engine::{EngineError, Turn, text_elements};
 use crate::http::body::{Body, Source};
 use crate::http::response::{self, JSON, Response, set};
 use crate::http::riak::ask::Ask;
+use crate::http::riak::bom::without_bom;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::{Refusal, job_failure};
@@ -38,7 +39,7 @@ impl Resource for MapReduce {
             return Err(Refusal::malformed(USAGE));
         }
         let limits = ask.api.service.map_reduce.term_limits();
-        let body = ask.body_to_check().await?;
+        let body = without_bom(ask.body_to_check().await?)?;
         self.turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
         let job = Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?;
         self.search_index = job.search_index(&body, limits);

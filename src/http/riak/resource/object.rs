@@ -73,7 +73,7 @@ impl Object {
         let owned = |text: &str| Bytes::copy_from_slice(text.as_bytes());
         let media_type = owned(parts.next().unwrap_or_default());
         let charset = parts.find_map(|parameter| parameter.strip_prefix("charset="));
-        let links: Vec<Link> = match head.text("link") {
+        let links: Vec<Link> = match head.header("link") {
             Some(header) => link::parse(&header, &self.bucket.bucket, self.form).map_err(Refusal::malformed)?,
             None => Vec::new(),
         };
@@ -124,13 +124,13 @@ impl Object {
         Ok(Some(self.seen.insert(Seen::new(&name, view, typed)).version.clone()))
     }
 
-    async fn delete(self, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+    async fn delete(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
         let (Some(key), Some(_)) = (&self.key, &self.seen) else { return Err(Refusal::NotFound(self.deleted)) };
         let Replicas { read, write, rw, .. } = self.replicas;
         let delete = DeleteRequest { context: vclock(ask.head, "X-Riak-Vclock")?, rw, read, write };
         let guarantees = guarantees(ask.head, self.replicas)?;
         let deleted = ask.api.engine.delete_with(&self.name(key), delete, &guarantees, ask.receipt).await;
-        deleted.map_err(|error| Refusal::of_object(error, None))??;
+        deleted.map_err(|error| Refusal::of_object(error, Some(&chosen.media_type.clone().into())))??;
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
 
@@ -276,13 +276,14 @@ impl Resource for Object {
                     .map_or(Encoding::Gzip, |one| Encoding::Stored(text(one))),
             },
             Some(_) => Offer { types: vec![TEXT.into(), MULTIPART.into()], charset: None, encoding: Encoding::Gzip },
-            None => Offer::of(TEXT),
+            // There is nothing to delete, whatever the client accepts.
+            None => Offer { encoding: Encoding::Plain, ..Offer::to_all() },
         }
     }
 
     async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
         if ask.head.method == Method::DELETE {
-            return self.delete(ask).await;
+            return self.delete(ask, chosen).await;
         }
         if !ask.head.is_read() {
             return self.put(ask).await;

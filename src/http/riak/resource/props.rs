@@ -12,6 +12,7 @@ use crate::erlang::{Term, json};
 use crate::http::error::HttpError;
 use crate::http::response::{self, JSON, Response};
 use crate::http::riak::ask::Ask;
+use crate::http::riak::bom::without_bom;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
@@ -130,7 +131,7 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
     if ask.head.method != Method::PUT {
         return Ok(Vec::new());
     }
-    let body = ask.body_to_check().await?;
+    let body = without_bom(ask.body_to_check().await?)?;
     if body.len() > BODY_BYTES_MAX {
         return Err(HttpError::BodyTooLarge { bytes_max: BODY_BYTES_MAX }.into());
     }
