@@ -27,6 +27,9 @@ mod memory;
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
+    if let Some(code) = ombak::mapreduce::host_javascript_workers() {
+        return code;
+    }
     // Programs may match all variants of `Command`, so later commands have an enum of their own.
     let released = Cli::command();
     let about = released.get_about().cloned().unwrap_or_default();

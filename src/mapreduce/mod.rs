@@ -28,7 +28,7 @@ pub use self::error::{
 };
 pub use self::filter::FilterError;
 pub use self::guard::ReadGuard;
-pub use self::javascript::{JavaScript, JavaScriptLimits};
+pub use self::javascript::{JavaScript, JavaScriptLimits, host_javascript_workers};
 pub use self::job::{Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script};
 pub use self::output::{PhaseResults, Sent};
 pub use self::run::start;

@@ -4,30 +4,24 @@
 //! interpreter are limited. Functions have the language and `builtin.js`, but no files, network or modules. Their only
 //! clock is `Date`, with whole milliseconds. The time limit uses another clock, which they cannot change.
 
+mod interpreter;
 mod object;
+mod worker;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rquickjs::context::EvalOptions;
-use rquickjs::context::intrinsic::{Date, Eval, Json, MapSet, Promise, RegExp, RegExpCompiler};
-use rquickjs::function::Args;
-use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, FromJs, Function, Runtime, Value};
 use tokio::sync::Semaphore;
 
+use self::interpreter::{Batch, Outcome};
+use self::worker::Workers;
 use super::error::{Fault, JobError};
 use crate::erlang::{self, Term, json};
 use crate::telemetry::task::spawn_blocking;
 
 pub(super) use self::object::{marker, marker_as_object, object};
-
-/// The functions that every interpreter has.
-const BUILTIN: &str = include_str!("builtin.js");
-/// The function that calls a reduce function batch by batch.
-const REDUCE: &str = include_str!("reduce.js");
-/// The stack size of an interpreter. Its thread has four times as much.
-const STACK_BYTES_MAX: usize = 512 * 1024;
+pub use self::worker::host_javascript_workers;
 
 /// Limits on JavaScript functions.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +41,8 @@ pub struct JavaScriptLimits {
 pub struct JavaScript {
     limits: JavaScriptLimits,
     interpreters: Arc<Semaphore>,
+    /// `None` in a program that does not call [`host_javascript_workers`].
+    workers: Option<Workers>,
 }
 
 /// The state of a reduce phase between two calls.
@@ -72,16 +68,10 @@ pub(super) struct Failed {
     pub(super) fault: Fault,
 }
 
-impl From<Fault> for Failed {
-    fn from(fault: Fault) -> Self {
-        Self { index: 0, fault }
-    }
-}
-
 impl JavaScript {
     /// An environment with these limits.
     pub fn new(limits: JavaScriptLimits) -> Self {
-        Self { limits, interpreters: Arc::new(Semaphore::new(limits.interpreters_max.max(1))) }
+        Self { limits, interpreters: Arc::new(Semaphore::new(limits.interpreters_max.max(1))), workers: Workers::new() }
     }
 
     /// Calls a map function once for each list of arguments. The results come in the same order.
@@ -93,22 +83,10 @@ impl JavaScript {
         code: String,
         arguments: Vec<[Term; 3]>,
     ) -> Result<Result<Vec<Vec<Term>>, Failed>, JobError> {
-        let texts = arguments
-            .iter()
-            .map(|[object, key_data, arg]| Ok([json::render(object)?, json::render(key_data)?, json::render(arg)?]));
-        let texts: Vec<[String; 3]> = texts.collect::<Result<_, JobError>>()?;
-        let terms_max = self.limits.terms_max;
-        self.run(move |interpreter| {
-            let failed = |index| move |fault| Failed { index, fault };
-            let function = interpreter.function(&code)?;
-            let mut all = Vec::with_capacity(texts.len());
-            for (index, arguments) in texts.into_iter().enumerate() {
-                let made = interpreter.call(&function, &arguments).map_err(failed(index))?;
-                all.push(list(&made, terms_max).map_err(failed(index))?);
-            }
-            Ok(all)
-        })
-        .await
+        let texts = arguments.iter().map(|[object, key_data, arg]| {
+            Ok(vec![json::render(object)?, json::render(key_data)?, json::render(arg)?])
+        });
+        self.run(code, false, texts.collect::<Result<_, JobError>>()?).await
     }
 
     /// Continues a reduce phase. Returns its new state, and the inputs that did not fill a batch. `ends` says that
@@ -135,12 +113,8 @@ impl JavaScript {
             truth(!reduction.called),
             json::render(&call.arg)?,
         ];
-        let terms_max = self.limits.terms_max;
-        let ran = self.run(move |interpreter| {
-            let (reduce, function) = (interpreter.function(REDUCE)?, interpreter.function(&call.code)?);
-            list(&interpreter.call_with(&reduce, function.into_value(), &arguments)?, terms_max)
-        });
-        Ok(ran.await?.and_then(|reduced| match &reduced[..] {
+        let ran = self.run(call.code, true, vec![arguments.into()]).await?.map_err(|failed| failed.fault);
+        Ok(ran.and_then(|mut reduced| match &reduced.pop().unwrap_or_default()[..] {
             [Term::List(made), Term::List(left), is_first] => {
                 let made = made.iter().cloned().map(object::marker_of_object).collect();
                 Ok((Reduction { made, called: !is_first.is_atom("true") }, left.clone()))
@@ -149,32 +123,45 @@ impl JavaScript {
         }))
     }
 
-    /// Runs `work` in a new interpreter, on its own thread. It ends when the future is dropped.
+    /// Runs calls in a new interpreter, and returns the list that each one made.
+    /// It ends when the future is dropped.
     ///
     /// # Errors
     /// [`JobError::Timeout`] when the time of the batch is over.
-    async fn run<T, E>(
+    async fn run(
         &self,
-        work: impl for<'js> FnOnce(&Interpreter<'js>) -> Result<T, E> + Send + 'static,
-    ) -> Result<Result<T, E>, JobError>
-    where
-        T: Send + 'static,
-        E: From<Fault> + Send + 'static,
-    {
+        code: String,
+        is_reduce: bool,
+        calls: Vec<Vec<String>>,
+    ) -> Result<Result<Vec<Vec<Term>>, Failed>, JobError> {
         let permit = self.interpreters.clone().acquire_owned().await.map_err(|_| JobError::Interrupted)?;
         let abandoned = Abandoned(Arc::new(AtomicBool::new(false)));
-        let (flag, limits) = (abandoned.0.clone(), self.limits);
+        let (flag, limits, workers) = (abandoned.0.clone(), self.limits, self.workers.clone());
+        let batch = Batch { code, is_reduce, calls, memory_bytes_max: limits.memory_bytes_max };
         let ran = spawn_blocking("a JavaScript phase", move || {
             let _permit = permit;
-            let deadline = Instant::now() + limits.batch_timeout;
-            let ran = evaluate(limits, deadline, flag, work);
-            // A function may catch the interruption and throw another error.
-            if ran.is_err() && Instant::now() >= deadline { Err(JobError::Timeout) } else { Ok(ran) }
+            let is_abandoned = move || flag.load(Ordering::Relaxed);
+            let outcome = match workers {
+                Some(workers) => workers.run(&batch, limits.batch_timeout, is_abandoned),
+                None => run_on_this_thread(&batch, limits.batch_timeout, is_abandoned),
+            };
+            let Outcome { results, failure } = outcome.ok_or(JobError::Timeout)?;
+            let lists = results.into_iter().map(|result| list(&result, limits.terms_max));
+            let lists = lists.chain(failure.map(|failure| Err(fault(&failure)))).enumerate();
+            Ok(lists.map(|(index, list)| list.map_err(|fault| Failed { index, fault })).collect())
         });
         let ran = ran.await.map_err(|_| JobError::Interrupted)?;
         drop(abandoned);
         ran
     }
+}
+
+/// Runs a batch without a worker process. `None` if its time is over.
+fn run_on_this_thread(batch: &Batch, timeout: Duration, is_abandoned: impl Fn() -> bool + 'static) -> Option<Outcome> {
+    let began = Instant::now();
+    let outcome = interpreter::run(batch, move || is_abandoned() || began.elapsed() >= timeout);
+    // A function may catch the interruption and throw another error.
+    (outcome.failure.is_none() || began.elapsed() < timeout).then_some(outcome)
 }
 
 /// Stops the interpreter when it is dropped, because nobody waits for the result any more.
@@ -183,100 +170,6 @@ struct Abandoned(Arc<AtomicBool>);
 impl Drop for Abandoned {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-fn evaluate<T, E: From<Fault>>(
-    limits: JavaScriptLimits,
-    deadline: Instant,
-    abandoned: Arc<AtomicBool>,
-    work: impl for<'js> FnOnce(&Interpreter<'js>) -> Result<T, E>,
-) -> Result<T, E> {
-    let ends = move || abandoned.load(Ordering::Relaxed) || Instant::now() >= deadline;
-    let started = Runtime::new().and_then(|runtime| {
-        runtime.set_memory_limit(limits.memory_bytes_max);
-        runtime.set_max_stack_size(STACK_BYTES_MAX);
-        runtime.set_interrupt_handler(Some(Box::new(ends)));
-        // `import()` and `async` create promises. Without this class they would abort the process.
-        Context::custom::<(Date, Eval, RegExpCompiler, RegExp, Json, MapSet, Promise)>(&runtime)
-    });
-    let context = started.map_err(|error| fault(&error.to_string()))?;
-    context.with(|ctx| {
-        let interpreter = Interpreter { ctx };
-        interpreter.begin()?;
-        work(&interpreter)
-    })
-}
-
-/// A running interpreter.
-struct Interpreter<'js> {
-    ctx: Ctx<'js>,
-}
-
-impl<'js> Interpreter<'js> {
-    fn begin(&self) -> Result<(), Fault> {
-        self.told(self.evaluate::<()>(BUILTIN))
-    }
-
-    /// Evaluates an expression whose value is a function.
-    fn function(&self, code: &str) -> Result<Function<'js>, Fault> {
-        // Clients send sources that end in a comment or a semicolon.
-        let expression = format!("({}\n)", code.trim_end().trim_end_matches(';'));
-        let value: Value<'js> = self.told(self.evaluate(&expression))?;
-        value.into_function().ok_or_else(|| fault(&format!("no function: {code}")))
-    }
-
-    fn evaluate<T: FromJs<'js>>(&self, code: &str) -> rquickjs::Result<T> {
-        // The functions of old clients do not work in strict mode.
-        let mut options = EvalOptions::default();
-        options.strict = false;
-        self.ctx.eval_with_options(code, options)
-    }
-
-    /// Calls a function with arguments in JSON, and returns its result in JSON.
-    fn call(&self, function: &Function<'js>, arguments: &[String]) -> Result<String, Fault> {
-        self.told(self.apply(function, None, arguments))
-    }
-
-    /// Calls a function whose first argument has no JSON form.
-    fn call_with(&self, function: &Function<'js>, first: Value<'js>, rest: &[String]) -> Result<String, Fault> {
-        self.told(self.apply(function, Some(first), rest))
-    }
-
-    fn apply(&self, function: &Function<'js>, first: Option<Value<'js>>, rest: &[String]) -> rquickjs::Result<String> {
-        let mut args = Args::new(self.ctx.clone(), rest.len() + usize::from(first.is_some()));
-        if let Some(first) = first {
-            args.push_arg(first)?;
-        }
-        for argument in rest {
-            args.push_arg(self.ctx.json_parse(argument.as_str())?)?;
-        }
-        let result: Value<'js> = function.call_arg(args)?;
-        match self.ctx.json_stringify(result)? {
-            Some(text) => text.to_string(),
-            // `undefined` has no form in JSON.
-            None => Ok("null".to_owned()),
-        }
-    }
-
-    /// Converts an exception to a fault.
-    fn told<T>(&self, result: rquickjs::Result<T>) -> Result<T, Fault> {
-        result.catch(&self.ctx).map_err(|error| {
-            let text = match &error {
-                CaughtError::Exception(exception) => {
-                    let name = exception.get::<_, String>("name").unwrap_or_default();
-                    format!("{name}: {}", exception.message().unwrap_or_default())
-                }
-                // QuickJS throws null if there is no memory for an error.
-                CaughtError::Value(value) if value.is_null() => "InternalError: out of memory".to_owned(),
-                CaughtError::Value(value) => match value.as_string().and_then(|text| text.to_string().ok()) {
-                    Some(text) => text,
-                    None => format!("{value:?}"),
-                },
-                CaughtError::Error(error) => error.to_string(),
-            };
-            fault(&text)
-        })
     }
 }
 

@@ -5,6 +5,7 @@ mod agents;
 mod causes;
 mod conditions;
 mod durability;
+mod javascript;
 mod job_access;
 mod large;
 mod report;
