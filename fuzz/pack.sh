@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # pack.sh [TARGET...] : makes the corpus in fuzz/corpus again. It chooses from the inputs that run.sh and seeds.sh have left in
-# FUZZ_DIR/corpus. The few inputs that it keeps reach the same code as all of them. Run run.sh first, because it builds the targets.
+# FUZZ_DIR/corpus. The few inputs that it keeps reach the same code as all of them.
 #   FUZZ_DIR   the directory in which run.sh keeps inputs (default: target/fuzz)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 FUZZ_DIR=${FUZZ_DIR:-$PWD/../target/fuzz}
 targets=${*:-$(basename -s .rs targets/*.rs)}
-programs=../target/fuzz/$(rustc -vV | sed -n 's/^host: //p')/release
+programs=$(./build.sh)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 ulimit -s 2048

@@ -3,15 +3,15 @@
 # fuzz/corpus and with the inputs that earlier runs have found. The script prints the number of executions of each target. If an input
 # breaks something, the script keeps it and fails.
 #   FUZZ_DIR   the directory for inputs (corpus/TARGET, broken/TARGET) and logs (default: target/fuzz)
+#   FUZZ_DEBUG if set, the targets are quick to build and slow to run
 set -euo pipefail
-[ $# -ge 1 ] || { sed -n 2,5p "$0" >&2; exit 2; }
+[ $# -ge 1 ] || { sed -n 2,6p "$0" >&2; exit 2; }
 cd "$(dirname "${BASH_SOURCE[0]}")"
 seconds=$1; shift
 FUZZ_DIR=${FUZZ_DIR:-$PWD/../target/fuzz}
 targets=${*:-$(basename -s .rs targets/*.rs)}
 
-cargo build --locked --release
-programs=../target/fuzz/$(rustc -vV | sed -n 's/^host: //p')/release
+programs=$(./build.sh)
 # The threads of the server have this stack, so recursion must not need more.
 ulimit -s 2048
 total=0
