@@ -41,20 +41,14 @@ client_suite() { # script [argument...]
     stop_server
 }
 
-# Shows the output of passed tests too, for the summary. Fails if no test ran.
-cargo_test() {
-    cargo test --locked "$@" -- --show-output | awk '{ print } /^test result: ok\. [1-9]/ { ran = 1 } END { exit !ran }'
-}
+# Shows the output of passed tests too, for the summary.
+cargo_test() { tests/support/cargo_test.sh "$@" -- --show-output; }
 
 case $1 in
     tools) tools ;;
-    format)
-        cargo fmt --check
-        (cd fuzz; cargo fmt --check) ;;
-    # The other two packages must have the dependencies of the server.
-    locks)
-        (cd fuzz; cargo metadata --locked --format-version 1 >/dev/null)
-        (cd benches/rocksdb; cargo update --workspace --locked) ;;
+    format) cargo fmt --all --check ;;
+    # This package must have the dependencies of the server.
+    locks) (cd benches/rocksdb; cargo update --workspace --locked) ;;
     lint | deny) ".ci/$1.sh" ;;
     clippy)
         cargo clippy --locked --all-targets -- -D warnings
@@ -62,15 +56,17 @@ case $1 in
         cargo clippy --locked --test cassandra -- -D warnings ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
     rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps ;;
+    api)
+        cargo clippy --locked --package ombak-api --examples -- -D warnings
+        .ci/api/check.sh ;;
     # `cargo build` would compile the dependencies again, with other features.
     program) cargo test --locked --no-run --test house ;;
     tests) cargo_test ;;
     unit-tests) cargo_test --lib --test house ;;
     # The step `tests` plays only 1,000 of them.
     histories) OMBAK_SEEDS=0..20000 cargo_test --test core cassandra_sim::nothing_acknowledged ;;
-    first-start) nice tests/first_start.sh ;;
-    # For ten seconds of fuzzing, a short build is worth more than fast code.
-    fuzz) CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_PROFILE_RELEASE_DEBUG=false nice fuzz/run.sh 10 ;;
+    first-start) tests/first_start.sh ;;
+    fuzz) FUZZ_DEBUG=1 fuzz/run.sh 10 ;;
     # These three check only that the benches run. The speed does not matter.
     bench)
         new_server

@@ -10,10 +10,11 @@
 #   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
 #              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
+#   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(power mixed starts set grpc soak cassandra)
+parts=(power mixed starts set grpc soak cassandra fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -22,12 +23,9 @@ export OMBAK_CRASH_TAKE_OVER_ROUNDS=${OMBAK_CRASH_TAKE_OVER_ROUNDS:-50}
 export OMBAK_CRASH_REPLAY_ROUNDS=${OMBAK_CRASH_REPLAY_ROUNDS:-50}
 export OMBAK_CRASH_ROUNDS=${OMBAK_CRASH_ROUNDS:-10} OMBAK_CRASH_SECONDS=${OMBAK_CRASH_SECONDS:-30}
 
-# Cargo succeeds if a filter matches no test.
-some_passed() { awk '{ print; fflush() } /^test result: ok\. [1-9]/ { passed = 1 } END { exit !passed }'; }
-
 run() { # binary filter...
     local binary=$1; shift
-    cargo test --locked --release --test "$binary" -- --nocapture --test-threads 1 "$@" | some_passed
+    tests/support/cargo_test.sh --release --test "$binary" -- --nocapture --test-threads 1 "$@"
 }
 
 power() { run power; }
@@ -46,8 +44,9 @@ soak() {
 }
 cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
-        cargo test --locked --release --test cassandra -- --nocapture disasters:: | some_passed
+        tests/support/cargo_test.sh --release --test cassandra -- --nocapture disasters::
 }
+fuzz() { fuzz/run.sh 60; }
 
 for part in "$@"; do
     case " ${parts[*]} " in
