@@ -11,6 +11,7 @@ use std::time::Duration;
 use opentelemetry::KeyValue;
 use opentelemetry_otlp::{ExporterBuildError, SpanExporter, WithTonicConfig};
 use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::resource::EnvResourceDetector;
 use opentelemetry_sdk::trace::SpanExporter as _;
 use thiserror::Error;
 use tonic::transport::{self, Endpoint};
@@ -84,14 +85,20 @@ where
         endpoint.connect_lazy()
     };
     let mut exporter = SpanExporter::builder().with_tonic().with_channel(channel).build()?;
-    // The variable OTEL_RESOURCE_ATTRIBUTES can add others.
-    let attributes = [
+    exporter.set_resource(&resource(server_name));
+    let (spans, sending) = sending::start(exporter);
+    let requests = Targets::new().with_target(REQUEST, LevelFilter::DEBUG);
+    Ok((SpanLayer::new(spans, sample_one_in).with_filter(requests), sending))
+}
+
+/// The attributes of this server. `OTEL_RESOURCE_ATTRIBUTES` overrides them, and `OTEL_SERVICE_NAME` overrides both.
+fn resource(server_name: String) -> Resource {
+    let defaults = [
         KeyValue::new("service.name", "ombak"),
         KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
         KeyValue::new("service.instance.id", server_name),
     ];
-    exporter.set_resource(&Resource::builder().with_attributes(attributes).build());
-    let (spans, sending) = sending::start(exporter);
-    let requests = Targets::new().with_target(REQUEST, LevelFilter::DEBUG);
-    Ok((SpanLayer::new(spans, sample_one_in).with_filter(requests), sending))
+    let name = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
+    let resource = Resource::builder().with_attributes(defaults).with_detector(Box::new(EnvResourceDetector::new()));
+    resource.with_attributes(name.map(|name| KeyValue::new("service.name", name))).build()
 }

@@ -133,6 +133,25 @@ async fn traces_of_clients_go_on_over_http_and_grpc() {
 }
 
 #[tokio::test]
+async fn the_environment_names_the_service() {
+    for (name, expected) in [("carts", "carts"), ("", "shop")] {
+        let (collector, address) = Collector::start().await;
+        let mut server = Server::start_with(&[
+            ("OMBAK_OTLP_ENDPOINT", &format!("http://{address}")),
+            ("OTEL_SERVICE_NAME", name),
+            ("OTEL_RESOURCE_ATTRIBUTES", "service.name=shop,service.instance.id=pod-1"),
+        ]);
+        put_over_http(&server, "k", "");
+        server.signal("TERM");
+        tokio::task::spawn_blocking(move || server.wait()).await.unwrap();
+        let resource = collector.0.lock().unwrap()[0].resource_spans[0].resource.clone().unwrap();
+        let names = attributes(&resource.attributes);
+        assert_eq!((&*names["service.name"], &*names["service.instance.id"]), (expected, "pod-1"));
+        assert_eq!(names["service.version"], env!("CARGO_PKG_VERSION"));
+    }
+}
+
+#[tokio::test]
 async fn requests_without_a_trace_begin_one_and_clients_may_want_none() {
     let (collector, address) = Collector::start().await;
     let server = Server::start_with(&[("OMBAK_OTLP_ENDPOINT", &format!("http://{address}"))]);
