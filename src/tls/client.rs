@@ -6,20 +6,20 @@ use std::pin::Pin;
 
 use hyper::Uri;
 use hyper_util::rt::TokioIo;
-use openssl::pkey::PKey;
 use openssl::ssl::{SslConnector, SslContext, SslMethod, SslVersion};
-use openssl::x509::store::X509StoreBuilder;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tower::{Service, service_fn};
 
-use super::files::{certificates, read, unfit};
+use super::authorities::trust_servers;
+use super::files::certificates_at;
+use super::identity::Identity;
 use super::{Protocols, TlsError, TlsStream};
 
 /// The default port for URLs with `https`.
 const HTTPS_PORT: u16 = 443;
 
-/// The files of a client. All are in PEM.
+/// The files of a client. All are in PEM or DER. The authorities may be a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsClientFiles {
     /// The authorities that may sign server certificates. `None` means those of the system.
@@ -43,23 +43,11 @@ impl TlsClient {
         builder.set_min_proto_version(Some(SslVersion::TLS1_2))?;
         builder.set_read_ahead(true);
         if let Some(authorities) = &files.authorities {
-            let mut trusted = X509StoreBuilder::new()?;
-            for authority in certificates(authorities)? {
-                trusted.add_cert(authority)?;
-            }
-            builder.set_cert_store(trusted.build());
+            trust_servers(&mut builder, &certificates_at(authorities)?)?;
         }
         if let Some((certificate, key)) = &files.certificate {
-            let mut chain = certificates(certificate)?.into_iter();
-            if let Some(own) = chain.next() {
-                builder.set_certificate(&own).map_err(unfit(certificate, "certificate"))?;
-            }
-            for other in chain {
-                builder.add_extra_chain_cert(other)?;
-            }
-            let own = PKey::private_key_from_pem(&read(key)?).map_err(unfit(key, "key"))?;
-            let own = builder.set_private_key(&own).and_then(|()| builder.check_private_key());
-            own.map_err(unfit(key, "key of the certificate"))?;
+            // OpenSSL completes the chain of a client by itself.
+            Identity::read(certificate, key, &[])?.install(&mut builder)?;
         }
         Ok(Self(builder.build()))
     }

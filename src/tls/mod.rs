@@ -2,9 +2,11 @@
 //! Knows: OpenSSL, certificates, the streams of connections.
 //! Must not know: the protocols inside, what a client may do.
 
+mod authorities;
 mod client;
 mod entrance;
 mod files;
+mod identity;
 mod server;
 #[cfg(test)]
 mod tests;
@@ -55,13 +57,13 @@ pub enum TlsError {
         cause: io::Error,
     },
     /// A file has the wrong content.
-    #[error("{} holds no {what} that can be used: {cause}", path.display())]
+    #[error("{} holds no {what}", path.display())]
     Unfit {
         /// The file.
         path: PathBuf,
-        /// What the file should contain.
+        /// What the file should contain, and what is wrong with it.
         what: &'static str,
-        /// The error of OpenSSL.
+        /// The errors that OpenSSL has left, if any.
         cause: ErrorStack,
     },
     /// OpenSSL refuses an option.

@@ -1,6 +1,6 @@
 //! The server's side of TLS. All front ends have the same certificate, the same authorities and the same cipher suites.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 use std::time::SystemTime;
@@ -8,18 +8,14 @@ use std::time::SystemTime;
 use openssl::asn1::Asn1Time;
 use openssl::error::ErrorStack;
 use openssl::ex_data::Index;
-use openssl::pkey::PKey;
 use openssl::ssl::{
-    self, AlpnError, Ssl, SslAcceptor, SslContext, SslFiletype, SslMethod, SslOptions, SslSessionCacheMode,
-    SslVerifyMode, SslVersion,
+    self, AlpnError, Ssl, SslAcceptor, SslContext, SslMethod, SslOptions, SslSessionCacheMode, SslVersion,
 };
-use openssl::stack::Stack;
-use openssl::x509::store::{X509Lookup, X509Store, X509StoreBuilder};
-use openssl::x509::verify::X509VerifyFlags;
-use openssl::x509::{X509, X509Name};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::files::{certificates, read, unfit};
+use super::authorities::trust_clients;
+use super::files::{certificates_at, files_in};
+use super::identity::Identity;
 use super::turns::Turns;
 use super::{Protocols, TlsError, TlsStream};
 use crate::telemetry::traffic::Handshake;
@@ -44,7 +40,7 @@ const SECURITY_LEVEL: u32 = 2;
 /// The place where each connection keeps its possible protocols for the ALPN callback.
 static PROTOCOLS: LazyLock<Result<Index<Ssl, Protocols>, ErrorStack>> = LazyLock::new(Ssl::new_ex_index);
 
-/// The files of the server. All are in PEM.
+/// The files of the server. All are in PEM or DER. The authorities may be a directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The server's certificate with its intermediate ones.
@@ -66,7 +62,8 @@ impl TlsFiles {
             let file = path.metadata().ok()?;
             Some((file.modified().ok()?, file.len()))
         };
-        paths.map(stamp).collect()
+        let in_directory = self.authorities.as_deref().and_then(|path| files_in(path).ok()).unwrap_or_default();
+        paths.chain(&in_directory).map(stamp).collect()
     }
 }
 
@@ -163,55 +160,12 @@ fn context(files: &TlsFiles) -> Result<SslContext, TlsError> {
         protocols.and_then(|protocols| ssl::select_next_proto(protocols.0, offered)).ok_or(AlpnError::NOACK)
     });
 
-    let mut certificates = certificates(&files.certificate)?.into_iter();
-    if let Some(own) = certificates.next() {
-        builder.set_certificate(&own).map_err(unfit(&files.certificate, "certificate"))?;
-    }
-    for certificate in certificates {
-        builder.add_extra_chain_cert(certificate)?;
-    }
-    let key = PKey::private_key_from_pem(&read(&files.key)?).map_err(unfit(&files.key, "key"))?;
-    let key = builder.set_private_key(&key).and_then(|()| builder.check_private_key());
-    key.map_err(unfit(&files.key, "key of the certificate"))?;
-
-    if let Some(authorities) = &files.authorities {
-        let authorities = certificates_of_authorities(authorities)?;
-        builder.set_client_ca_list(authorities.names);
-        builder.set_verify_cert_store(known_clients(authorities.certificates, &files.revocations)?)?;
-        builder.set_verify(SslVerifyMode::PEER);
+    let authorities = files.authorities.as_deref().map(certificates_at).transpose()?.unwrap_or_default();
+    let identity = Identity::read(&files.certificate, &files.key, &authorities)?;
+    identity.check_strength()?;
+    identity.install(&mut builder)?;
+    if !authorities.is_empty() {
+        trust_clients(&mut builder, &authorities, &files.revocations)?;
     }
     Ok(builder.build().into_context())
-}
-
-struct Authorities {
-    certificates: Vec<X509>,
-    names: Stack<X509Name>,
-}
-
-fn certificates_of_authorities(path: &Path) -> Result<Authorities, TlsError> {
-    let certificates = certificates(path)?;
-    let mut names = Stack::new()?;
-    for certificate in &certificates {
-        names.push(certificate.subject_name().to_owned()?)?;
-    }
-    Ok(Authorities { certificates, names })
-}
-
-/// The store that client certificates are checked against.
-fn known_clients(authorities: Vec<X509>, revocations: &[PathBuf]) -> Result<X509Store, TlsError> {
-    let mut store = X509StoreBuilder::new()?;
-    for authority in authorities {
-        store.add_cert(authority)?;
-    }
-    if !revocations.is_empty() {
-        store.set_flags(X509VerifyFlags::CRL_CHECK | X509VerifyFlags::CRL_CHECK_ALL)?;
-    }
-    for path in revocations {
-        // OpenSSL reads the file itself, and has the same error for a missing file as for an invalid one. So this
-        // checks first that the file exists.
-        read(path)?;
-        let lookup = store.add_lookup(X509Lookup::file())?;
-        lookup.load_crl_file(path, SslFiletype::PEM).map_err(unfit(path, "revocation list"))?;
-    }
-    Ok(store.build())
 }
