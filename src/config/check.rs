@@ -3,6 +3,9 @@
 use super::keys::Config;
 use super::values::{OFF, Replicas, StoreKind, keyspace_by_n_val};
 
+/// Riak has the same upper limit, because it treats a longer length as an error.
+const FRAME_BYTES_MAX: u64 = 0x7FFF_FFFB;
+
 /// Checks all values. Every room relies on them without further checks.
 ///
 /// # Errors
@@ -42,10 +45,9 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     check_bucket_defaults(config)?;
     in_range("list_keys_chunk", config.list_keys_chunk as u64, 1, 100_000)?;
     in_range("list_buckets_chunk", config.list_buckets_chunk as u64, 1, 100_000)?;
-    // Riak has the same upper limit, because it treats a longer length as an error.
-    in_range("frame_size_bytes_max", config.frame_size_bytes_max as u64, 1024, 0x7FFF_FFFB)?;
+    in_range("object_size_bytes_max", config.object_size_bytes_max as u64, 1, FRAME_BYTES_MAX / 2)?;
+    in_range("frame_size_bytes_max", config.frame_size_bytes_max as u64, 1024, FRAME_BYTES_MAX)?;
     in_range("connections_max", config.connections_max as u64, 1, 1_000_000)?;
-    in_range("object_size_bytes_max", config.object_size_bytes_max as u64, 1, u64::MAX)?;
     if config.frame_size_bytes_max / 2 < config.object_size_bytes_max {
         let reason = format!(
             "{} is less than twice object_size_bytes_max ({})",
@@ -263,9 +265,7 @@ fn check_grpc(config: &Config) -> Result<(), (&'static str, String)> {
     in_range("map_name_size_bytes_max", config.map_name_size_bytes_max as u64, 1, 1024 * 1024)?;
     in_range("map_value_size_bytes_max", config.map_value_size_bytes_max as u64, 1, 1024 * 1024 * 1024)?;
     in_range("map_tombstone_retention_ms", config.map_tombstone_retention_ms, 0, i64::MAX as u64)?;
-    // The rest is for a digest, numbers, tags and lengths.
-    let least =
-        config.map_value_size_bytes_max + config.map_key_size_bytes_max + 4 * config.map_name_size_bytes_max + 256;
+    let least = config.map_value_size_bytes_max + grpc_overhead_bytes(config);
     in_range("grpc_message_size_bytes_max", config.grpc_message_size_bytes_max as u64, least as u64, 0x7FFF_FFFF)?;
     in_range("grpc_connections_max", config.grpc_connections_max as u64, 1, 1_000_000)?;
     in_range("grpc_streams_per_connection_max", config.grpc_streams_per_connection_max.into(), 1, 1_000_000)?;
@@ -273,6 +273,12 @@ fn check_grpc(config: &Config) -> Result<(), (&'static str, String)> {
     in_range("grpc_open_streams_max", config.grpc_open_streams_max as u64, 0, 1_000_000)?;
     in_range("grpc_backup_entries_max", config.grpc_backup_entries_max as u64, 256, 1_000_000)?;
     in_range("grpc_backup_requests_in_flight_max", config.grpc_backup_requests_in_flight_max as u64, 1, 65_536)
+}
+
+/// What a gRPC message may hold besides a value.
+pub(super) fn grpc_overhead_bytes(config: &Config) -> usize {
+    // The rest is for a digest, numbers, tags and lengths.
+    config.map_name_size_bytes_max.saturating_mul(4).saturating_add(config.map_key_size_bytes_max).saturating_add(256)
 }
 
 fn in_range(key: &'static str, value: u64, min: u64, max: u64) -> Result<(), (&'static str, String)> {

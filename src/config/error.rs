@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use super::hints::for_unknown_key;
+
 /// The layer that has set a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
@@ -38,7 +40,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// The key does not exist.
-    #[error("unknown key `{key}` in {origin} (`ombak config show` lists the known ones)")]
+    #[error("unknown key `{}` in {origin}: {}", key.escape_debug(), for_unknown_key(key))]
     UnknownKey {
         /// The key.
         key: String,

@@ -55,7 +55,7 @@ config_keys! {
     cassandra_username: String = String::new(),
         "User of the cluster, if it wants one.";
     cassandra_password_file: PathBuf = PathBuf::new(),
-        "File that holds the user's password, and nothing else.";
+        "File with the user's password in its first line.";
     cassandra_tls_ca_file: PathBuf = PathBuf::new(),
         "Certificates in PEM of the authorities that sign the certificates of the cluster's nodes. If it is set, the server connects to the nodes over TLS.";
     cassandra_tls_certificate_file: PathBuf = PathBuf::new(),
@@ -118,7 +118,7 @@ config_keys! {
     tls_key_file: PathBuf = PathBuf::new(),
         "Key of the certificate, in PEM.";
     tls_ca_file: PathBuf = PathBuf::new(),
-        "Certificates in PEM of the authorities whose client certificates are accepted. Our own commands and `ombak map backup` trust servers by it.";
+        "File or directory with the certificates of the authorities whose client certificates are accepted. They also complete the server's own chain. Our own commands and `ombak map backup` trust servers by it.";
     #[serde(deserialize_with = "deserialize_addresses")]
     tls_crl_files: Vec<String> = Vec::new(),
         "Revocation lists in PEM: a list of files, or one text with commas. With any, an authority needs a current list for its client certificates to be accepted.";
@@ -317,4 +317,8 @@ config_keys! {
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.
 pub fn key_docs() -> &'static [(&'static str, &'static str)] {
     KEY_DOCS
+}
+
+pub(super) fn all_key_docs() -> impl Iterator<Item = (&'static str, &'static str)> {
+    KEY_DOCS.iter().chain(EXTRA_KEY_DOCS).copied()
 }

@@ -8,6 +8,7 @@ use regex::Regex;
 use serde::Serialize;
 
 use super::error::{ConfigError, Origin};
+use super::hints;
 use super::keys::{Config, ExtraConfig, SECTION};
 use crate::text_file;
 
@@ -17,17 +18,42 @@ pub const FILE_NAME_DEFAULT: &str = "ombak.toml";
 /// The prefix of all environment variables that set keys.
 pub const ENV_PREFIX: &str = "OMBAK_";
 
+/// The variable that names the file. It is no key.
+const FILE_VARIABLE: &str = "OMBAK_CONFIG";
+
 /// The sources of all layers above the defaults.
 #[derive(Debug, Default)]
 pub struct Sources {
-    /// The file that `--config` names. It must exist.
+    /// The file that `--config` names. It must exist. Without it, `OMBAK_CONFIG` may name one.
     pub file: Option<PathBuf>,
     /// The directory that may have an `ombak.toml`.
     pub current_dir: PathBuf,
-    /// The environment. Only names that begin with [`ENV_PREFIX`] count.
+    /// The environment. Only `HOME` and names that begin with [`ENV_PREFIX`] count.
     pub env: Vec<(OsString, OsString)>,
     /// The flags.
     pub flags: Flags,
+}
+
+impl Sources {
+    /// An empty variable counts as not set.
+    fn variable(&self, name: &str) -> Option<&OsStr> {
+        self.env.iter().find(|(set, value)| set == name && !value.is_empty()).map(|(_, value)| &**value)
+    }
+
+    /// Replaces `~` by the home directory, and drops a line end.
+    pub(super) fn expand_path(&self, written: &str) -> Result<String, String> {
+        // Release 0.1.0 took paths literally, and may have stored data there.
+        if self.current_dir.join(written).exists() {
+            return Ok(written.to_owned());
+        }
+        let path = written.trim_end_matches(['\r', '\n']);
+        let in_home = path.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        match self.variable("HOME").and_then(OsStr::to_str).zip(in_home) {
+            Some((home, rest)) => Ok(format!("{home}{rest}")),
+            None if path.starts_with(['~', '$']) => Err(format!("{path:?} cannot be expanded: write the whole path")),
+            None => Ok(path.to_owned()),
+        }
+    }
 }
 
 /// The keys that flags can set.
@@ -89,8 +115,8 @@ impl Layer {
 }
 
 pub(super) fn file_layer(sources: &Sources) -> Result<Layer, ConfigError> {
-    let path = match &sources.file {
-        Some(path) => path.clone(),
+    let path = match sources.file.as_deref().or(sources.variable(FILE_VARIABLE).map(Path::new)) {
+        Some(path) => path.to_str().and_then(|path| sources.expand_path(path).ok()).map_or(path.into(), PathBuf::from),
         None => {
             let path = sources.current_dir.join(FILE_NAME_DEFAULT);
             if !path.exists() {
@@ -118,16 +144,13 @@ pub(super) fn file_layer(sources: &Sources) -> Result<Layer, ConfigError> {
 
 fn file_syntax(path: &Path, text: &str, error: &toml::de::Error) -> ConfigError {
     let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-    ConfigError::FileSyntax {
-        path: path.to_owned(),
-        line: before.matches('\n').count() + 1,
-        reason: error.message().replace('\n', ", "),
-    }
+    let line = (before.matches('\n').count() + 1).min(text.lines().count().max(1));
+    let reason = hints::for_syntax(text, line, &error.message().replace('\n', ", "));
+    ConfigError::FileSyntax { path: path.to_owned(), line, reason }
 }
 
-/// Reads the environment. A value is parsed as a number or boolean only if the key's default is one. So a node may be
-/// named `1`.
-pub(super) fn env_layer(sources: &Sources, defaults: &Layer) -> Result<Layer, ConfigError> {
+/// Reads the environment. All its values are texts.
+pub(super) fn env_layer(sources: &Sources) -> Result<Layer, ConfigError> {
     let mut layer = Layer::empty(LayerSource::Env);
     for (name, value) in &sources.env {
         let Some(key) = name.to_str().and_then(|name| name.strip_prefix(ENV_PREFIX)) else {
@@ -137,7 +160,7 @@ pub(super) fn env_layer(sources: &Sources, defaults: &Layer) -> Result<Layer, Co
         if key == "VECTORS" || key.starts_with("TEST_") {
             continue;
         }
-        if is_injected(key, value) {
+        if name == FILE_VARIABLE || is_injected(key, value) {
             continue;
         }
         let key = key.to_lowercase();
@@ -148,14 +171,7 @@ pub(super) fn env_layer(sources: &Sources, defaults: &Layer) -> Result<Layer, Co
                 reason: "is not UTF-8".to_owned(),
             });
         };
-        let parsed = match defaults.values.get(&key) {
-            Some(Value::Num(..) | Value::Bool(..)) => match text.parse::<Value>() {
-                Ok(value @ (Value::Num(..) | Value::Bool(..))) => value,
-                _ => Value::from(text),
-            },
-            _ => Value::from(text),
-        };
-        layer.values.insert(key, parsed);
+        layer.values.insert(key, text.into());
     }
     Ok(layer)
 }

@@ -4,9 +4,12 @@
 //! Must not know: any room but `text_file`. `server` turns the configuration into the options of each room.
 
 mod check;
+mod defaults;
 mod error;
+mod hints;
 mod keys;
 mod layers;
+mod normalize;
 mod units;
 mod values;
 
@@ -17,13 +20,14 @@ use figment::value::{Dict, Value};
 use serde::de::DeserializeOwned;
 
 use self::check::check;
-use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION};
+use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
 use self::layers::{Layer, env_layer, file_layer, flag_layer, to_dict};
+use self::normalize::normalize;
 
 pub use self::error::{ConfigError, Origin};
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
-pub(crate) use self::units::{parse_duration, parse_size};
+pub(crate) use self::units::{parse_duration, parse_duration_in, parse_size};
 pub use self::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, OFF, PasswordHash, Replicas, StoreKind,
     WritingDatacenters, keyspace_by_n_val,
@@ -66,14 +70,14 @@ impl Settings {
     /// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
     pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
         let defaults = Layer::defaults();
-        let layers = [file_layer(sources)?, env_layer(sources, &defaults)?, flag_layer(&sources.flags)?];
+        let layers = [file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?];
         let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
-        let mut values = defaults.values.clone();
+        let mut values = Dict::new();
         for layer in layers {
             for (key, value) in layer.values {
                 let origin = layer.source.origin(&key);
                 let Some((known, _)) = Self::key_docs().chain(DEPRECATED_KEYS).find(|(known, _)| *known == key) else {
-                    return Err(ConfigError::UnknownKey { key, origin });
+                    return Err(ConfigError::UnknownKey { key: dotted(key, &value), origin });
                 };
                 values.insert(key, value);
                 match origins.iter_mut().find(|(key, _)| *key == known) {
@@ -82,19 +86,25 @@ impl Settings {
                 }
             }
         }
+        for (key, default) in defaults.values {
+            let value = match values.remove(&key) {
+                Some(set) => {
+                    normalize(&key, set, &default, sources).map_err(|reason| bad_value(&origins, &key, reason))?
+                }
+                None => default,
+            };
+            values.insert(key, value);
+        }
         let mut config: Config = extract(&values, KEY_DOCS, &origins)?;
         let extra = extract(&values, EXTRA_KEY_DOCS, &origins)?;
-        // Maps need the embedded store. With another store, this address is off by default. If it is set, `check` refuses it.
-        if config.store == StoreKind::Cassandra && origin_of(&origins, "grpc_listen") == Origin::Default {
-            OFF.clone_into(&mut config.grpc_listen);
-        }
+        defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
         check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra })
     }
 
     /// Every key with its meaning, in the order in which they are shown.
     pub fn key_docs() -> impl Iterator<Item = (&'static str, &'static str)> {
-        KEY_DOCS.iter().chain(EXTRA_KEY_DOCS).copied()
+        all_key_docs()
     }
 
     /// Does the same as [`Effective::to_toml`], with all keys.
@@ -173,6 +183,14 @@ fn extract<T: DeserializeOwned>(
     values.retain(|key, _| keys.iter().any(|(known, _)| known == key));
     let key = |error: &figment::Error| error.path.first().cloned().unwrap_or_default();
     Value::from(values).deserialize().map_err(|error| bad_value(origins, &key(&error), error.kind.to_string()))
+}
+
+/// The name of a key, or that of the first key inside it if it is a table.
+fn dotted(key: String, value: &Value) -> String {
+    match value.as_dict().and_then(Dict::first_key_value) {
+        Some((inner, value)) => dotted(format!("{key}.{inner}"), value),
+        None => key,
+    }
 }
 
 fn bad_value(origins: &[(&'static str, Origin)], key: &str, reason: String) -> ConfigError {

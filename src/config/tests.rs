@@ -150,7 +150,7 @@ fn bucket_defaults_are_a_section_with_riaks_names() {
     assert_eq!(config.bucket_defaults_pr, Replicas::Number(1));
     let refused = |line: &str| refused(Some(&format!("[bucket_defaults]\n{line}")), &[]);
     assert!(refused("merge = 1").starts_with("unknown key `bucket_defaults_merge` in file ombak.toml"));
-    for line in ["n_val = 65", "r = 0", "w = 'some'", "pw = -1", "allow_mult = 1", "precommit = 'a:b:c'"] {
+    for line in ["n_val = 65", "r = 0", "w = 'some'", "pw = -1", "allow_mult = 2", "precommit = 'a:b:c'"] {
         let key = line.split(' ').next().unwrap();
         let reason = refused(line);
         assert!(reason.starts_with(&format!("key `bucket_defaults_{key}` (file ombak.toml): ")), "{reason}");
@@ -202,16 +202,26 @@ fn a_certificate_does_not_limit_frames() {
 fn unknown_keys_name_their_layer() {
     assert_eq!(
         refused(Some("ring_sise = 8"), &[]),
-        "unknown key `ring_sise` in file ombak.toml (`ombak config show` lists the known ones)"
+        "unknown key `ring_sise` in file ombak.toml: the nearest known key is `ring_size`"
     );
     assert_eq!(
         refused(Some("[limits]\nsiblings_max = 8"), &[]),
-        "unknown key `limits` in file ombak.toml (`ombak config show` lists the known ones)"
+        "unknown key `limits.siblings_max` in file ombak.toml: `siblings_max` belongs above the line [limits]"
     );
     assert_eq!(
         refused(None, &[("OMBAK_RING", "8")]),
-        "unknown key `ring` in environment variable OMBAK_RING (`ombak config show` lists the known ones)"
+        "unknown key `ring` in environment variable OMBAK_RING: the nearest known key is `ring_size`"
     );
+}
+
+#[test]
+fn the_keys_of_riak_conf_are_documented_and_lead_to_known_keys() {
+    let rows = include_str!("../../docs/riak-conf.md").lines().filter(|line| line.starts_with("| `"));
+    let documented: Vec<_> = rows.filter_map(|row| row.split('`').nth(1).zip(row.split('`').nth(3))).collect();
+    assert_eq!(documented, hints::RIAK_KEYS);
+    for (riak, ours) in documented {
+        assert_eq!(hints::counterpart(&riak.replace("NAME", "r")), Some(ours.replace("NAME", "r")));
+    }
 }
 
 #[test]
@@ -255,7 +265,7 @@ fn ranges_and_limits_are_checked() {
         ("n_val_default", "65"),
         ("list_keys_chunk", "0"),
         ("list_buckets_chunk", "0"),
-        ("frame_size_bytes_max", "104857599"),
+        ("frame_size_bytes_max", "104857599\nobject_size_bytes_max = 52428800"),
         ("frame_size_bytes_max", "2147483644"),
         ("connections_max", "0"),
         ("object_size_bytes_max", "0"),
@@ -278,8 +288,8 @@ fn ranges_and_limits_are_checked() {
         assert!(line.starts_with(&format!("key `{key}` (file ombak.toml): ")), "{line}");
     }
     assert_eq!(
-        refused(Some("object_size_bytes_max = 100_000_000"), &[]),
-        "key `frame_size_bytes_max` (default): 134217728 is less than twice object_size_bytes_max (100000000)"
+        refused(Some("object_size_bytes_max = 100_000_000\nframe_size_bytes_max = 134217728"), &[]),
+        "key `frame_size_bytes_max` (file ombak.toml): 134217728 is less than twice object_size_bytes_max (100000000)"
     );
 }
 

@@ -5,6 +5,8 @@ use std::fmt;
 use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::units::parse_duration_in;
+
 /// The value that switches a listener off, in place of its address.
 pub const OFF: &str = "off";
 
@@ -139,14 +141,18 @@ impl TryFrom<String> for Durability {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let relaxed = |ms: &str| ms.parse().ok().filter(|ms| *ms > 0).map(|interval_ms| Self::Relaxed { interval_ms });
+        let relaxed = |ms: &str| milliseconds(ms).filter(|ms| *ms > 0).map(|interval_ms| Self::Relaxed { interval_ms });
         match &text[..] {
             "fsync" => Ok(Self::Fsync),
             other => other.strip_prefix("relaxed:").and_then(relaxed).ok_or_else(|| {
-                format!("`{other}` is neither \"fsync\" nor \"relaxed:MS\" with a number of milliseconds above 0")
+                format!("`{other}` is neither \"fsync\" nor \"relaxed:MS\" with a duration above 0, such as 100 or 1s")
             }),
         }
     }
+}
+
+fn milliseconds(text: &str) -> Option<u32> {
+    parse_duration_in(text, "ms").ok()?.try_into().ok()
 }
 
 impl Serialize for DeleteMode {
@@ -188,11 +194,11 @@ impl TryFrom<NumberOrText> for DeleteMode {
     type Error = String;
 
     fn try_from(value: NumberOrText) -> Result<Self, String> {
-        match (value.number(), value.text()) {
+        match (value.number().or_else(|| milliseconds(value.text())), value.text()) {
             (Some(delay_ms), _) => Ok(Self::After { delay_ms }),
             (_, "immediate") => Ok(Self::Immediate),
             (_, "keep") => Ok(Self::Keep),
-            _ => Err(format!("must be a number of milliseconds up to {}, \"immediate\" or \"keep\"", u32::MAX)),
+            _ => Err(format!("must be a duration up to {} ms, \"immediate\" or \"keep\"", u32::MAX)),
         }
     }
 }
@@ -249,5 +255,8 @@ impl<'de> Visitor<'de> for AddressesVisitor {
 }
 
 fn split_addresses(value: &str) -> Vec<String> {
+    if value.trim().is_empty() {
+        return Vec::new();
+    }
     value.split(',').map(|part| part.trim().to_owned()).collect()
 }

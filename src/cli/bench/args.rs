@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use super::numbers::{EachOnce, NUMBERS};
 use crate::cli::CliError;
 use crate::cli::entry::ServerArgs;
+use crate::config::{parse_duration_in, parse_size};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -57,13 +58,13 @@ pub struct BenchArgs {
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     pub(super) rate: Option<u32>,
     /// Seconds to measure, after the warm-up
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    #[arg(long, default_value_t = 10, value_parser = |text: &str| within(parse_duration_in(text, "s")?, 1, 86_400))]
     pub(super) seconds: u32,
     /// Continue after --seconds until this many requests are answered
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) requests_min: u64,
     /// Milliseconds of warm-up, which do not count; with --series up to a second more
-    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(..=3_600_000))]
+    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = |text: &str| within(parse_duration_in(text, "ms")?, 0, 3_600_000))]
     pub(super) warm_up_ms: u32,
     /// Use each key once and then end, without a warm-up
     #[arg(long, conflicts_with_all = ["seconds", "requests_min", "warm_up_ms"])]
@@ -78,7 +79,7 @@ pub struct BenchArgs {
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) elements: u32,
     /// Size of a value or register in bytes (at most 64 in a map)
-    #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u32).range(..=16_777_216))]
+    #[arg(long, default_value_t = 1024, value_parser = |text: &str| within(parse_size(text)?, 0, 16_777_216))]
     pub(super) value_bytes: u32,
     /// Percentage of each value that is random bytes, which do not compress. The rest is text that repeats, and needs
     /// almost no space
@@ -140,4 +141,9 @@ pub(super) fn check(args: &BenchArgs) -> Result<(), CliError> {
         _ if args.elements > 1 => refuse("--elements", "this workload adds no members, or only one"),
         _ => Ok(()),
     }
+}
+
+fn within(value: u64, min: u32, max: u32) -> Result<u32, String> {
+    let fitting = u32::try_from(value).ok().filter(|value| (min..=max).contains(value));
+    fitting.ok_or_else(|| format!("{value} is not between {min} and {max}"))
 }

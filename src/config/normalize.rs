@@ -1,0 +1,91 @@
+//! Turns a value as people write it into the form of its key. The key's default and its name tell which that is.
+
+use figment::value::Value;
+use tracing::level_filters::LevelFilter;
+
+use super::layers::Sources;
+use super::units::{parse_duration_in, parse_size, parse_switch};
+use super::values::OFF;
+
+/// The keys whose values are fixed words, which count in any case.
+const WORD_KEYS: [&str; 14] = [
+    "bucket_defaults_dw",
+    "bucket_defaults_pr",
+    "bucket_defaults_pw",
+    "bucket_defaults_r",
+    "bucket_defaults_rw",
+    "bucket_defaults_w",
+    "cassandra_conditional",
+    "cassandra_datacenters",
+    "delete_mode",
+    "durability",
+    "log_format",
+    "map_op_layout",
+    "password_hash",
+    "store",
+];
+
+/// A value of the wrong type is returned as it is, so that the key's type refuses it.
+pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sources) -> Result<Value, String> {
+    let has = |word| key.split('_').any(|part| part == word);
+    if key.ends_with("_files") {
+        return paths(value, sources);
+    }
+    let text = match (&value, default) {
+        (Value::String(_, text), _) => text.clone(),
+        (Value::Bool(_, false), Value::String(..)) if has("listen") => OFF.to_owned(),
+        (_, Value::Bool(..)) if let Some(number) = value.to_i128() => number.to_string(),
+        _ => return Ok(value),
+    };
+    if key.ends_with("_file") || key.ends_with("_dir") {
+        return sources.expand_path(&text).map(Value::from);
+    }
+    let text = text.trim();
+    Ok(match default {
+        _ if WORD_KEYS.contains(&key) => text.to_lowercase().into(),
+        _ if key == "log" && text.is_empty() => default.clone(),
+        _ if key == "log" => log_filter(text)?.into(),
+        Value::Bool(..) => parse_switch(text)?.into(),
+        Value::Num(..) if has("bytes") => parse_size(text)?.into(),
+        Value::Num(..) if has("ms") => parse_duration_in(text, "ms")?.into(),
+        Value::Num(..) => text.replace('_', "").parse::<u64>().map_or(value, Value::from),
+        Value::String(..) if has("listen") && text != "0" && parse_switch(text) == Ok(false) => OFF.into(),
+        _ => text.into(),
+    })
+}
+
+/// Expands a list of paths, or a text with commas.
+fn paths(value: Value, sources: &Sources) -> Result<Value, String> {
+    Ok(match value {
+        Value::String(_, text) => {
+            let paths: Result<Vec<_>, _> = text.split(',').map(|path| sources.expand_path(path.trim())).collect();
+            paths?.join(",").into()
+        }
+        Value::Array(tag, list) => {
+            Value::Array(tag, list.into_iter().map(|one| paths(one, sources)).collect::<Result<_, _>>()?)
+        }
+        other => other,
+    })
+}
+
+/// Translates Riak's levels. The library takes any other word for a module, and then logs nothing but that module.
+fn log_filter(text: &str) -> Result<String, String> {
+    let translate = |directive: &str| {
+        let (target, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
+        target.to_owned()
+            + match &*level.to_lowercase() {
+                "notice" => "info",
+                "warning" => "warn",
+                "critical" | "alert" | "emergency" => "error",
+                "none" => "off",
+                _ => level,
+            }
+    };
+    let directives: Vec<_> = text.split(',').map(str::trim).filter(|one| !one.is_empty()).map(translate).collect();
+    let has_level = directives.iter().any(|one| one.parse::<LevelFilter>().is_ok());
+    let is_module = |one: &str| one == "ombak" || one.contains("::") || one.contains(['=', '[', ']']);
+    match directives.iter().find(|one| !has_level && !is_module(one)) {
+        Some(word) => Err(format!("{word:?} is no level: use off, error, warn, info, debug or trace, or MODULE=LEVEL")),
+        None => Ok(directives.join(",")),
+    }
+}
