@@ -22,10 +22,21 @@ pub(crate) fn read_from(input: impl BufRead) -> io::Result<String> {
     Lines::new(input, usize::MAX)?.map(|line| Ok(line? + "\n")).collect()
 }
 
-/// Reads a password or a token: the first line of a file. Its blanks are kept. An empty file gives an empty text.
+/// Reads a password: the first line of a file. Its blanks are kept. An empty file gives an empty text.
 pub(crate) fn read_secret(path: &Path) -> io::Result<Zeroizing<String>> {
     let bytes = Zeroizing::new(fs::read(path)?);
-    Lines::new(&bytes[..], usize::MAX)?.next().transpose().map(|line| Zeroizing::new(line.unwrap_or_default()))
+    let mut lines = Lines::new(&bytes[..], usize::MAX)?.map(|line| line.map(Zeroizing::new));
+    let first = lines.next().transpose()?.unwrap_or_default();
+    if first.is_empty() && lines.flatten().any(|line| !line.trim().is_empty()) {
+        return Err(invalid(1, "is empty, but the password must be there"));
+    }
+    Ok(first)
+}
+
+/// A warning if a password has blanks that its author may not have seen.
+pub(crate) fn secret_warning(path: &Path, secret: &str) -> Option<String> {
+    (secret.trim() != secret)
+        .then(|| format!("the password in {path:?} begins or ends with a blank, which is part of it"))
 }
 
 /// The lines of a text, without their ends. Only one line is in memory at a time.

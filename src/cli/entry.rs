@@ -1,6 +1,6 @@
 //! The arguments that say how a command reaches a server: address, TLS and login.
 
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 use super::CliError;
 use crate::client::{Client, ClientError, Entry, Login};
 use crate::config::Config;
+use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
 /// The server that a command talks to.
@@ -92,20 +93,15 @@ pub(super) fn password(file: Option<&Path>) -> Result<Zeroizing<String>, CliErro
 
 /// Reads a password from the first line of a file.
 pub(super) fn read_password(file: &Path) -> Result<Zeroizing<String>, CliError> {
-    let read = |file| -> io::Result<_> {
-        let mut text = Zeroizing::new(std::fs::read_to_string(file)?);
-        if text.ends_with('\n') {
-            text.pop();
-        }
-        if text.ends_with('\r') {
-            text.pop();
-        }
-        Ok(text)
-    };
-    read(file).map_err(|cause| CliError::Argument {
+    let password = text_file::read_secret(file).map_err(|cause| CliError::Argument {
         argument: "--password-file",
         reason: format!("cannot read {}: {cause}", file.display()),
-    })
+    })?;
+    if let Some(warning) = text_file::secret_warning(file, &password) {
+        // A command that fails has no outcome to carry it.
+        let _ = writeln!(io::stderr(), "ombak: {warning}");
+    }
+    Ok(password)
 }
 
 /// Replaces the address of a listener on all interfaces by the loopback address.
@@ -132,7 +128,7 @@ mod tests {
     fn a_password_in_a_file_ends_with_the_line() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
-        for (content, password) in [("a b ", "a b "), ("é\n", "é"), ("x\r\n", "x"), ("x\n\n", "x\n"), ("", "")] {
+        for (content, password) in [("a b ", "a b "), ("é\n", "é"), ("x\r\n", "x"), ("x\n\n", "x"), ("", "")] {
             std::fs::write(&file, content).unwrap();
             assert_eq!(**read_password(&file).unwrap(), *password, "{content:?}");
         }

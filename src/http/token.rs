@@ -1,13 +1,14 @@
 //! The token that lets a client read the metrics.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use subtle::ConstantTimeEq;
 
 use super::request::Head;
 use crate::telemetry::task::spawn_blocking;
+use crate::text_file;
 
 /// The least length of a token. Nobody can guess a random token of this length.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -42,9 +43,14 @@ impl MetricsToken {
     }
 }
 
-fn read(path: &PathBuf) -> io::Result<String> {
-    let token = std::fs::read_to_string(path)?;
-    let token = token.trim();
+fn read(path: &Path) -> io::Result<String> {
+    let text = text_file::read(path)?;
+    let mut lines = text.trim().lines();
+    let token = lines.next().unwrap_or_default().trim();
+    // A comment or a title would be a token that others can guess.
+    if lines.next().is_some() && (token.starts_with(['#', '-']) || token.contains(char::is_whitespace)) {
+        return Err(io::Error::other("the token must be in the first line, without a comment above it"));
+    }
     if token.len() < TOKEN_BYTES_MIN {
         return Err(io::Error::other(format!("a token has at least {TOKEN_BYTES_MIN} characters")));
     }

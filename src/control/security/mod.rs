@@ -1,6 +1,7 @@
 //! Runs the commands of `ombak security`. They do and print the same as those of `riak admin security`.
 
 mod print;
+mod script;
 mod table;
 
 use thiserror::Error;
@@ -108,13 +109,9 @@ pub(super) async fn administer(security: &Security, words: &SecurityWords, by: &
 pub async fn administer_all(security: &Security, text: &str, by: &str) -> Result<(), String> {
     let (before, draft) = (security.directory(), security.draft());
     let mut commands = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        let at_line = |reason: &str| format!("line {}: {}", index + 1, reason.trim_end().replace('\n', "; "));
-        let words = shlex::split(line).ok_or_else(|| at_line("a quote has no end"))?;
-        if words.is_empty() {
-            continue;
-        }
-        let words = SecurityWords::new(words);
+    for (line, words) in script::commands(text) {
+        let at_line = |reason: &str| format!("line {line}: {}", reason.trim_end().replace('\n', "; "));
+        let words = words.map_err(|reason| at_line(&reason))?;
         let printed = administer(&draft, &words, by).await.map_err(|reason| at_line(&reason))?;
         if printed.is_refused {
             return Err(at_line(&printed.text));
