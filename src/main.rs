@@ -10,10 +10,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
 use ombak::cli::{
-    AskCommand, CassandraCommand, Cli, CliError, Command, DatabaseArg, Outcome, SchemaArgs, SlotLine, print_check,
-    print_slots,
+    AskCommand, CassandraCommand, Cli, CliError, Command, ConfigCommand, DatabaseArg, Outcome, SchemaArgs, SlotLine,
+    print_check, print_slots,
 };
-use ombak::config::{Config, Effective, Flags, Settings, Sources};
+use ombak::config::{Config, Flags, Settings, Sources};
 use ombak::maintenance::MaintenanceCommand;
 use ombak::server::options::store_memory_bytes;
 use ombak::server::{Idleness, Release};
@@ -119,7 +119,13 @@ fn schema(args: &SchemaArgs, config: &Config) -> anyhow::Result<Outcome> {
     Ok(Outcome::done(text))
 }
 
-fn ask(command: &AskCommand, effective: &Effective) -> anyhow::Result<ExitCode> {
+fn ask(command: &AskCommand, effective: &Settings) -> anyhow::Result<ExitCode> {
+    if let AskCommand::Config(command) = command {
+        if matches!(command, ConfigCommand::Check) {
+            small_runtime()?.block_on(ombak::server::check_config(effective))?;
+        }
+        return finish(&command.outcome(effective));
+    }
     finish(&small_runtime()?.block_on(ombak::cli::run(command, effective))?)
 }
 

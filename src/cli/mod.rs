@@ -29,6 +29,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::config::{Effective, Flags, Sources};
 
 pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, print_check, print_slots};
+pub use self::config_show::ConfigCommand;
 pub use self::error::CliError;
 pub use self::outcome::Outcome;
 pub use crate::json::error::OperationError;
@@ -40,7 +41,7 @@ pub struct Cli {
     /// Directory of the store and of the control socket [default: ./ombak-data]
     #[arg(long, value_name = "DIR", global = true, help_heading = "Global options")]
     pub data_dir: Option<PathBuf>,
-    /// Configuration file [default: ombak.toml in the current directory, if there is one]
+    /// Configuration file [default: OMBAK_CONFIG, or ombak.toml in the current directory, if there is one]
     #[arg(long, value_name = "FILE", global = true, help_heading = "Global options")]
     pub config: Option<PathBuf>,
     /// What to do

@@ -13,6 +13,7 @@ use crate::store::cassandra::session::{ClusterOptions, Datacenters};
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, SlotState};
 use crate::store::cassandra::{CassandraStore, Checked, SystemClock};
+use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
 /// Connects to the cluster. Creates its tables first if the configuration says so.
@@ -109,7 +110,7 @@ fn settings(config: &Config) -> Result<Vec<(&'static str, u64)>, ServerError> {
     }
 }
 
-fn cluster(config: &Config) -> Result<ClusterOptions, ServerError> {
+pub(super) fn cluster(config: &Config) -> Result<ClusterOptions, ServerError> {
     let login = named(&config.cassandra_password_file).map(|path| {
         let password = read_password(&path)?;
         Ok::<_, ServerError>((config.cassandra_username.clone(), password))
@@ -137,7 +138,7 @@ fn cluster(config: &Config) -> Result<ClusterOptions, ServerError> {
 }
 
 fn read_password(path: &Path) -> Result<String, ServerError> {
-    let password = std::fs::read_to_string(path);
+    let password = text_file::read_secret(path);
     let password = password.map_err(|cause| ServerError::PasswordFile { path: path.to_owned(), cause })?;
     Ok(password.trim_end().to_owned())
 }

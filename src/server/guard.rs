@@ -18,6 +18,7 @@ use crate::http::MetricsToken;
 use crate::security::{Algorithm, LoginLimits, Logins, Security};
 use crate::store::StoreBase;
 use crate::store::memory::MemoryStore;
+use crate::text_file;
 use crate::tls::{Entrance, TlsFiles, TlsServer};
 
 /// The interval between checks whether the files for TLS have changed.
@@ -40,13 +41,22 @@ impl GuardFiles {
         let metrics_token = named(&config.metrics_token_file)
             .map(|path| MetricsToken::new(path.clone()).map_err(|cause| ServerError::MetricsToken { path, cause }))
             .transpose()?;
-        let mut commands = None;
-        if !may_have_users(config) {
-            let empty = load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?;
-            commands = run_security_file(config, &empty.draft(), None).await?;
-        }
+        let commands = if may_have_users(config) { None } else { try_security_file(config).await? };
         Ok(Self { tls, hangup, metrics_token, commands })
     }
+
+    /// Does the same, but tries `security_file` whenever it exists.
+    pub(super) async fn check(config: &Config) -> Result<(), ServerError> {
+        if Self::read(config).await?.commands.is_none() && config.security_file.exists() {
+            try_security_file(config).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn try_security_file(config: &Config) -> Result<Option<String>, ServerError> {
+    let empty = load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?;
+    run_security_file(config, &empty.draft(), None).await
 }
 
 /// The protection that all front ends share.
@@ -68,7 +78,9 @@ impl Guard {
     ) -> Result<Self, ServerError> {
         let GuardFiles { tls, hangup, metrics_token, commands } = files;
         let security = load_security(config, store).await?;
-        run_security_file(config, &security, commands).await?;
+        if run_security_file(config, &security, commands).await?.is_some_and(|commands| commands.trim().is_empty()) {
+            tracing::warn!(path = ?config.security_file, "security_file is empty, so clients need no login");
+        }
         let limits = LoginLimits {
             checks_max: match config.password_checks_max {
                 0 => std::thread::available_parallelism().map_or(1, |processors| processors.get() - 1).max(1),
@@ -171,7 +183,7 @@ async fn run_security_file(
 ) -> Result<Option<String>, ServerError> {
     let Some(path) = named(&config.security_file).filter(|_| security.is_new()) else { return Ok(None) };
     let refused = |reason| ServerError::SecurityFile { path: path.clone(), reason };
-    let commands = commands.map_or_else(|| std::fs::read_to_string(&path), Ok);
+    let commands = commands.map_or_else(|| text_file::read(&path), Ok);
     let commands = commands.map_err(|error| refused(error.to_string()))?;
     administer_all(security, &commands, "security_file").await.map_err(refused)?;
     Ok(Some(commands))

@@ -1,14 +1,18 @@
 //! Tries everything that can be refused without the store. Opening the store may convert the data directory, and after
 //! that the earlier release cannot use it.
 
+use std::io::ErrorKind;
+
+use super::cassandra::cluster;
 use super::descriptors::ConnectionLimits;
 use super::error::ServerError;
-use super::guard::GuardFiles;
+use super::guard::{GuardFiles, named};
 use super::options::engine_options;
 use super::sockets::Sockets;
-use crate::config::{Settings, StoreKind};
+use crate::config::{Config, Settings, StoreKind};
 use crate::control::ControlServer;
 use crate::store::embedded::OpenError;
+use crate::tls::{TlsClient, TlsClientFiles};
 
 /// What a server holds before it opens its store.
 pub(super) struct Preflight {
@@ -26,11 +30,38 @@ impl Preflight {
         if ControlServer::is_served(data_dir).await? && config.store == StoreKind::Embedded {
             return Err(OpenError::Locked { dir: data_dir.clone() }.into());
         }
-        let default_props = engine_options(config).default_props();
-        default_props.map_err(|cause| ServerError::Engine { data_dir: data_dir.clone(), cause: cause.into() })?;
+        check_default_props(config)?;
         let files = GuardFiles::read(config).await?;
         let sockets = Sockets::bind(effective).await?;
         let limits = ConnectionLimits::new(config, &sockets)?;
         Ok(Self { files, sockets, limits })
     }
+}
+
+/// Reads the files that a configuration names. It binds nothing, connects to nothing and writes nothing.
+///
+/// # Errors
+/// The first fault.
+pub async fn check_config(settings: &Settings) -> Result<(), ServerError> {
+    let config = &settings.config;
+    check_default_props(config)?;
+    GuardFiles::check(config).await?;
+    // Standbys and collectors need it even without a certificate.
+    if let authorities @ Some(_) = named(&config.tls_ca_file) {
+        TlsClient::new(&TlsClientFiles { authorities, certificate: None })?;
+    }
+    if config.store == StoreKind::Cassandra {
+        cluster(config)?;
+    }
+    match config.data_dir.read_dir() {
+        Err(cause) if cause.kind() != ErrorKind::NotFound => {
+            Err(ServerError::DataDir { data_dir: config.data_dir.clone(), cause })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_default_props(config: &Config) -> Result<(), ServerError> {
+    let default_props = engine_options(config).default_props().map(drop);
+    default_props.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause: cause.into() })
 }

@@ -2,6 +2,7 @@
 
 mod crash;
 mod doors;
+mod files;
 mod grpc;
 mod http;
 mod pbc;

@@ -1,0 +1,188 @@
+//! The configuration in its file, the environment and flags.
+
+use super::{FORMS, Folder, expect_cause};
+use crate::support::{Env, Server};
+
+fn show(file: impl AsRef<[u8]>, env: Env) -> Result<String, String> {
+    let folder = Folder::new();
+    folder.write("a.toml", file);
+    folder.run("--config a.toml config show", &[&[("HOME", "/home/a")], env].concat())
+}
+
+#[track_caller]
+fn expect_line(shown: Result<String, String>, line: &str) {
+    let (shown, key) = (shown.unwrap(), &line[..=line.find('=').unwrap()]);
+    assert_eq!(shown.lines().find(|line| line.starts_with(key)), Some(line));
+}
+
+#[test]
+fn every_form_of_the_file_gives_the_same_values() {
+    let file = "node_name = 'é@h' # café\npbc_listen = [\n'a:1',\n]\n[bucket_defaults]\nr = 1\n";
+    let clean = show(file, &[]);
+    for (name, form) in FORMS {
+        assert!(show(form(file), &[]) == clean, "{name}");
+    }
+    expect_line(clean, "node_name = \"é@h\"");
+}
+
+#[test]
+fn values_have_units_and_words_in_the_file_and_the_environment() {
+    for (key, written, meant) in [
+        ("store_memory_bytes_max", "512MB", "536870912"),
+        ("store_memory_bytes_max", "512Mi", "536870912"),
+        ("cache_size_bytes", "1.5 gib", "1610612736"),
+        ("object_size_bytes_warn", "64k", "65536"),
+        ("key_size_bytes_max", "1_000", "1000"),
+        ("idle_timeout_ms", "30s", "30000"),
+        ("idle_timeout_ms", "5M", "300000"),
+        ("idle_timeout_ms", "0", "0"),
+        ("mapreduce_timeout_ms_max", "1h 30m", "5400000"),
+        ("request_timeout_ms_default", "1.5 seconds", "1500"),
+        ("drain_timeout_ms", "250\r", "250"),
+        ("delete_mode", "5s", "5000"),
+        ("delete_mode", "Keep", "\"keep\""),
+        ("durability", "relaxed:2s", "\"relaxed:2000\""),
+        ("connections_max", " 20_000", "20000"),
+        ("access_log", "on", "true"),
+        ("access_log", "True", "true"),
+        ("access_log", "1", "true"),
+        ("mapreduce_enabled", "OFF", "false"),
+        ("mapreduce_enabled", "no", "false"),
+        ("http_listen", "False", "\"off\""),
+        ("log_format", "JSON", "\"json\""),
+        ("log", "warning", "\"warn\""),
+        ("log", "Notice, ombak::http=critical", "\"info,ombak::http=error\""),
+        ("log", "ombak::session", "\"ombak::session\""),
+        ("log", "info,hyper", "\"info,hyper\""),
+        ("grpc_protocols", "", "[]"),
+        ("tls_crl_files", " ", "[]"),
+        ("data_dir", "~/d", "\"/home/a/d\""),
+        ("security_file", "/s\r", "\"/s\""),
+    ] {
+        let line = format!("{key} = {meant}");
+        expect_line(show(format!("{key} = {written:?}"), &[]), &line);
+        expect_line(show("", &[(&format!("OMBAK_{}", key.to_uppercase()), written)]), &line);
+    }
+    expect_line(show("access_log = 1", &[]), "access_log = true");
+    expect_line(show("grpc_listen = false", &[]), "grpc_listen = \"off\"");
+    expect_line(show("tls_ca_file = 'c'\ntls_crl_files = ['a, ~/b']", &[]), r#"tls_crl_files = ["a", "/home/a/b"]"#);
+    expect_line(show("access_log = 'overridden'", &[("OMBAK_ACCESS_LOG", "on")]), "access_log = true");
+}
+
+#[test]
+fn flags_have_units() {
+    let server = Server::start();
+    server.printed(&["bench", "put", "--keys", "1", "--connections", "1", "--each-once", "--value-bytes", "2KB"]);
+    for (flag, cause) in
+        [("--value-bytes 17MB", "17825792"), ("--seconds 2d", "172800"), ("--warm-up-ms 2h", "7200000")]
+    {
+        let error = Folder::new().run(&format!("bench ping --host {} {flag}", server.address), &[]).unwrap_err();
+        assert!(error.contains(&format!("{cause} is not between")), "{error}");
+    }
+}
+
+#[test]
+fn a_directory_that_is_named_tilde_stays_in_use() {
+    let folder = Folder::new();
+    let shown = || folder.run("--data-dir=~/d config show", &[("HOME", "/home/a")]);
+    expect_line(shown(), "data_dir = \"/home/a/d\"");
+    folder.write("~/d/FORMAT", "");
+    expect_line(shown(), "data_dir = \"~/d\"");
+}
+
+#[test]
+fn defaults_follow_the_keys_that_are_set() {
+    for (set, follows) in [
+        ("siblings_max = 10", "siblings_warn = 10"),
+        ("siblings_max = 1000", "siblings_warn = 25"),
+        ("object_size_bytes_max = 1000000", "object_size_bytes_warn = 1000000"),
+        ("object_size_bytes_max = 100000000", "frame_size_bytes_max = 200000000"),
+        ("frame_size_bytes_max = 10000", "object_size_bytes_max = 5000"),
+        ("frame_size_bytes_max = 10000", "key_size_bytes_max = 5000"),
+        ("map_value_size_bytes_max = 10000000", "grpc_message_size_bytes_max = 10082176"),
+        ("grpc_message_size_bytes_max = 1082176", "map_value_size_bytes_max = 1000000"),
+    ] {
+        expect_line(show(set, &[]), follows);
+    }
+    expect_cause(show("siblings_max = 10\nsiblings_warn = 25", &[]), "`siblings_warn` (file a.toml)");
+    expect_cause(show("object_size_bytes_max = '2GB'", &[]), "`object_size_bytes_max` (file a.toml)");
+}
+
+#[test]
+fn mistakes_are_named() {
+    for (file, cause) in [
+        ("log = 'verbose'", "\"verbose\" is no level"),
+        ("cache_size_bytes = '30s'", "is no size"),
+        ("cache_size_bytes = '1,5GB'", "is no size"),
+        ("cache_size_bytes = '-1GB'", "is no size"),
+        ("cache_size_bytes = '99999999999TB'", "is no size"),
+        ("idle_timeout_ms = '1MB'", "is no duration"),
+        ("idle_timeout_ms = '30.000'", "a fraction but no unit"),
+        ("idle_timeout_ms = '500us'", "no multiple of 1ms"),
+        ("idle_timeout_ms = '50d'", "4320000000"),
+        ("access_log = 2", "neither on"),
+        ("data_dir = '~bob/d'", "write the whole path"),
+        ("data_dir = '$HOME/d'", "write the whole path"),
+        ("datadir = 'x'", "nearest known key is `data_dir`"),
+        ("DATA-DIR = 'x'", "`data_dir`"),
+        ("max_connections = 1", "`connections_max`"),
+        ("idle_timeout = 1", "`idle_timeout_ms`"),
+        ("log_level = 'info'", "is `log`"),
+        ("[tls]\nkey_file = 'x'", "`tls_key_file`"),
+        ("[bucket_defaults]\nlog = 'info'", "`log` belongs above the line [bucket_defaults]"),
+        ("\"a\\nb\" = 1", "unknown key `a\\nb`"),
+        ("object.siblings.maximum = 5", "a key of riak.conf, and Ombak's is `siblings_max`"),
+        ("## Riak\nlog.console = file\nnodename = riak@h", "looks like a riak.conf"),
+        (
+            "listener.http.internal = 127.0.0.1:1\nbuckets.default.r = one",
+            "`http_listen` for `listener.http.internal`, `bucket_defaults_r` for",
+        ),
+        ("ring_size = 8\ncache_size_bytes = 512MB", "line 2: the value needs quotes: cache_size_bytes = \"512MB\""),
+        ("log = “info”", "plain quotes"),
+        ("log\u{a0}= 'info'", "\\u{a0}"),
+        ("log: info", "must be TOML"),
+    ] {
+        expect_cause(show(file, &[]), cause);
+    }
+    expect_cause(show(b"\n# caf\xe9", &[]), "line 2 is not UTF-8");
+}
+
+#[test]
+fn the_environment_names_the_file_unless_a_flag_does() {
+    let folder = Folder::new();
+    for (name, size) in [("ombak.toml", 8), ("env.toml", 16), ("flag.toml", 32)] {
+        folder.write(name, format!("ring_size = {size}"));
+    }
+    let shown = |flag, file| folder.run(&format!("{flag} config show"), &[("OMBAK_CONFIG", file)]);
+    expect_line(shown("", ""), "ring_size = 8");
+    expect_line(shown("", "env.toml"), "ring_size = 16");
+    expect_line(shown("--config flag.toml", "env.toml"), "ring_size = 32");
+    expect_cause(shown("", "missing.toml"), "cannot read config file missing.toml");
+}
+
+#[test]
+fn config_check_reads_the_files_and_disturbs_no_server() {
+    let folder = Folder::new();
+    let server = folder.serve("");
+    let running = format!("data_dir = {:?}\npbc_listen = '{}'", server.data_dir, server.address);
+    for config in ["", &running] {
+        assert_eq!(folder.check(config).unwrap(), "The configuration is valid\n");
+    }
+    assert!(!folder.0.path().join("ombak-data").exists());
+    let cluster =
+        format!("store = 'cassandra'\ncassandra_contact_points = '{}'\ncassandra_datacenter = 'd'", server.address);
+    for config in [
+        "tls_certificate_file = 'missing'\ntls_key_file = 'missing'",
+        "tls_ca_file = 'missing'",
+        "metrics_token_file = 'missing'",
+        "security_file = 'missing'",
+        &format!("{cluster}\ncassandra_username = 'u'\ncassandra_password_file = 'missing'"),
+        &format!("{cluster}\ncassandra_tls_ca_file = 'missing'"),
+    ] {
+        expect_cause(folder.check(config), "missing");
+    }
+    folder.write("commands", "grant");
+    expect_cause(folder.check(&format!("{cluster}\nsecurity_file = 'commands'")), "line 1");
+    expect_cause(folder.check("data_dir = 'commands'"), "Not a directory");
+    expect_cause(folder.check("ring_size = 7"), "ring_size");
+}

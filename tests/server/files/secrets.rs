@@ -1,0 +1,70 @@
+//! `security_file`, and files with a password or a token.
+
+use super::certificates::{config, pki};
+use super::{FORMS, Folder, expect_cause, powershell, windows};
+use crate::support::http_get;
+
+const TOKEN: &str = "0123456789abcdef";
+
+#[test]
+fn every_form_of_commands_and_token_is_read() {
+    let folder = Folder::new();
+    let mut users = Vec::new();
+    for (name, form) in FORMS {
+        folder.write("commands", form("add-group staff\n# café\nadd-user bob 'name=B é' groups=staff\n"));
+        folder.write("token", form(&format!("{TOKEN}\n")));
+        let server = folder.serve("security_file = 'commands'\nmetrics_token_file = 'token'");
+        let status = |token| http_get(server.http.unwrap(), "/metrics", &[&format!("Authorization: Bearer {token}")]).0;
+        assert_eq!([TOKEN, "wrong"].map(status), [200, 401], "{name}");
+        users.push(server.printed(&["security", "print-users"]));
+    }
+    users.dedup();
+    assert!(matches!(&users[..], [only] if only.contains("staff")), "{users:?}");
+}
+
+#[test]
+fn commands_from_a_shell_set_the_password_in_the_first_line_of_a_file() {
+    let folder = pki();
+    folder.write("a", windows("p w\nurl: x\n"));
+    let commands = "# a comment \\\nombak security add-user --password-file a \\\n  alice\nadd-user bob --password-file=a\n\
+                    riak-admin security add-source all 127.0.0.1/32 password\n\
+                    riak admin security grant riak_kv.put on any to all\nenable\n";
+    folder.write("commands", windows(commands));
+    let server = folder.serve(&(config("server.pem", "server.key", "issuing.pem") + "security_file = 'commands'"));
+    let put = |user: &str, password: &[u8]| {
+        folder.write("b", password);
+        folder
+            .run(&format!("put b k v --host {} --tls-ca root.pem --user {user} --password-file b", server.address), &[])
+    };
+    put("bob", b"p w").unwrap();
+    for password in [&b"p w"[..], b"p w\n\n", b"p w\rurl: \xe9", &powershell("p w\n")] {
+        put("alice", password).unwrap();
+    }
+    expect_cause(put("alice", b"\np w\n"), "line 1 is empty");
+}
+
+#[test]
+fn mistakes_are_named() {
+    let folder = Folder::new();
+    folder.write("empty", "\n");
+    for (commands, cause) in [
+        ("\nadd-user a --password-file missing", "line 2: cannot read \"missing\""),
+        ("add-user a --password-file", "needs a file"),
+        ("add-user a --password-file empty", "is empty"),
+        ("add-user a --password=x", "\"--password\" cannot be used here"),
+        ("add-user a --ask-password", "cannot be used here"),
+        ("add-user\u{a0}a", "add-user\\u{a0}a"),
+    ] {
+        folder.write("commands", commands);
+        expect_cause(folder.check("security_file = 'commands'"), cause);
+    }
+    let mut server = folder.serve("security_file = 'empty'");
+    assert!(matches!(&server.warnings()[..], [only] if only.contains("security_file is empty")));
+    folder.write("blank", "pw \n");
+    let error = folder
+        .run(&format!("get b k --host {} --starttls --user a --password-file blank", server.address), &[])
+        .unwrap_err();
+    assert!(error.contains("ends with a blank"), "{error}");
+    folder.write("token", format!("# The token for Prometheus\n{TOKEN}\n"));
+    expect_cause(folder.check("metrics_token_file = 'token'"), "must be in the first line");
+}
