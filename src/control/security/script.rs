@@ -32,7 +32,7 @@ pub(super) fn commands(text: &str) -> Vec<(usize, Result<SecurityWords, String>)
 
 /// Does what `ombak security` does before it sends a command.
 fn command(words: Vec<String>) -> Result<SecurityWords, String> {
-    let prefix = PREFIXES.iter().find(|prefix| words.len() > prefix.len() && words[..prefix.len()] == ***prefix);
+    let prefix = PREFIXES.iter().find(|prefix| words.iter().take(prefix.len()).eq(prefix.iter()));
     let mut given = words.into_iter().skip(prefix.map_or(0, |prefix| prefix.len())).peekable();
     if let Some(name) = given.peek().filter(|name| !name.is_ascii()) {
         return Err(format!("\"{}\" is no command: it has characters outside ASCII", name.escape_default()));
