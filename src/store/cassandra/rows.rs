@@ -568,11 +568,12 @@ fn put_sibling(
     let value = if is_chunked { Bytes::new() } else { content.value.clone() };
     written.changes.push(put(row_at(SIBLINGS, dot.actor, place), [Some(value), Some(record.freeze())], dot.time));
     if is_chunked {
-        written.before = chunks(dot, &content.value);
+        let mut groups = chunks(dot, &content.value);
         // A single group of chunks can be written together with the sibling.
-        if written.before.len() == 1 {
-            written.changes.extend(written.before.remove(0));
+        if groups.len() == 1 {
+            written.changes.extend(groups.remove(0));
         }
+        written.before.extend(groups);
     }
 }
 
@@ -689,6 +690,19 @@ mod tests {
         assert_eq!(put(5, &[sibling(5)], None), new[..]);
         assert_eq!(put(5, &[], own(5)), new[..]);
         assert_eq!(put(4, &[sibling(5)], own(5)), new[..]);
+    }
+
+    #[test]
+    fn a_merge_of_large_siblings_writes_the_chunks_of_each() {
+        let value = Bytes::from(vec![0; (CHUNKS_TOGETHER + 1) * CHUNK_BYTES]);
+        let sibling = |time| Cell {
+            key: CellKey { path: Path::root(), element: Element::Sibling(time) },
+            dot: Dot { time, ..DOT },
+            payload: Payload::Content(Box::new(Content { value: value.clone(), ..Content::default() })),
+        };
+        let delta = Delta::merging(DOT, vec![sibling(Time(1)), sibling(Time(2))], Vec::new());
+        let around = Surroundings { siblings: &[], own_place: None, known: &CausalContext::new(), latest: Time(9) };
+        assert_eq!(object_changes(&delta, &around).before.concat().len(), 2 * (CHUNKS_TOGETHER + 1));
     }
 
     #[test]
