@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::content::Content;
 use super::dot::{Dot, Time};
 use super::hll::Registers;
+use super::object_size;
 
 #[doc(hidden)]
 pub use crate::compat::domain_cell::*;
@@ -185,4 +186,22 @@ pub struct Cell {
     pub dot: Dot,
     /// Its value.
     pub payload: Payload,
+}
+
+/// The approximate memory for a cell, without its names and its value, in bytes.
+const CELL_BYTES: usize = 64;
+
+impl Cell {
+    /// The approximate memory that a store needs for the cell, in bytes.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let path_bytes: usize = self.key.path.fields().iter().map(|field| field.name.len()).sum();
+        let member_bytes = if let Element::Member(member) = &self.key.element { member.len() } else { 0 };
+        let payload_bytes = match &self.payload {
+            Payload::Mark | Payload::Counter(_) => 0,
+            Payload::Register(register) => register.value.as_ref().map_or(0, Bytes::len),
+            Payload::Hll(registers) => registers.packed().len(),
+            Payload::Content(content) => object_size::content_bytes(content),
+        };
+        CELL_BYTES + path_bytes + member_bytes + payload_bytes
+    }
 }

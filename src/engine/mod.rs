@@ -13,6 +13,7 @@ mod indexes;
 mod inspect;
 mod large;
 mod listing;
+mod load;
 mod merge;
 mod object_locks;
 mod objects;
@@ -39,11 +40,12 @@ use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
 use crate::store::write_budget::WritePermit;
-use crate::store::{Demand, Store};
+use crate::store::{Demand, Snapshot, Store};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
 
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
+pub(crate) use self::buckets::{decode_bucket_record, is_initial_record};
 pub use self::datatypes::{DataTypeBucket, Fetched, Update};
 pub use self::error::EngineError;
 pub use self::indexes::{IndexQuery, Postings};
@@ -51,6 +53,7 @@ pub use self::inspect::{CausalState, InspectError, MemberRange, Members, Sibling
 pub use self::large::decode_aside;
 pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_elements};
 pub use self::listing::Listing;
+pub(crate) use self::load::Loader;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
 pub(crate) use self::objects::{Guarantees, name_to_write};
 pub use self::options::{DeleteMode, EngineOptions};
@@ -130,6 +133,11 @@ impl Engine {
     /// Compacts the store: see [`Store::compact`].
     pub(crate) async fn compact(&self) -> Result<Option<(u64, u64)>, StoreError> {
         self.inner.store.compact().await
+    }
+
+    /// All that the store has: see [`Store::snapshot`].
+    pub(crate) async fn snapshot(&self) -> Result<Box<dyn Snapshot>, StoreError> {
+        self.inner.store.snapshot().await
     }
 
     /// The figures of the store.

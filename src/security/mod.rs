@@ -37,5 +37,5 @@ pub use permission::{Permission, Permissions};
 pub use refusal::Refusal;
 use rights::Rights;
 pub use rights::{Denied, Place};
-pub(crate) use stored::locked_record;
 pub use stored::{Audit, Security, SecurityError};
+pub(crate) use stored::{locked_record, users_in_record};

@@ -289,6 +289,11 @@ async fn read(store: &dyn StoreBase) -> Result<(u64, Option<Directory>), Securit
     Ok((version, record.map(|(_, record)| decode(record)).transpose()?))
 }
 
+/// Checks a record, and counts its users.
+pub(crate) fn users_in_record(record: &[u8]) -> Result<usize, SecurityError> {
+    Ok(decode(record)?.users().count())
+}
+
 /// A record that lets nobody in, in place of one that may be outdated or lost. Users, groups and grants stay, so that
 /// an administrator can review them.
 pub(crate) fn locked_record(record: Option<&[u8]>) -> Bytes {

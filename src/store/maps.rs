@@ -6,6 +6,9 @@ use super::{StoreBase, StoreFuture};
 use crate::domain::atomix::{Digest, MapEntry, MapKey, Numbers, Partition, Partitions};
 use crate::receipt::Receipt;
 
+pub(crate) use super::partition::PartitionEntry;
+pub use super::partition::PartitionState;
+
 #[doc(hidden)]
 pub use crate::compat::store_maps::*;
 #[doc(hidden)]
@@ -109,19 +112,6 @@ impl MapDelta {
         let first = (self.numbers.position + 1).saturating_sub(self.entries.len() as u64);
         (first..).zip(&self.entries).map(|(position, (key, entry))| (position, key, entry))
     }
-}
-
-/// The stored state of a partition, without its keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionState {
-    /// The partition.
-    pub partition: Partition,
-    /// The number of partitions at its last write.
-    pub partitions: Partitions,
-    /// Its numbers.
-    pub numbers: Numbers,
-    /// The number of its keys, with the removed ones.
-    pub keys: u64,
 }
 
 /// A removed key.

@@ -52,6 +52,8 @@ mod encoding;
 mod grant;
 pub mod maps;
 pub mod memory;
+mod partition;
+pub(crate) mod records;
 pub mod write_budget;
 
 use std::future::Future;
@@ -71,6 +73,7 @@ use crate::domain::object;
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
+use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::measure::Measure;
 
@@ -82,7 +85,10 @@ pub use crate::compat::store::*;
 pub use crate::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// The name of the record with users and permissions.
-pub(crate) const SECURITY_RECORD: &[u8] = b"security";
+pub(crate) const SECURITY_RECORD: &[u8] = records::SECURITY.as_bytes();
+
+/// The file in a data directory whose time is that of the last backup.
+pub(crate) const LAST_BACKUP_FILE: &str = "LAST_BACKUP";
 
 /// Objects that have only tombstones, with their contexts, and the place from which the search goes on, if it does.
 type TombstonePage = (Vec<(ObjectName, CausalContext)>, Option<Bytes>);
@@ -246,10 +252,10 @@ pub trait Store: StoreBase {
 
     /// All objects at the moment when this returns. Even if the caller reads them for hours, others can write. A
     /// snapshot holds memory for one page. On disk it holds at most the space of the store at that moment. All writes
-    /// in it are durable.
+    /// in it are durable. But once a write has failed, it may also have the last writes, whose outcome is unknown.
     ///
     /// # Errors
-    /// When the store takes no more writes.
+    /// When the store is closed.
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>>;
 
     /// The state of an object in the store.
@@ -375,7 +381,7 @@ pub struct OpenObject {
     pub pages: Box<dyn CellPages>,
 }
 
-/// All objects of one moment.
+/// All objects, records and Atomix maps of one moment.
 pub trait Snapshot: Send {
     /// The next object, in the store's own order. `None` at the end. If the future is dropped, an object may be
     /// skipped.
@@ -383,6 +389,35 @@ pub trait Snapshot: Send {
     /// # Errors
     /// When the object is damaged. The objects after it can still be read.
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>>;
+
+    /// The names and values of all records.
+    ///
+    /// # Errors
+    /// When they cannot be read, or the snapshot is not fit for a backup.
+    fn records(&mut self) -> StoreFuture<'_, Vec<(Bytes, Bytes)>> {
+        Box::pin(std::future::ready(Err(StoreError::failed("the snapshots of this store have no records"))))
+    }
+
+    /// The partitions of the Atomix maps that have ever been written, in order.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    fn map_partitions(&mut self) -> StoreFuture<'_, Vec<PartitionState>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// The next key of the Atomix maps, partition by partition, with the removed ones. `None` at the end.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    fn next_map_entry(&mut self) -> StoreFuture<'_, Option<PartitionEntry>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// An estimate of how much was read, if the store knows its size.
+    fn percent_read(&self) -> Option<u8> {
+        None
+    }
 }
 
 /// The state of an object in its store. It is shown to people, and no operation depends on it.

@@ -13,9 +13,7 @@ use super::partitions::Mutation;
 use super::{MapError, Maps};
 use crate::domain::atomix::{Change, Condition, Digest, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::receipt::{Receipt, StoreError};
-
-/// The names of the records about standbys begin with this.
-const STANDBY_RECORDS: &str = "map_standby/";
+use crate::store::records::{self, MAP_STANDBYS};
 
 /// The progress of a standby, as the primary remembers it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,11 +124,7 @@ impl Maps {
     /// # Errors
     /// When the store cannot be read.
     pub async fn standby_mark(&self, address: &str) -> Result<Option<StandbyMark>, MapError> {
-        let name = record_name(address);
-        let records = self.inner.store.records().await?.records;
-        let Some((_, value)) = records.into_iter().find(|(key, _)| *key == name) else { return Ok(None) };
-        // A record that does not decode counts as missing.
-        let Ok(mark) = serde_json::from_slice::<StandbyMark>(&value) else { return Ok(None) };
+        let Some(mark) = self.stored_mark(address).await? else { return Ok(None) };
         let misses = |(partition, &position)| self.forgotten_to(partition) > position;
         let fits = mark.positions.len() == self.partitions().count() as usize
             && !self.partitions().all().zip(&mark.positions).any(misses);
@@ -144,7 +138,7 @@ impl Maps {
     pub async fn put_standby_mark(&self, address: &str, mark: &StandbyMark) -> Result<(), MapError> {
         let value = serde_json::to_vec(mark).map_err(|_| StoreError::Damaged { what: "standby mark" })?;
         let mut receipt = Receipt::default();
-        self.inner.store.put_record(record_name(address), Some(value.into()), None, &mut receipt).await?;
+        self.inner.store.put_record(self.record_name(address).into(), Some(value.into()), None, &mut receipt).await?;
         Ok(receipt.await?)
     }
 
@@ -162,8 +156,23 @@ impl Maps {
         }
         Ok(())
     }
-}
 
-fn record_name(address: &str) -> Bytes {
-    format!("{STANDBY_RECORDS}{address}").into()
+    /// If these maps are a copy that has not fed this standby yet, the highest version that their original can have
+    /// given it by the time of the copy.
+    pub(crate) async fn copy_bound_for(&self, address: &str, node: u64) -> Result<Option<u64>, MapError> {
+        let is_known = self.stored_mark(address).await?.is_some_and(|mark| mark.node == node);
+        Ok(self.inner.copied_at_us.filter(|_| !is_known))
+    }
+
+    async fn stored_mark(&self, address: &str) -> Result<Option<StandbyMark>, MapError> {
+        let all = self.inner.store.records().await?.records;
+        // A record that does not decode counts as missing.
+        Ok(records::find(&all, &self.record_name(address)).and_then(|value| serde_json::from_slice(value).ok()))
+    }
+
+    /// The marks of the original do not count in a copy.
+    fn record_name(&self, address: &str) -> String {
+        let copy = self.inner.copied_at_us.map(|at| format!(" {at}")).unwrap_or_default();
+        format!("{MAP_STANDBYS}{address}{copy}")
+    }
 }

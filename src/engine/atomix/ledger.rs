@@ -11,9 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::domain::atomix::{Numbers, Partition};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::MapStore;
-
-/// The names of the records begin with this.
-const RECORDS: &str = "map_partition/";
+use crate::store::records::MAP_PARTITIONS;
 
 /// The number of reserved numbers. A start after a crash skips at most this many.
 const RESERVED_AHEAD: u64 = 1 << 16;
@@ -124,7 +122,7 @@ impl Ledger {
 }
 
 fn record_name(partition: Partition) -> Bytes {
-    format!("{RECORDS}{}", partition.number()).into()
+    format!("{MAP_PARTITIONS}{}", partition.number()).into()
 }
 
 fn damaged() -> StoreError {

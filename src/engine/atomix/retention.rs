@@ -12,9 +12,7 @@ use tokio::time::Instant;
 
 use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::MapStore;
-
-/// The name of the record with the count.
-const RECORD: &str = "map_retention";
+use crate::store::records::MAP_RETENTION as RECORD;
 
 /// The record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

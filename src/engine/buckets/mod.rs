@@ -21,6 +21,7 @@ use crate::store::Store;
 use crate::telemetry::task;
 
 pub use self::records::BucketType;
+pub(crate) use self::records::decode_bucket_record;
 
 /// The types that a new store can begin with.
 const DEFAULT_TYPES: [(&str, DataType); 5] = [
@@ -30,6 +31,18 @@ const DEFAULT_TYPES: [(&str, DataType); 5] = [
     ("hlls", DataType::Hll),
     ("maps", DataType::Map),
 ];
+
+fn initial_props(data_type: DataType, n_val: u32) -> Result<BucketProps, PropsError> {
+    let datatype = Property::Datatype(Bytes::from_static(data_type.name().as_bytes()));
+    BucketProps::created(n_val, PropsChange { properties: vec![datatype] })
+}
+
+/// Whether a record has one of these types, as a first start writes it.
+pub(crate) fn is_initial_record(key: &Bytes, value: &[u8]) -> bool {
+    let Ok(Some((name, BucketType { props, .. }))) = decode_bucket_record(key, value) else { return false };
+    let is_unchanged = |data_type| initial_props(data_type, props.n_val).is_ok_and(|initial| initial == props);
+    DEFAULT_TYPES.iter().any(|&(initial, data_type)| name == initial && is_unchanged(data_type))
+}
 
 /// Why a bucket type cannot be created.
 #[derive(Debug, Error)]
@@ -210,8 +223,7 @@ impl Buckets {
         while self.next_default_type().is_some() {
             let created = self.change(|| {
                 let Some((name, data_type)) = self.next_default_type() else { return Ok(None) };
-                let datatype = Property::Datatype(Bytes::from_static(data_type.name().as_bytes()));
-                let props = BucketProps::created(self.n_val_default, PropsChange { properties: vec![datatype] })?;
+                let props = initial_props(data_type, self.n_val_default)?;
                 Ok::<_, EngineError>(Some(Change::Type(name.into(), BucketType { props, active: true })))
             });
             match created.await {

@@ -11,15 +11,15 @@ use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::error::EngineError;
 use crate::receipt::StoreError;
-use crate::store::{Records, Store};
+use crate::store::{Records, Store, records};
 
 /// The version of the records. A release that changes their meaning raises it, and can read all earlier versions. The
 /// first records had no version. They count as version 0, and lack some properties.
 const RECORD_VERSION: u32 = 1;
 
 // The names of the records begin with these.
-pub(super) const TYPE_RECORDS: &[u8] = b"type/";
-const BUCKET_RECORDS: &[u8] = b"bucket/";
+pub(super) const TYPE_RECORDS: &[u8] = records::TYPES.as_bytes();
+const BUCKET_RECORDS: &[u8] = records::BUCKETS.as_bytes();
 
 /// A bucket type as it is stored.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -55,7 +55,27 @@ pub(super) enum Change {
     Bucket(BucketName, Option<BucketProps>),
 }
 
+/// Checks a record if it is that of a bucket type or a bucket. Returns a bucket type with its name.
+pub(crate) fn decode_bucket_record(key: &Bytes, value: &[u8]) -> Result<Option<(Bytes, BucketType)>, EngineError> {
+    Ok(match Change::of_record(key, value)? {
+        Some(Change::Type(name, bucket_type)) => Some((name, bucket_type)),
+        _ => None,
+    })
+}
+
 impl Change {
+    /// What a record says; `None` if it is of another kind.
+    fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<Self>, EngineError> {
+        Ok(if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
+            Some(Self::Type(key.slice_ref(name), decode(value)?))
+        } else if key.starts_with(BUCKET_RECORDS) {
+            let BucketRecord { bucket_type, bucket, props } = decode(value)?;
+            Some(Self::Bucket(BucketName { bucket_type, bucket }, Some(props)))
+        } else {
+            None
+        })
+    }
+
     /// The name of the record.
     pub(super) fn key(&self) -> Bytes {
         match self {
@@ -84,11 +104,8 @@ impl Known {
         let Records { version, records } = store.records().await?;
         let mut known = Self { version, ..Self::default() };
         for (key, value) in records {
-            if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
-                known.take_in(Change::Type(key.slice_ref(name), decode(&value)?));
-            } else if key.starts_with(BUCKET_RECORDS) {
-                let BucketRecord { bucket_type, bucket, props } = decode(&value)?;
-                known.take_in(Change::Bucket(BucketName { bucket_type, bucket }, Some(props)));
+            if let Some(change) = Change::of_record(&key, &value)? {
+                known.take_in(change);
             }
         }
         Ok(known)

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::timeout;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::connect::Standby;
 use super::error::Lost;
 use super::progress::Progress;
 use super::stream::{BackupStream, REQUEST};
-use crate::domain::atomix::Change;
+use crate::domain::atomix::{Change, Partition};
 use crate::engine::atomix::Maps;
 use crate::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use crate::grpc::generated::ombak::standby::{FindMissingRequest, ListDigestsRequest};
+use crate::grpc::generated::ombak::standby::{FindMissingRequest, ListDigestsRequest, ListDigestsResponse};
 use crate::grpc::standby::{KEY_PAGE, from_wire, to_wire};
 
 /// How long a standby may take to answer for one page of keys.
@@ -48,11 +48,7 @@ impl Comparison<'_, '_> {
         let partition = self.stream.partition;
         let mut after = Bytes::new();
         loop {
-            let page = self.standby.list_digests(ListDigestsRequest { partition: partition.number(), after });
-            let page = match timeout(PAGE_TIMEOUT, page).await.map_err(|_| Lost::no_answer())? {
-                Err(status) if status.code() == Code::Unimplemented => return Ok(false),
-                page => page?.into_inner(),
-            };
+            let Some(page) = list_digests(&mut self.standby, partition, after).await? else { return Ok(false) };
             let removed: Vec<bool> = page.keys.iter().map(|key| key.removed).collect();
             let mut removals = Vec::new();
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
@@ -118,5 +114,43 @@ impl Comparison<'_, '_> {
             self.acknowledged.fetch_add(entries, Ordering::AcqRel);
         }
         Ok(())
+    }
+}
+
+/// Refuses a standby that has changes which these maps, a restored copy, lack. A comparison would remove its new keys
+/// and leave its new values. Versions above `bound` were drawn after the restore.
+pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby, bound: u64) -> Result<(), Lost> {
+    let mut standby = StandbyServiceClient::new(standby.clone());
+    for partition in maps.partitions().all() {
+        let mut after = Bytes::new();
+        while let Some(page) = list_digests(&mut standby, partition, after).await? {
+            let removed: Vec<bool> = page.keys.iter().map(|key| key.removed).collect();
+            for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
+                let here = maps.entry(partition, &key).await?;
+                if here.map_or(!removed && digest.timestamp <= bound, |here| digest > here.digest) {
+                    let reason = "it is ahead of this server, which was restored or copied: feed this server from it \
+                                  first, or empty it";
+                    return Err(Status::failed_precondition(reason).into());
+                }
+            }
+            after = page.next;
+            if after.is_empty() {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A page of the standby's keys. `None` if it is not an Ombak server.
+async fn list_digests(
+    standby: &mut StandbyServiceClient<Standby>,
+    partition: Partition,
+    after: Bytes,
+) -> Result<Option<ListDigestsResponse>, Lost> {
+    let page = standby.list_digests(ListDigestsRequest { partition: partition.number(), after });
+    match timeout(PAGE_TIMEOUT, page).await.map_err(|_| Lost::no_answer())? {
+        Err(status) if status.code() == Code::Unimplemented => Ok(None),
+        page => Ok(Some(page?.into_inner())),
     }
 }

@@ -460,7 +460,8 @@ impl Store for CassandraStore {
         Box::pin(async {
             let types = self.database().bucket_types().await.map_err(|error| error.told(true))?;
             let (reader, names) = (self.reader.clone(), self.writer.names.clone());
-            Ok(Box::new(AllObjects::new(reader, names, types, self.options.write_deadline)) as Box<dyn Snapshot>)
+            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), types, self.options.write_deadline))
+                as Box<dyn Snapshot>)
         })
     }
 

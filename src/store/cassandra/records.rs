@@ -86,9 +86,15 @@ impl RecordKeeper {
             return Ok(records);
         }
         let asked = Instant::now();
+        let Records { version, records } = self.read_anew().await?;
+        *self.known() = Known { version, held: asked, records: Some(records.iter().cloned().collect()) };
+        Ok(Records { version, records })
+    }
+
+    /// All records, as the database has them now.
+    pub(super) async fn read_anew(&self) -> Result<Records, StoreError> {
         let (version, stored) = self.database.records().await.map_err(|error| error.told(true))?;
         let records = stored.into_iter().map(|(name, value)| read(name, value)).collect::<Result<Vec<_>, _>>()?;
-        *self.known() = Known { version, held: asked, records: Some(records.iter().cloned().collect()) };
         Ok(Records { version, records })
     }
 

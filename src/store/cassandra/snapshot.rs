@@ -5,20 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 
 use super::names::Names;
-use super::reads::{Reader, is_living};
-use crate::domain::cell::Path;
+use super::reads::{Look, Reader, is_living};
+use super::records::RecordKeeper;
+use crate::domain::cell::{Cell, Path, Payload};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 use crate::store::{OpenObject, Snapshot, StoreFuture};
 
 /// How many keys or buckets are read at a time.
 const TOGETHER: usize = 1_000;
+/// How many objects are read at the same time, without their large values.
+const OBJECTS_TOGETHER: usize = 16;
 
 pub(super) struct AllObjects {
     reader: Arc<Reader>,
     names: Arc<Names>,
+    records: Arc<RecordKeeper>,
     patience: Duration,
     /// The types, buckets and keys that are left, and the last bucket and key that were read. The last ones are `None`
     /// at the start of a type or bucket.
@@ -27,20 +32,48 @@ pub(super) struct AllObjects {
     last_bucket: Option<BucketName>,
     keys: VecDeque<ObjectName>,
     last_key: Option<ObjectName>,
+    read_ahead: VecDeque<(ObjectName, Result<Look, StoreError>)>,
 }
 
 impl AllObjects {
-    pub(super) fn new(reader: Arc<Reader>, names: Arc<Names>, types: Vec<Bytes>, patience: Duration) -> Self {
+    pub(super) fn new(
+        reader: Arc<Reader>,
+        names: Arc<Names>,
+        records: Arc<RecordKeeper>,
+        types: Vec<Bytes>,
+        patience: Duration,
+    ) -> Self {
         Self {
             reader,
             names,
+            records,
             patience,
             types: types.into(),
             buckets: VecDeque::new(),
             last_bucket: None,
             keys: VecDeque::new(),
             last_key: None,
+            read_ahead: VecDeque::new(),
         }
+    }
+
+    /// The next object with all its values, or `None` at the end.
+    async fn next_look(&mut self) -> Result<Option<(ObjectName, Look)>, StoreError> {
+        if self.read_ahead.is_empty() {
+            let first = self.next_name().await?;
+            let names: Vec<_> =
+                first.into_iter().chain(self.keys.drain(..self.keys.len().min(OBJECTS_TOGETHER - 1))).collect();
+            let effort = self.reader.requests.quorum_within(self.patience);
+            let looks = join_all(names.iter().map(|name| self.reader.look(name, false, effort))).await;
+            self.read_ahead.extend(names.into_iter().zip(looks));
+        }
+        let Some((name, look)) = self.read_ahead.pop_front() else { return Ok(None) };
+        let is_unread = |cell: &Cell| matches!(&cell.payload, Payload::Content(content) if content.unread_bytes > 0);
+        let look = match look {
+            Ok(look) if !look.values.iter().any(is_unread) => look,
+            _ => self.reader.look(&name, true, self.reader.requests.quorum_within(self.patience)).await?,
+        };
+        Ok(Some((name, look)))
     }
 
     /// The next name, or `None` at the end.
@@ -77,9 +110,7 @@ impl AllObjects {
 impl Snapshot for AllObjects {
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
-            while let Some(name) = self.next_name().await? {
-                let effort = self.reader.requests.quorum_within(self.patience);
-                let look = self.reader.look(&name, true, effort).await?;
+            while let Some((name, look)) = self.next_look().await? {
                 // It may have been deleted since its name was read.
                 if look.values.iter().any(is_living) {
                     let (values, pages) =
@@ -89,5 +120,9 @@ impl Snapshot for AllObjects {
             }
             Ok(None)
         })
+    }
+
+    fn records(&mut self) -> StoreFuture<'_, Vec<(Bytes, Bytes)>> {
+        Box::pin(async move { Ok(self.records.read_anew().await?.records) })
     }
 }

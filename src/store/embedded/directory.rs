@@ -11,6 +11,7 @@ use super::log::disk::Disk;
 use super::tree::file_fault::FileFault;
 use super::tree::table_list::FILES_DIR;
 use crate::receipt::StoreError;
+use crate::store::LAST_BACKUP_FILE;
 
 /// The format of this release. Formats of later releases are refused.
 const FORMAT: &str = "ombak 3\n";
@@ -22,12 +23,14 @@ const FORMATS_MIGRATED: [&str; 2] = ["ombak 1\n", "ombak 2\n"];
 pub(super) const TABLES_DIR: &str = "rows";
 /// The complete result of a repair, until it replaces the tables.
 pub(super) const REPAIRED_DIR: &str = "repair";
+/// The store that a restore builds, until it is complete.
+pub(super) const STAGING_DIR: &str = "restoring";
 /// The directory of the commit log.
 pub(super) const LOG_DIR: &str = "log";
 
-/// Files that a directory without a format may have: the lock, a format that was not written completely, and the
-/// directory that file systems have at their roots.
-const NOT_FOREIGN: [&str; 3] = ["LOCK", "FORMAT.new", "lost+found"];
+/// Files that a directory without a format may have: the lock, a format that was not written completely, the
+/// directory that file systems have at their roots, and the trace of a backup of Cassandra.
+const NOT_FOREIGN: [&str; 4] = ["LOCK", "FORMAT.new", "lost+found", LAST_BACKUP_FILE];
 
 /// The part of an unknown format that an error shows, in bytes.
 const FORMAT_SHOWN_BYTES_MAX: usize = 64;
@@ -127,6 +130,7 @@ pub(super) enum Format {
 pub(super) fn claim(dir: &Path, disk: &dyn Disk) -> Result<Claim, OpenError> {
     let io = |error| OpenError::Io { dir: dir.to_owned(), error };
     make_dir(dir, disk).map_err(io)?;
+    refuse_half_restored(dir)?;
     // This check comes before the lock, because the lock is a file, and no file may be made in a foreign directory.
     // Another process may hold the lock and make its first files now. The format is the first of them.
     if is_foreign(dir).map_err(io)? {
@@ -194,6 +198,18 @@ pub(super) fn refuse_half_repaired(dir: &Path) -> Result<(), OpenError> {
         return Err(OpenError::Failed { dir: dir.to_owned(), reason });
     }
     Ok(())
+}
+
+/// Whether a restore has begun in a directory, and is not complete.
+pub(super) fn is_half_restored(dir: &Path) -> bool {
+    dir.join(STAGING_DIR).is_dir() && dir.join("LOCK").is_file() && dir.join("FORMAT").try_exists().is_ok_and(|is| !is)
+}
+
+/// # Errors
+/// When that is so.
+pub(super) fn refuse_half_restored(dir: &Path) -> Result<(), OpenError> {
+    let reason = "a restore is in work or was cut off: run `ombak restore` again, or empty the directory".to_owned();
+    if is_half_restored(dir) { Err(OpenError::Failed { dir: dir.to_owned(), reason }) } else { Ok(()) }
 }
 
 /// Whether a directory has files but no format.

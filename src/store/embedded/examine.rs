@@ -21,7 +21,7 @@ use crate::receipt::watermark::LogPosition;
 pub(super) struct Examined {
     /// The actor of the directory, if it has one yet.
     pub(super) actor: Option<ActorId>,
-    tables: TreeView,
+    pub(super) tables: TreeView,
     /// The position up to which the tables are complete.
     pub(super) held: LogPosition,
     /// The entries after it.

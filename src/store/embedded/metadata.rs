@@ -1,14 +1,15 @@
 //! The metadata of the store in its tables: its actor, the bound of its clock, the log position up to which the tables
-//! are complete, the name of the log, and the estimate of garbage.
+//! are complete, the name of the log, the estimate of garbage, and the records.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use super::row_key::{self, RowKey};
 use super::row_value;
 use super::tree::Tree;
-use super::tree::view::View;
+use super::tree::view::{Range, View};
 use crate::domain::dot::{ActorId, Time};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
@@ -86,6 +87,20 @@ pub(super) fn garbage_bytes(tables: &dyn View) -> u64 {
 /// Whether a row has metadata of the tables themselves. Such rows are in no memtable.
 pub(super) fn is_of_tables(key: &[u8]) -> bool {
     key == row_key::own_position().row || key == row_key::own_log().row || key == row_key::own_garbage().row
+}
+
+/// All records.
+///
+/// # Errors
+/// When a row cannot be read.
+pub(super) fn records(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+    let mut records = Vec::new();
+    view.scan(Range::prefix(row_key::records()), &mut |row, value| {
+        let (key, value) = row_value::open(&row, value)?;
+        records.push((row_key::record_name(&key)?, value));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(records)
 }
 
 fn row(key: RowKey, number: u64) -> (Bytes, Bytes) {

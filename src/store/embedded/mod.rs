@@ -11,6 +11,7 @@
 mod memory;
 mod open_files;
 mod options;
+mod snapshot;
 mod store;
 
 // The rows: their storage, their keys and values, and how objects and maps are stored in them.

@@ -14,14 +14,15 @@ use super::commit::Commits;
 use super::log::Log;
 use super::log_entry::LogEntry;
 use super::memory::MemoryShares;
-use super::objects::read::{Found, ObjectScan};
+use super::objects::read::Found;
 use super::objects::{index, listing, read, tombstones};
+use super::snapshot::EmbeddedSnapshot;
 use super::tree::Tree;
 use super::tree::counts::RowCounts;
 use super::tree::layers::TreeView;
 use super::tree::tables::TableCounts;
 use super::tree::view::{Range, View};
-use super::{maps, metadata, row_key, row_value, unsecured};
+use super::{maps, metadata, unsecured};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
@@ -260,7 +261,7 @@ impl StoreBase for EmbeddedStore {
     fn records(&self) -> StoreFuture<'_, Records> {
         Box::pin(async move {
             let version = self.records_version();
-            Ok(Records { version: *version, records: records(&self.tree().view())? })
+            Ok(Records { version: *version, records: metadata::records(&self.tree().view())? })
         })
     }
 
@@ -368,8 +369,14 @@ impl Store for EmbeddedStore {
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async move {
-            self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed))?;
-            Ok(Box::new(ObjectScan::new(self.tree().view_of_tables())) as Box<dyn Snapshot>)
+            let flushed = self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed));
+            let view = match self.failure() {
+                None => flushed.map(|()| self.tree().view_of_tables())?,
+                // The memtables stay as they are now, so it costs nothing to hold them.
+                Some(_) => self.tree().view(),
+            };
+            let snapshot = spawn_blocking("a snapshot", move || EmbeddedSnapshot::new(&view, None));
+            Ok(Box::new(snapshot.await.map_err(|_| StoreError::Closed)?) as Box<dyn Snapshot>)
         })
     }
 
@@ -506,20 +513,6 @@ impl Drop for EmbeddedStore {
     fn drop(&mut self) {
         self.close();
     }
-}
-
-/// All records.
-///
-/// # Errors
-/// When a row cannot be read.
-pub(super) fn records(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
-    let mut records = Vec::new();
-    view.scan(Range::prefix(row_key::records()), &mut |row, value| {
-        let (key, value) = row_value::open(&row, value)?;
-        records.push((row_key::record_name(&key)?, value));
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok(records)
 }
 
 /// The number of rows, without the tables' own metadata.

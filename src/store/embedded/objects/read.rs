@@ -1,6 +1,4 @@
-//! Reads objects: their live cells, their state in the store, and all objects one after another.
-
-use std::future;
+//! Reads objects: their live cells, and their state in the store.
 
 use bytes::Bytes;
 
@@ -18,7 +16,7 @@ use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::{TreeRows, TreeView};
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::encoding::payload::decode_payload;
-use crate::store::{Layout, ObjectState, OpenObject, Seen, Snapshot, StoreFuture};
+use crate::store::{Layout, ObjectState, OpenObject, Seen};
 
 /// An object at the time of a read.
 #[derive(Debug)]
@@ -81,7 +79,12 @@ pub(crate) fn open(
 }
 
 /// Opens an object with a known header.
-fn opened(view: &TreeView, header: &Header, path: Path, from: Option<CellKey>) -> Result<OpenObject, StoreError> {
+pub(crate) fn opened(
+    view: &TreeView,
+    header: &Header,
+    path: Path,
+    from: Option<CellKey>,
+) -> Result<OpenObject, StoreError> {
     let stored = |range| view.iter(range);
     let values = live_cells(view, header, &Selection::values(), stored)?;
     // Every write of the object also writes its header. So a reader of the header already depends on all of these
@@ -106,32 +109,6 @@ pub(crate) fn inspect(view: &TreeView, name: &ObjectName) -> Result<ObjectState,
     let values = Seen::at_one_moment(values);
     let layout = if header.packed.is_some() { Layout::Packed } else { Layout::Spread };
     Ok(ObjectState { values, layout, floors: header.floors })
-}
-
-/// All objects of a view, in the order of their names.
-pub(crate) struct ObjectScan {
-    view: TreeView,
-    names: TreeRows,
-}
-
-impl ObjectScan {
-    pub(crate) fn new(view: TreeView) -> Self {
-        let names = view.iter(Range::prefix(row_key::names()));
-        Self { view, names }
-    }
-
-    fn next_object(&mut self) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
-        let Some((row, value)) = self.names.next()? else { return Ok(None) };
-        let (key, value) = row_value::open(&row, value)?;
-        let object = opened(&self.view, &Header::decode(value)?, Path::root(), None)?;
-        Ok(Some((row_key::parse_name(&key)?, object)))
-    }
-}
-
-impl Snapshot for ObjectScan {
-    fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
-        Box::pin(future::ready(self.next_object()))
-    }
 }
 
 /// The selected live cells.

@@ -22,6 +22,8 @@ use crate::store::{CellPages, StoreFuture};
 
 /// The number of cells in a page. Such a page takes some tens of kilobytes, and a fraction of a millisecond.
 const CELLS_PER_PAGE: usize = 256;
+/// A page of large cells ends with the one that reaches this size.
+const PAGE_BYTES: usize = 1024 * 1024;
 
 /// The live cells of a data type at or under a path.
 pub(crate) struct LiveScan {
@@ -168,14 +170,17 @@ pub(crate) struct LivePages {
 
 impl CellPages for LivePages {
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
-        let mut page = Vec::new();
+        let (mut page, mut size_bytes) = (Vec::new(), 0);
         let result = loop {
             match self.scan.next_cell() {
-                Ok(Some(cell)) => page.push(cell),
+                Ok(Some(cell)) => {
+                    size_bytes += cell.size_bytes();
+                    page.push(cell);
+                }
                 Ok(None) => break Ok(page),
                 Err(error) => break Err(error),
             }
-            if page.len() == CELLS_PER_PAGE {
+            if page.len() == CELLS_PER_PAGE || size_bytes >= PAGE_BYTES {
                 break Ok(page);
             }
         };

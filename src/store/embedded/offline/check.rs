@@ -47,6 +47,7 @@ pub(super) fn failed(dir: &Path, reason: impl ToString) -> OpenError {
 /// # Errors
 /// When it has other data, or none.
 pub(crate) fn current_format(dir: &Path) -> Result<Option<FileFault>, OpenError> {
+    directory::refuse_half_restored(dir)?;
     let has_tables = dir.join(TABLES_DIR).join(FILES_DIR).is_dir();
     let is_format = |text: &str| text.starts_with("ombak ") && text.ends_with('\n');
     let kind = match directory::read_format(dir) {

@@ -1,10 +1,14 @@
-//! Checks and repairs a data directory that no server uses.
+//! Checks, repairs, reads and fills a data directory that no server uses.
 
 mod audit;
 mod check;
 mod findings;
 mod repair;
+mod snapshot;
+mod staging;
 
 pub(crate) use self::check::{check, current_format};
 pub(crate) use self::findings::Observer;
 pub(crate) use self::repair::{RepairOptions, Repaired, repair};
+pub(crate) use self::snapshot::snapshot;
+pub(crate) use self::staging::Staging;

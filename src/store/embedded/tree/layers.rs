@@ -10,11 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::changes::Changes;
 use super::counts::Counters;
 use super::garbage::{DELETE_MARK_BYTES, Garbage};
 use super::memtable::{Memtable, SequenceNumber, Version};
 use super::outdated::Outdated;
 use super::recent::Recent;
+use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
 use super::view::{Range, View, Visitor};
 use crate::receipt::StoreError;
@@ -35,17 +37,42 @@ pub(crate) struct Layers {
     /// The tables. They may already have the rows of the frozen memtable. This does no harm, since no read through
     /// these layers is for an earlier moment.
     pub(crate) stored: Arc<TableSet>,
+    /// If the tables were opened a second time, the first ones. They keep the files from being deleted.
+    pub(crate) _originals: Option<Arc<TableSet>>,
 }
 
 impl Layers {
     /// Tables without rows in memory.
     pub(super) fn over(stored: Arc<TableSet>) -> Self {
         let (since, counters, garbage, outdated, active, recent) = Default::default();
-        Self { since, counters, garbage, outdated, active, frozen: None, recent, stored }
+        Self { since, counters, garbage, outdated, active, frozen: None, recent, stored, _originals: None }
+    }
+}
+
+/// Adds the rows of one write to a memtable.
+pub(super) fn write_rows(
+    active: &Memtable,
+    counters: &Counters,
+    changes: Changes,
+    sequence: SequenceNumber,
+    position: LogPosition,
+) {
+    let Changes { rows, last, bulks } = changes;
+    for bulk in bulks {
+        counters.note_bulk(&bulk.counts);
+        active.link(bulk, sequence, position);
+    }
+    for (key, value) in rows.into_iter().chain(last) {
+        match &value {
+            Some(value) => counters.note_put(key.len() + value.len()),
+            None => counters.note_deleted(),
+        }
+        active.write(key, value, sequence, position);
     }
 }
 
 /// The rows as of one sequence number.
+#[derive(Clone)]
 pub(crate) struct TreeView {
     layers: Arc<Layers>,
     sequence: SequenceNumber,
@@ -61,6 +88,21 @@ impl TreeView {
     /// The rows of tables that belong to no tree.
     pub(crate) fn of_tables(stored: TableSet) -> Self {
         Self::new(Arc::new(Layers::over(Arc::new(stored))), SequenceNumber::default())
+    }
+
+    /// Makes a write in memory. This is for the only view [of tables](Self::of_tables).
+    pub(crate) fn write(&mut self, changes: Changes, position: LogPosition) {
+        self.sequence.0 += 1;
+        write_rows(&self.layers.active, &self.layers.counters, changes, self.sequence, position);
+        self.layers.active.let_go(self.sequence);
+    }
+
+    /// The same rows for a reader of all of them, who would otherwise fill the cache that requests need.
+    pub(crate) fn with_own_cache(&self) -> (Self, ReadShare) {
+        let (stored, read) = reopen(&self.layers.stored);
+        let _originals = Some(self.layers.stored.clone());
+        let layers = Layers { stored: Arc::new(stored), _originals, ..Layers::clone(&self.layers) };
+        (Self::new(Arc::new(layers), self.sequence), read)
     }
 
     pub(crate) fn outdated(&self) -> &Outdated {

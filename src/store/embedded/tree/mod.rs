@@ -40,7 +40,7 @@ use self::changes::Changes;
 use self::counts::{Counters, RowCounts};
 use self::disk_waits::DiskWaits;
 use self::garbage::{DELETE_MARK_BYTES, Garbage, deleted_sizes};
-use self::layers::{Layers, TreeView};
+use self::layers::{Layers, TreeView, write_rows};
 use self::memtable::{Memtable, SequenceNumber};
 use self::rest::Stretch;
 use self::table_set::TableSet;
@@ -233,18 +233,7 @@ impl Tree {
         position: LogPosition,
     ) -> SequenceNumber {
         let sequence = SequenceNumber(self.0.visible.load(Ordering::Relaxed) + 1);
-        let Changes { rows, last, bulks } = changes.into();
-        for bulk in bulks {
-            self.0.counters.note_bulk(&bulk.counts);
-            active.link(bulk, sequence, position);
-        }
-        for (key, value) in rows.into_iter().chain(last) {
-            match &value {
-                Some(value) => self.0.counters.note_put(key.len() + value.len()),
-                None => self.0.counters.note_deleted(),
-            }
-            active.write(key, value, sequence, position);
-        }
+        write_rows(active, &self.0.counters, changes.into(), sequence, position);
         self.0.visible.store(sequence.0, Ordering::Release);
         if sequence.0.is_multiple_of(WRITES_PER_GENERATION) {
             let oldest = self.begin_generation(|_| {});

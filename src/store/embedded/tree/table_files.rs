@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use lsm_tree::{Cache, Checksum, DescriptorTable, Table};
+use lsm_tree::{Cache, Checksum, DescriptorTable, Metrics, Table};
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::file_fault::{FaultKind, FileFault};
@@ -16,6 +16,9 @@ use crate::store::embedded::open_files::cached_tables_max;
 
 /// A file is verified in pieces of this size, in bytes.
 const PIECE_BYTES: usize = 256 * 1024;
+/// The cache and the open files of tables that were opened a second time.
+const OWN_CACHE_BYTES: u64 = 16 * 1024 * 1024;
+const OWN_FILES_MAX: usize = 32;
 
 /// The tables of a directory, as far as they can be opened.
 pub(crate) struct TableFiles {
@@ -53,7 +56,7 @@ impl TableFiles {
         let descriptors = Arc::new(DescriptorTable::new(cached_tables_max() as usize));
         let open = |listed: Listed| {
             let path = dir.join(FILES_DIR).join(listed.id.to_string());
-            let table = open_table(&path, listed, &cache, &descriptors);
+            let table = open_table(&path, listed, &cache, &descriptors, &Arc::default());
             let table = table.map_err(|error| faults.push(FileFault::of_read(&path, error))).ok();
             TableFile { path, listed, table, is_verified: false }
         };
@@ -95,6 +98,37 @@ impl TableFiles {
     }
 }
 
+/// How much of some tables was read.
+pub(crate) struct ReadShare {
+    metrics: Arc<Metrics>,
+    size_bytes: u64,
+}
+
+impl ReadShare {
+    /// This is an estimate, since a block may be read twice or never.
+    pub(crate) fn percent(&self) -> u8 {
+        (self.metrics.data_block_io().saturating_mul(100) / self.size_bytes.max(1)).min(99) as u8
+    }
+}
+
+/// Opens tables a second time, with a small cache of their own. The caller keeps the first ones, which own the files.
+pub(super) fn reopen(tables: &TableSet) -> (TableSet, ReadShare) {
+    let cache = Arc::new(Cache::with_capacity_bytes(OWN_CACHE_BYTES));
+    let (descriptors, metrics) = (Arc::new(DescriptorTable::new(OWN_FILES_MAX)), Arc::default());
+    let mut reopened = TableSet { disk_waits: Arc::default(), ..tables.clone() };
+    for Run { level, tables } in &mut reopened.runs {
+        for table in tables {
+            let listed =
+                Listed { id: table.id(), level: *level, global_seqno: table.global_seqno(), ..Listed::default() };
+            // If the end of the file was damaged meanwhile, the first one can still read its rows.
+            if let Ok(second) = open_table(&table.path, listed, &cache, &descriptors, &metrics) {
+                *table = second;
+            }
+        }
+    }
+    (reopened, ReadShare { metrics, size_bytes: tables.size_bytes() })
+}
+
 /// The numbers of the tables that have files.
 fn present_tables(dir: &Path, faults: &mut Vec<FileFault>) -> BTreeSet<u64> {
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
@@ -116,13 +150,14 @@ fn open_table(
     listed: Listed,
     cache: &Arc<Cache>,
     descriptors: &Arc<DescriptorTable>,
+    metrics: &Arc<Metrics>,
 ) -> io::Result<Table> {
     verify_contents(path)?;
     let checksum = Checksum::from_raw(listed.checksum.unwrap_or_default());
     let (cache, descriptors) = (cache.clone(), Some(descriptors.clone()));
     let pins_filter = |pins: bool| {
         let (path, seqno) = (path.to_owned(), listed.global_seqno);
-        Table::recover(path, checksum, seqno, 0, cache.clone(), descriptors.clone(), pins, false, Arc::default())
+        Table::recover(path, checksum, seqno, 0, cache.clone(), descriptors.clone(), pins, false, metrics.clone())
     };
     match pins_filter(listed.level == 0).or_else(|_| pins_filter(false)) {
         Ok(table) if table.id() == listed.id => Ok(table),

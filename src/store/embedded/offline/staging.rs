@@ -1,0 +1,119 @@
+//! Builds a new store in a folder of the data directory, and moves it into place once it is complete. Until then the
+//! directory has no format, so no release starts on it.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+
+use super::check::failed;
+use super::snapshot::snapshot_under;
+use crate::store::embedded::directory::{self, Format, LOG_DIR, OpenError, STAGING_DIR, TABLES_DIR, remove_dir};
+use crate::store::embedded::options::{Durability, EmbeddedOptions};
+use crate::store::embedded::store::EmbeddedStore;
+use crate::store::embedded::unsecured;
+use crate::store::{Snapshot, StoreBase};
+
+const UNFLUSHED_BYTES_MAX: usize = 48 * 1024 * 1024;
+const CACHE_BYTES: u64 = 4 * 1024 * 1024;
+
+/// A locked data directory that is to get a new store.
+pub(crate) struct Staging {
+    options: EmbeddedOptions,
+    _lock: File,
+}
+
+impl Staging {
+    /// Locks the directory, and makes it if there is none.
+    ///
+    /// # Errors
+    /// When it is in use, or has foreign files.
+    pub(crate) fn claim(options: EmbeddedOptions) -> Result<Self, OpenError> {
+        let dir = &options.dir;
+        // If this fails, the claim tells why.
+        let _ = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        let lock = match directory::is_half_restored(dir) {
+            true => directory::lock(dir)?,
+            false => directory::claim(dir, &*options.log_disk)?.lock,
+        };
+        Ok(Self { options, _lock: lock })
+    }
+
+    /// The store that is there now, if any.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub(crate) fn present(&self) -> Result<Option<Box<dyn Snapshot>>, OpenError> {
+        match directory::read_format(&self.options.dir)? {
+            Format::None => Ok(None),
+            _ => snapshot_under(&self.options, None).map(Some),
+        }
+    }
+
+    /// Deletes the present store and any earlier attempt, and opens the new store.
+    ///
+    /// # Errors
+    /// When the directory cannot be written.
+    pub(crate) fn begin(&self) -> Result<EmbeddedStore, OpenError> {
+        self.clear().map_err(|error| self.io(error))?;
+        EmbeddedStore::open(EmbeddedOptions {
+            dir: self.options.dir.join(STAGING_DIR),
+            // Nobody ever replays this log. The tables are synced all the same.
+            durability: Durability::NoneForBenches,
+            unflushed_size_bytes_max: UNFLUSHED_BYTES_MAX,
+            cache_size_bytes: CACHE_BYTES,
+            recent_size_bytes_max: 0,
+            // The limit on long keys follows from this. It must not refuse what another store has taken.
+            rest_size_bytes: u64::MAX / 2,
+            idleness: None,
+            ..self.options.clone()
+        })
+    }
+
+    /// Closes the new store, and makes it that of the directory.
+    ///
+    /// # Errors
+    /// When its tables lack writes, or cannot be moved.
+    pub(crate) fn commit(self, store: &EmbeddedStore) -> Result<(), OpenError> {
+        store.close();
+        if let Some(failure) = store.failure() {
+            return Err(failed(&self.options.dir, failure));
+        }
+        // The files of merged tables are deleted by their paths.
+        store.commits.tree.let_go();
+        self.move_into_place().map_err(|error| self.io(error))
+    }
+
+    fn clear(&self) -> io::Result<()> {
+        let (dir, disk) = (&self.options.dir, &self.options.log_disk);
+        // The folder itself stays, since it keeps servers away.
+        fs::create_dir_all(dir.join(STAGING_DIR))?;
+        disk.sync_dir(dir)?;
+        match fs::remove_file(dir.join("FORMAT")) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => disk.sync_dir(dir)?,
+        }
+        remove_dir(&dir.join(TABLES_DIR))?;
+        remove_dir(&dir.join(LOG_DIR))?;
+        unsecured::unmark(dir)?;
+        for entry in fs::read_dir(dir.join(STAGING_DIR))? {
+            let path = entry?.path();
+            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+        }
+        Ok(())
+    }
+
+    fn move_into_place(&self) -> io::Result<()> {
+        let (dir, staged) = (&self.options.dir, self.options.dir.join(STAGING_DIR));
+        for entry in fs::read_dir(&staged)?.collect::<io::Result<Vec<_>>>()? {
+            if entry.file_name() != "FORMAT" && entry.file_name() != "LOCK" {
+                fs::rename(entry.path(), dir.join(entry.file_name()))?;
+            }
+        }
+        directory::write_format(dir, &*self.options.log_disk)?;
+        fs::remove_dir_all(staged)
+    }
+
+    fn io(&self, error: io::Error) -> OpenError {
+        OpenError::Io { dir: self.options.dir.clone(), error }
+    }
+}

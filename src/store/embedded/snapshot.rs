@@ -1,0 +1,82 @@
+//! Reads the objects, records and Atomix maps of one moment.
+
+use std::future::ready;
+
+use bytes::Bytes;
+
+use super::maps::codec::StoredEntry;
+use super::objects::header::Header;
+use super::objects::read::opened;
+use super::tree::layers::{TreeRows, TreeView};
+use super::tree::table_files::ReadShare;
+use super::tree::view::Range;
+use super::{maps, metadata, row_key, row_value};
+use crate::domain::cell::Path;
+use crate::domain::key::ObjectName;
+use crate::receipt::StoreError;
+use crate::store::maps::{PartitionEntry, PartitionState};
+use crate::store::{OpenObject, Snapshot, StoreFuture};
+
+/// All that a view has. Objects come in the order of their names.
+pub(super) struct EmbeddedSnapshot {
+    view: TreeView,
+    names: TreeRows,
+    map_entries: TreeRows,
+    read: ReadShare,
+    /// The lock of a directory that no store has open.
+    _lock: Option<std::fs::File>,
+}
+
+impl EmbeddedSnapshot {
+    /// This reads the end of each table.
+    pub(super) fn new(view: &TreeView, lock: Option<std::fs::File>) -> Self {
+        let (view, read) = view.with_own_cache();
+        let names = view.iter(Range::prefix(row_key::names()));
+        let map_entries = view.iter(Range::prefix(row_key::all_map_entries()));
+        Self { view, names, map_entries, read, _lock: lock }
+    }
+
+    fn read_object(&mut self) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
+        let Some((row, value)) = self.names.next_uncounted()? else { return Ok(None) };
+        let (key, value) = row_value::open(&row, value)?;
+        let object = opened(&self.view, &Header::decode(value)?, Path::root(), None)?;
+        Ok(Some((row_key::parse_name(&key)?, object)))
+    }
+
+    fn read_map_entry(&mut self) -> Result<Option<PartitionEntry>, StoreError> {
+        let Some((row, value)) = self.map_entries.next_uncounted()? else { return Ok(None) };
+        let (key, value) = row_value::open(&row, value)?;
+        let entry = StoredEntry::decode(value)?.entry;
+        Ok(Some((row_key::parse_map_partition(&key)?, row_key::parse_map_entry(&key)?, entry)))
+    }
+
+    fn read_records(&self) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+        // A deferred write may be the first of its object or key, and then no scan would miss it.
+        if self.view.iter(Range::prefix(row_key::all_deferred())).next_uncounted()?.is_some() {
+            return Err(StoreError::Damaged { what: "a table that acknowledged writes wait for" });
+        }
+        metadata::records(&self.view)
+    }
+}
+
+impl Snapshot for EmbeddedSnapshot {
+    fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
+        Box::pin(ready(self.read_object()))
+    }
+
+    fn records(&mut self) -> StoreFuture<'_, Vec<(Bytes, Bytes)>> {
+        Box::pin(ready(self.read_records()))
+    }
+
+    fn map_partitions(&mut self) -> StoreFuture<'_, Vec<PartitionState>> {
+        Box::pin(ready(maps::read::partitions(&self.view)))
+    }
+
+    fn next_map_entry(&mut self) -> StoreFuture<'_, Option<PartitionEntry>> {
+        Box::pin(ready(self.read_map_entry()))
+    }
+
+    fn percent_read(&self) -> Option<u8> {
+        Some(self.read.percent())
+    }
+}

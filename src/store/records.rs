@@ -1,0 +1,42 @@
+//! The names of all records, and which of them a dump has. A name that ends with `/` begins the names of several.
+
+use std::time::UNIX_EPOCH;
+
+use bytes::Bytes;
+
+// These belong to the data.
+/// Bucket types.
+pub(crate) const TYPES: &str = "type/";
+/// The properties of single buckets.
+pub(crate) const BUCKETS: &str = "bucket/";
+/// Users and permissions.
+pub(crate) const SECURITY: &str = "security";
+
+// These tell of one store alone, and would be wrong in another.
+/// The reserved versions and forgotten positions of each partition of the Atomix maps.
+pub(crate) const MAP_PARTITIONS: &str = "map_partition/";
+/// The clock for the age of removed keys.
+pub(crate) const MAP_RETENTION: &str = "map_retention";
+/// The progress of each standby.
+pub(crate) const MAP_STANDBYS: &str = "map_standby/";
+/// When the maps were restored or copied, in microseconds since 1970.
+pub(crate) const MAP_COPY: &str = "map_copy";
+/// The id of the dump whose restore into Cassandra has begun, and is not complete.
+pub(crate) const RESTORE: &str = "restore";
+
+/// Whether a backup and a restore copy a record.
+pub(crate) fn is_dumped(name: &[u8]) -> bool {
+    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, RESTORE];
+    !own.iter().any(|own| name.starts_with(own.as_bytes()))
+}
+
+/// The value of one among all records.
+pub(crate) fn find<'a>(records: &'a [(Bytes, Bytes)], name: &str) -> Option<&'a Bytes> {
+    records.iter().find(|(found, _)| found == name).map(|(_, value)| value)
+}
+
+/// The name and value of the record which says that the maps are a copy from now on. Their original may have gone on.
+pub(crate) fn map_copy() -> (Bytes, Bytes) {
+    let now_us = u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or_default();
+    (MAP_COPY.into(), Bytes::copy_from_slice(&now_us.to_be_bytes()))
+}
