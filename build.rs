@@ -1,5 +1,5 @@
-//! Generates the Rust types and services of `proto/`. They are included in `src/message/generated.rs` and
-//! `src/grpc/generated.rs`.
+//! Generates the Rust types and services of `proto/`. They are included in the files `generated.rs` of
+//! `src/message`, `src/grpc` and `src/dump`.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -28,6 +28,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         // This message has two layouts, so it is declared by hand.
         .extern_path(".MapOp", "crate::message::map_op::MapOp")
         .compile_fds(descriptors)?;
+
+    prost_build::Config::new().bytes(["."]).compile_fds(protox::compile(["ombak/dump.proto"], ["proto"])?)?;
 
     let descriptors = protox::compile(GRPC, ["proto"])?;
     // The reflection service sends these descriptors.

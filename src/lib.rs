@@ -30,6 +30,7 @@
 //! - [`config`]: reads the configuration from a file, from the environment, and from flags
 //! - `text_file`: reads the text files that users write
 //! - [`maintenance`]: checks, repairs and compacts a data directory
+//! - `dump`: writes and reads backups
 //! - [`telemetry`]: reports the state of the running server
 //! - `otlp`: sends the spans of requests to a collector
 #![warn(missing_docs, unreachable_pub)]
@@ -45,6 +46,8 @@ pub mod config;
 pub mod control;
 pub mod domain;
 pub mod door;
+#[doc(hidden)]
+pub mod dump;
 pub mod engine;
 pub mod erlang;
 pub mod frame;

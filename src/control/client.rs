@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::error::ControlError;
@@ -58,6 +58,13 @@ impl Replies {
     /// When the server closes the connection, or the reply is malformed.
     pub async fn next(&mut self) -> Result<ControlReply, ControlError> {
         self.next_of_kind().await
+    }
+
+    /// The bytes that a reply has announced.
+    pub(super) async fn next_bytes(&mut self, count: usize) -> Result<Vec<u8>, ControlError> {
+        let mut bytes = vec![0; count];
+        let read = self.reader.read_exact(&mut bytes).await;
+        read.map(|_| bytes).map_err(|cause| ControlError::Io { data_dir: self.data_dir.clone(), cause })
     }
 
     pub(super) async fn next_of_kind<T: DeserializeOwned>(&mut self) -> Result<T, ControlError> {

@@ -5,6 +5,7 @@
 #![deny(clippy::indexing_slicing)]
 
 mod answer;
+mod backup;
 mod bucket_types;
 mod client;
 mod compact;
@@ -14,6 +15,7 @@ mod security;
 mod server;
 mod socket;
 
+pub(crate) use self::backup::RemoteBackup;
 pub use self::client::{Replies, request, request_stream};
 pub(crate) use self::compact::{CompactReply, request_compaction};
 pub use self::error::ControlError;

@@ -14,11 +14,11 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::answer::answer;
-use super::compact;
 use super::error::ControlError;
 use super::message::{ControlReply, ControlRequest, decode, encode};
 use super::security::{Printed, administer};
 use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_request};
+use super::{backup, compact};
 use crate::admin::Admin;
 use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
@@ -131,6 +131,10 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
                     Some(reply) => (reply, false),
                     None => return Ok(()),
                 },
+                Err(_) if let Ok(request) = decode(&line) => {
+                    let answering = while_there(&mut reader, backup::answer(&admin.engine, request, &mut writer));
+                    return shutdown.run_until_cancelled(answering).await.flatten().unwrap_or(Ok(()));
+                }
                 Err(_) if compact::is_request(&line) => {
                     let compacting = while_there(&mut reader, compact::answer(&admin.engine));
                     let Some(Some(reply)) = shutdown.run_until_cancelled(compacting).await else {

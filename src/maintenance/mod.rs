@@ -1,33 +1,32 @@
-//! Job: the commands `check`, `repair` and `compact`, which work on the data directory of the embedded store.
-//! Knows: the embedded store, the configuration, and the control socket of a server that runs on the directory.
+//! Job: the commands that work on a whole store: `check`, `repair`, `compact`, `backup` and `restore`.
+//! Knows: the stores, dumps, the configuration, and the control socket of a server that runs on the directory.
 //! Must not know: the engine, front ends, what requests mean.
 
+mod backup;
+mod directory;
+mod output;
+mod restore;
 mod terminal;
-
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use std::sync::Arc;
 
 use clap::Subcommand;
 use indicatif::HumanBytes;
 
+use self::directory::{NOT_EMBEDDED, check_owner, embedded_options, failed, not_opened};
 use self::terminal::Terminal;
 use crate::cli::{CliError, Outcome};
-use crate::config::{Config, StoreKind};
+use crate::config::Config;
 use crate::control::{self, CompactReply, ControlError};
-use crate::domain::dot::ActorId;
 use crate::security::locked_record;
-use crate::server::options::{map_options, store_options};
+use crate::server::options::map_options;
 use crate::store::Store;
 use crate::store::embedded::offline::{self, RepairOptions, Repaired};
-use crate::store::embedded::{EmbeddedOptions, EmbeddedStore, Idleness, OpenError};
+use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
+
+pub use self::backup::BackupArgs;
+pub use self::restore::RestoreArgs;
 
 /// The exit code of `check` for a directory that is not sound.
 const DAMAGED: u8 = 3;
-/// These commands read most blocks only once.
-const CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-const NOT_EMBEDDED: &str =
-    "this command is for the embedded store; Cassandra has `nodetool` and `ombak cassandra check`";
 
 /// A command that works on the data directory.
 #[derive(Debug, Subcommand)]
@@ -45,6 +44,16 @@ pub enum MaintenanceCommand {
     Repair,
     /// Give back the disk space of deleted and replaced data now, whether the server runs or not
     Compact,
+    /// Write all data to one dump, whether the server runs or not
+    ///
+    /// The dump has objects with their causal state, bucket types and properties, users and grants, and Atomix maps. From
+    /// the embedded store it shows one moment. From Cassandra it shows each object at a moment of its own.
+    Backup(BackupArgs),
+    /// Fill the empty store of the configuration from a dump, or verify a dump
+    ///
+    /// The store may be embedded or Cassandra, whichever the dump came from. No server may run on it, and none starts
+    /// until the restore is complete. If a restore was cut off, run it again.
+    Restore(RestoreArgs),
 }
 
 impl MaintenanceCommand {
@@ -53,16 +62,12 @@ impl MaintenanceCommand {
     /// # Errors
     /// When the command cannot be carried out.
     pub async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
-        if config.store != StoreKind::Embedded {
-            return Err(failed(NOT_EMBEDDED));
-        }
-        let actor = ActorId(getrandom::u64().map_err(failed)?);
-        let mut store = store_options(config, actor, Arc::new(Idleness::new(0)));
-        store.cache_size_bytes = store.cache_size_bytes.min(CACHE_BYTES_MAX);
         match self {
-            Self::Check => check(&store, config),
-            Self::Repair => repair(&store, config),
-            Self::Compact => compact(store).await,
+            Self::Check => check(&embedded_options(config)?, config),
+            Self::Repair => repair(&embedded_options(config)?, config),
+            Self::Compact => compact(embedded_options(config)?).await,
+            Self::Backup(args) => args.run(config).await,
+            Self::Restore(args) => args.run(config).await,
         }
     }
 }
@@ -105,27 +110,4 @@ async fn compact(store: EmbeddedOptions) -> Result<Outcome, CliError> {
     };
     let (before, after) = sizes.ok_or_else(|| failed(NOT_EMBEDDED))?;
     Ok(Outcome::done(format!("The tables took {}, and now take {}\n", HumanBytes(before), HumanBytes(after))))
-}
-
-/// Refuses to make files that the server's user could not change.
-fn check_owner(dir: &Path) -> Result<(), CliError> {
-    match dir.join("LOCK").metadata().map(|lock| lock.uid()) {
-        Ok(owner) if owner != rustix::process::geteuid().as_raw() => Err(failed(format!(
-            "the files in {} belong to the user {owner}: run the command as that user",
-            dir.display()
-        ))),
-        _ => Ok(()),
-    }
-}
-
-fn not_opened(error: OpenError) -> CliError {
-    match error {
-        OpenError::Locked { .. } => failed(format!("{error}: stop the server first")),
-        OpenError::Failed { dir, reason } => failed(format!("{}: {reason}", dir.display())),
-        error => failed(error),
-    }
-}
-
-fn failed(reason: impl ToString) -> CliError {
-    CliError::Failed { reason: reason.to_string() }
 }

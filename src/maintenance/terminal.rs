@@ -7,6 +7,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::store::embedded::offline::Observer;
 
+const BAR: &str = "{msg} {wide_bar} {percent}% {elapsed}";
 const SPINNER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A progress bar, which goes when this is dropped.
@@ -14,7 +15,7 @@ pub(super) struct Terminal(ProgressBar);
 
 impl Terminal {
     pub(super) fn new() -> Self {
-        Self(ProgressBar::new(0).with_style(style("{msg} {wide_bar} {percent}% {elapsed}")))
+        Self(ProgressBar::new(0).with_style(style(BAR)))
     }
 }
 
@@ -42,6 +43,26 @@ pub(super) fn spinner(step: &'static str) -> ProgressBar {
     let spinner = ProgressBar::new_spinner().with_style(style("{spinner} {msg} {elapsed}")).with_message(step);
     spinner.enable_steady_tick(SPINNER_INTERVAL);
     spinner
+}
+
+/// Updates a spinner, which becomes a bar once it is known how far the work is.
+pub(super) fn show_progress(spinner: &ProgressBar, message: String, percent: Option<u8>) {
+    if let Some(percent) = percent {
+        if spinner.length().is_none() {
+            spinner.set_style(style(BAR));
+            spinner.set_length(100);
+        }
+        spinner.set_position(percent.into());
+    }
+    spinner.set_message(message);
+}
+
+/// Shows the bytes that were read of an input, whose size may be known.
+pub(super) fn bytes_bar(size_bytes: Option<u64>) -> ProgressBar {
+    match size_bytes {
+        Some(size_bytes) => ProgressBar::new(size_bytes).with_style(style("{bytes} {wide_bar} {percent}% {elapsed}")),
+        None => ProgressBar::new_spinner().with_style(style("{spinner} {bytes} {elapsed}")),
+    }
 }
 
 fn style(template: &str) -> ProgressStyle {

@@ -8,11 +8,13 @@ use super::guard::named;
 use super::machine::random;
 use super::options::cassandra_options;
 use crate::config::{Config, StoreKind, WritingDatacenters, keyspace_by_n_val};
+use crate::receipt::StoreError;
 use crate::store::cassandra::schema::{Release, Schema};
 use crate::store::cassandra::session::{ClusterOptions, Datacenters};
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, SlotState};
 use crate::store::cassandra::{CassandraStore, Checked, SystemClock};
+use crate::store::{StoreBase, records};
 use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
@@ -24,10 +26,21 @@ pub(super) async fn open_cassandra(config: &Config) -> Result<CassandraStore, Se
     if !config.cassandra_replication.is_empty() {
         create_schema(config).await?;
     }
-    connect(config).await
+    connect_to_complete(config).await
 }
 
-async fn connect(config: &Config) -> Result<CassandraStore, ServerError> {
+/// Connects to the cluster, unless it has only a part of a dump.
+pub(crate) async fn connect_to_complete(config: &Config) -> Result<CassandraStore, ServerError> {
+    let store = connect(config).await?;
+    if records::find(&store.records().await.map_err(ServerError::Cluster)?.records, records::RESTORE).is_none() {
+        return Ok(store);
+    }
+    store.leave().await.map_err(ServerError::Cluster)?;
+    let reason = "a restore is in work or was cut off: run `ombak restore` again, or drop the keyspace";
+    Err(ServerError::Cluster(StoreError::failed(reason)))
+}
+
+pub(crate) async fn connect(config: &Config) -> Result<CassandraStore, ServerError> {
     let session = setup::open(&cluster(config)?).await.map_err(refused)?;
     let store = CassandraStore::open(Arc::new(session), Arc::new(SystemClock), cassandra_options(config, random()?));
     store.await.map_err(ServerError::Cluster)

@@ -2,7 +2,7 @@
 //! Knows: every room and the configuration.
 //! Must not know: what requests mean.
 
-mod cassandra;
+pub(crate) mod cassandra;
 mod descriptors;
 mod doors;
 mod error;

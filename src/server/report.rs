@@ -6,6 +6,7 @@ use super::descriptors::ConnectionLimits;
 use super::standbys::Feeds;
 use crate::config::Config;
 use crate::door::{Budget, Door};
+use crate::dump::last_backup_seconds;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::telemetry::health::Health;
@@ -33,6 +34,7 @@ impl Parts {
         Report::new(health, move || {
             let mut measures = self.measures();
             measures.extend(disk(&data_dir).into_iter().flatten());
+            measures.extend(last_backup_seconds(&data_dir).map(|at| Measure::new(&metrics::LAST_BACKUP, at)));
             let of_door = |(door, max): (Door, usize)| Measure::labelled(&metrics::CONNECTIONS_MAX, door.name(), max);
             measures.extend(connections_max.map(of_door));
             measures

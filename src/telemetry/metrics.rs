@@ -86,6 +86,7 @@ metrics! {
     LOGINS: Counter, "ombak_logins_total", ["outcome"], "attempts of clients to log in";
 
     // Store
+    LAST_BACKUP: Gauge, "ombak_last_backup_timestamp_seconds", [], "seconds from 1970 until the last backup was complete; absent before the first one";
     STORE_DAMAGED_FILES: Gauge, "ombak_store_damaged_files", [], "files in which the store has found damage since its start";
     STORE_DAMAGED: Gauge, "ombak_store_damaged", ["file"], "1 for each file in which the store has found damage since its start";
     STORE_FAILED: Gauge, "ombak_store_failed", [], "1 if the store takes no writes until it is restarted, else 0";

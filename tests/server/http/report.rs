@@ -32,7 +32,7 @@ fn health_and_metrics_have_a_listener_of_their_own() {
 }
 
 /// The metrics that need a standby, a certificate, a cluster or damage.
-const ABSENT: [&str; 12] = [
+const ABSENT: [&str; 13] = [
     "ombak_cassandra_clock_offset_seconds",
     "ombak_cassandra_lease_remaining_seconds",
     "ombak_cassandra_nodes",
@@ -45,6 +45,7 @@ const ABSENT: [&str; 12] = [
     "ombak_standby_connected",
     // It has a value for each damaged file: see `tests/server/pbc/maintenance.rs`.
     "ombak_store_damaged",
+    "ombak_last_backup_timestamp_seconds",
     "ombak_tls_certificate_expiration_timestamp_seconds",
 ];
 

@@ -102,7 +102,12 @@ fn commands_of_ombak_work() {
             let script = commands.join("\n").replace("--to standby.example:5678", &follow_once);
             let mut shell = Command::new("sh");
             shell.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
-            let output = shell.env("PATH", &path).args(["-ec", &script]).current_dir("/").output().unwrap();
+            let output = shell
+                .env("PATH", &path)
+                .args(["-ec", &script])
+                .current_dir(server.data_dir.parent().unwrap())
+                .output()
+                .unwrap();
             expect_output(&document, &block, &output);
             count += 1;
         }

@@ -1,0 +1,81 @@
+//! The request for a backup. Each reply announces a chunk of records, whose bytes follow its line.
+
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::AsyncWriteExt;
+use tokio::net::unix::OwnedWriteHalf;
+
+use super::client::{Replies, send};
+use super::error::ControlError;
+use super::message::encode;
+use crate::dump::{Backup, Chunk, Progress, VERSION};
+use crate::engine::Engine;
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "request", rename_all = "snake_case")]
+pub(super) enum BackupRequest {
+    Backup { format: u32, without_security: bool },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "reply", rename_all = "snake_case")]
+enum BackupReply {
+    Chunk { bytes: usize, progress: Progress },
+    Failed { reason: String },
+}
+
+/// A backup that a server makes. It ends when this is dropped.
+pub(crate) struct RemoteBackup(Replies);
+
+impl RemoteBackup {
+    /// # Errors
+    /// When no server runs on the data directory, or the connection fails.
+    pub(crate) async fn start(data_dir: &Path, without_security: bool) -> Result<Self, ControlError> {
+        send(data_dir, &BackupRequest::Backup { format: VERSION, without_security }).await.map(Self)
+    }
+
+    /// The next chunk, or the reason why the server has given up.
+    pub(crate) async fn next(&mut self) -> Result<Result<Chunk, String>, ControlError> {
+        Ok(match self.0.next_of_kind().await? {
+            BackupReply::Chunk { bytes, progress } => Ok(Chunk { records: self.0.next_bytes(bytes).await?, progress }),
+            BackupReply::Failed { reason } => Err(reason),
+        })
+    }
+}
+
+/// Sends all chunks. The client sets the pace, so writes have no timeout.
+pub(super) async fn answer(engine: &Engine, request: BackupRequest, writer: &mut OwnedWriteHalf) -> io::Result<()> {
+    let BackupRequest::Backup { format, without_security } = request;
+    if format != VERSION {
+        return fail(writer, format!("the server writes dumps of the format {VERSION}: use its own `ombak`")).await;
+    }
+    let mut backup = match engine.snapshot().await {
+        Ok(snapshot) => Backup::start(snapshot, without_security),
+        Err(error) => return fail(writer, error.to_string()).await,
+    };
+    tracing::info!(without_security, "a backup begins");
+    loop {
+        let Chunk { records, progress } = match backup.next().await {
+            Ok(chunk) => chunk,
+            Err(error) => return fail(writer, error.to_string()).await,
+        };
+        write_line(writer, &BackupReply::Chunk { bytes: records.len(), progress }).await?;
+        writer.write_all(&records).await?;
+        if progress.is_complete {
+            return Ok(());
+        }
+    }
+}
+
+async fn fail(writer: &mut OwnedWriteHalf, reason: String) -> io::Result<()> {
+    tracing::warn!(reason, "a backup failed");
+    write_line(writer, &BackupReply::Failed { reason }).await
+}
+
+async fn write_line(writer: &mut OwnedWriteHalf, reply: &BackupReply) -> io::Result<()> {
+    let mut line = encode(reply)?;
+    line.push(b'\n');
+    writer.write_all(&line).await
+}

@@ -1,0 +1,145 @@
+//! The file around the records: a preamble, and compressed blocks with checksums (`dump-format.md#the-file`).
+
+use std::io::{self, Read, Write};
+
+use bytes::{Buf, BufMut, Bytes};
+use crc32fast::Hasher;
+use zstd::bulk::{Compressor, Decompressor};
+
+use super::error::DumpError;
+
+/// The version of the format.
+pub(crate) const VERSION: u32 = 1;
+
+// The preamble and the header of each block are skippable frames of zstd, so `zstd -d` gives the records.
+const MAGIC: &[u8] = b"\x5a\x2a\x4d\x18\x0c\0\0\0OMBAKDMP";
+const BLOCK_MAGIC: &[u8] = b"\x5b\x2a\x4d\x18\x10\0\0\0";
+const BLOCK_HEADER_BYTES: usize = 24;
+const NUMBER_BYTES: usize = 4;
+
+/// Compression takes most of a backup's time, so this is the fastest of the ordinary levels.
+const LEVEL: i32 = 1;
+
+/// Writes blocks of encoded records.
+pub struct BlockWriter<W> {
+    out: W,
+    compressor: Compressor<'static>,
+    /// The checksum of the preamble and all headers so far. It ties each block to its place in this dump.
+    chain: Hasher,
+    written_bytes: u64,
+}
+
+impl<W: Write> BlockWriter<W> {
+    /// Writes the preamble.
+    ///
+    /// # Errors
+    /// When the output fails.
+    pub fn new(mut out: W) -> io::Result<Self> {
+        let (preamble, mut chain) = ([MAGIC, &VERSION.to_le_bytes()].concat(), Hasher::new());
+        out.write_all(&preamble)?;
+        chain.update(&preamble);
+        Ok(Self { out, compressor: Compressor::new(LEVEL)?, chain, written_bytes: preamble.len() as u64 })
+    }
+
+    /// Writes whole records as one block.
+    ///
+    /// # Errors
+    /// When the output fails.
+    pub fn write(&mut self, records: &[u8]) -> io::Result<()> {
+        let frame = self.compressor.compress(records)?;
+        let mut header = BLOCK_MAGIC.to_vec();
+        for size in [frame.len(), records.len()] {
+            header.put_u32_le(size.try_into().map_err(io::Error::other)?);
+        }
+        header.put_u32_le(crc32fast::hash(&frame));
+        self.chain.update(&header);
+        header.put_u32_le(self.chain.clone().finalize());
+        self.out.write_all(&header)?;
+        self.written_bytes += (header.len() + frame.len()) as u64;
+        self.out.write_all(&frame)
+    }
+
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes
+    }
+}
+
+/// Reads blocks, and hands out only those that have their checksums.
+pub(super) struct BlockReader<R> {
+    input: R,
+    decompressor: Decompressor<'static>,
+    chain: Hasher,
+    block_bytes_max: usize,
+    read_bytes: u64,
+    /// Where the last block begins.
+    block_offset: u64,
+}
+
+impl<R: Read> BlockReader<R> {
+    /// Reads the preamble.
+    pub(super) fn new(input: R, block_bytes_max: usize) -> Result<Self, DumpError> {
+        let (decompressor, chain) = Default::default();
+        let mut reader = Self { input, decompressor, chain, block_bytes_max, read_bytes: 0, block_offset: 0 };
+        if !MAGIC.starts_with(&reader.read_up_to(MAGIC.len())?) {
+            return Err(reader.fault("it does not begin as a dump of `ombak backup` does"));
+        }
+        let version = reader.read(NUMBER_BYTES)?.get_u32_le();
+        if version != VERSION {
+            return Err(reader.fault(format!("it has the format {version}, and this release reads only {VERSION}")));
+        }
+        reader.chain.update(&[MAGIC, &version.to_le_bytes()].concat());
+        Ok(reader)
+    }
+
+    /// The records of the next block, which must be there.
+    pub(super) fn next(&mut self) -> Result<Bytes, DumpError> {
+        self.block_offset = self.read_bytes;
+        let mut header = self.read(BLOCK_HEADER_BYTES)?;
+        let checksum = header.split_off(BLOCK_HEADER_BYTES - NUMBER_BYTES).get_u32_le();
+        self.chain.update(&header);
+        if header.split_to(BLOCK_MAGIC.len()) != BLOCK_MAGIC || self.chain.clone().finalize() != checksum {
+            return Err(self.fault("the header of the block there is damaged, or the block is not in its place"));
+        }
+        let (frame_bytes, records_bytes) = (header.get_u32_le() as usize, header.get_u32_le() as usize);
+        if frame_bytes.max(records_bytes) > self.block_bytes_max {
+            let bytes = frame_bytes.max(records_bytes);
+            return Err(self.fault(format!("the block there has {bytes} bytes: raise frame_size_bytes_max to that")));
+        }
+        let frame = self.read(frame_bytes)?;
+        if crc32fast::hash(&frame) != header.get_u32_le() {
+            return Err(self.fault(format!("the block from there to byte {} is damaged", self.read_bytes)));
+        }
+        match self.decompressor.decompress(&frame, records_bytes) {
+            Ok(records) if records.len() == records_bytes => Ok(records.into()),
+            _ => Err(self.fault("the block there does not decompress to its size")),
+        }
+    }
+
+    /// Checks that nothing follows.
+    pub(super) fn finish(&mut self) -> Result<(), DumpError> {
+        self.block_offset = self.read_bytes;
+        if self.read_up_to(1)?.is_empty() { Ok(()) } else { Err(self.fault("it goes on after its manifest")) }
+    }
+
+    /// A fault of the last block.
+    pub(super) fn fault(&self, reason: impl Into<String>) -> DumpError {
+        DumpError::Unreadable { offset: self.block_offset, reason: reason.into() }
+    }
+
+    fn read(&mut self, count: usize) -> Result<Bytes, DumpError> {
+        let bytes = self.read_up_to(count)?;
+        if bytes.len() < count {
+            let reason = "it is cut off there, before the end of its manifest".to_owned();
+            return Err(DumpError::Unreadable { offset: self.read_bytes, reason });
+        }
+        Ok(bytes.into())
+    }
+
+    fn read_up_to(&mut self, count: usize) -> Result<Vec<u8>, DumpError> {
+        let mut bytes = Vec::with_capacity(count);
+        let read = self.input.by_ref().take(count as u64).read_to_end(&mut bytes);
+        self.read_bytes += bytes.len() as u64;
+        read.map_err(|error| DumpError::Unreadable { offset: self.read_bytes, reason: error.to_string() })?;
+        Ok(bytes)
+    }
+}

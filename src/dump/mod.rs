@@ -1,0 +1,25 @@
+//! Job: write all that a store holds as one stream, read it, and fill another store from it (`dump-format.md`).
+//! Knows: the traits of stores, cells, and which records belong to the data.
+//! Must not know: any particular store, sockets, the configuration, front ends.
+#![deny(clippy::indexing_slicing)]
+
+mod backup;
+mod batches;
+mod blocks;
+mod convert;
+mod error;
+mod generated;
+mod last_backup;
+mod reader;
+mod restore;
+mod summary;
+
+pub(crate) use self::backup::{Backup, Chunk, Progress};
+pub use self::blocks::BlockWriter;
+pub(crate) use self::blocks::VERSION;
+pub use self::error::DumpError;
+pub(crate) use self::last_backup::{last_backup_seconds, note_backup};
+pub(crate) use self::reader::Reader;
+pub use self::reader::verify;
+pub(crate) use self::restore::{Target, check_empty, restore};
+pub use self::summary::Summary;

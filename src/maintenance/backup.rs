@@ -1,0 +1,131 @@
+//! `ombak backup`: gets the records of a dump from the server or from its store, and compresses them into a file.
+
+use std::io::{self, ErrorKind, IsTerminal};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use indicatif::HumanBytes;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep_until};
+
+use super::directory::{embedded_options, failed, not_opened};
+use super::output::Output;
+use super::terminal;
+use crate::cli::{CliError, Outcome};
+use crate::config::{Config, StoreKind, parse_size};
+use crate::control::{ControlError, RemoteBackup};
+use crate::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
+use crate::server::cassandra::connect_to_complete;
+use crate::store::Store;
+use crate::store::embedded::offline;
+use crate::telemetry::task::spawn_blocking;
+
+/// The arguments of `ombak backup`.
+#[derive(Debug, Args)]
+pub struct BackupArgs {
+    /// File for the dump, or - for standard output. A file that exists is replaced once the dump is complete
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
+    /// Leave out users, groups, sources and grants
+    #[arg(long)]
+    without_security: bool,
+    /// Most data to read in a second, before compression, such as 20MB [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    rate_limit: Option<u64>,
+}
+
+enum Source {
+    Server(RemoteBackup),
+    Store(Backup),
+}
+
+impl Source {
+    async fn next(&mut self) -> Result<Chunk, CliError> {
+        match self {
+            Self::Server(backup) => backup.next().await?.map_err(failed),
+            Self::Store(backup) => backup.next().await.map_err(failed),
+        }
+    }
+}
+
+impl BackupArgs {
+    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+        let text = self.dump(&self.to, config).await?;
+        // With Cassandra, there need not be a data directory.
+        let unnoted = note_backup(&config.data_dir).err().filter(|error| error.kind() != ErrorKind::NotFound);
+        let warning = unnoted.map(|error| format!("the backup is complete, but metrics will not show it: {error}"));
+        Ok(Outcome { warning, ..Outcome::done(text) })
+    }
+
+    /// Returns the text for standard output.
+    async fn dump(&self, to: &Path, config: &Config) -> Result<String, CliError> {
+        if to == "-" && io::stdout().is_terminal() {
+            let reason = "a dump is no text: name a file, or redirect the output".to_owned();
+            return Err(CliError::Argument { argument: "--to", reason });
+        }
+        let of_store = |snapshot| Source::Store(Backup::start(snapshot, self.without_security));
+        match (RemoteBackup::start(&config.data_dir, self.without_security).await, config.store) {
+            (Ok(backup), _) => self.save(Source::Server(backup), to).await,
+            (Err(ControlError::NoServer { .. }), StoreKind::Embedded) => {
+                self.save(of_store(offline::snapshot(&embedded_options(config)?).map_err(not_opened)?), to).await
+            }
+            (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {
+                let store = connect_to_complete(config).await.map_err(failed)?;
+                let saved = async { self.save(of_store(store.snapshot().await.map_err(failed)?), to).await }.await;
+                // Otherwise the lease ends by itself.
+                let _ = store.leave().await;
+                saved
+            }
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+
+    async fn save(&self, source: Source, to: &Path) -> Result<String, CliError> {
+        let output = Output::create(to).map_err(|error| unwritten(to, error))?;
+        let is_file = output.is_partial_file();
+        let (Progress { objects, map_entries, .. }, size_bytes) = tokio::select! {
+            biased;
+            Ok(()) = interrupted(), if is_file => return Err(failed("the backup was interrupted, and left no file")),
+            copied = self.copy(source, &output, to) => copied?,
+        };
+        output.commit().map_err(|error| unwritten(to, error))?;
+        let (to, size) = (to.display(), HumanBytes(size_bytes));
+        let text = format!("{to} is complete: {size}, {objects} objects, {map_entries} entries of Atomix maps\n");
+        // Any other output may be the one that this text would go to.
+        Ok(if is_file { text } else { String::new() })
+    }
+
+    /// Returns the last progress, and the size of the dump.
+    async fn copy(&self, mut source: Source, output: &Output, to: &Path) -> Result<(Progress, u64), CliError> {
+        let mut blocks = output.writer().and_then(BlockWriter::new).map_err(|error| unwritten(to, error))?;
+        let (bar, mut due) = (terminal::spinner("backing up"), Instant::now());
+        loop {
+            let Chunk { records, progress } = source.next().await?;
+            if let Some(rate @ 1..) = self.rate_limit {
+                // Time that a stall has cost is not made up for.
+                due = Instant::now().max(due + Duration::from_secs_f64(records.len() as f64 / rate as f64));
+                sleep_until(due).await;
+            }
+            let writing = spawn_blocking("the output", move || blocks.write(&records).map(|()| blocks));
+            blocks = writing.await.map_err(failed)?.map_err(|error| unwritten(to, error))?;
+            let message = format!("{} objects, {}", progress.objects, HumanBytes(blocks.written_bytes()));
+            terminal::show_progress(&bar, message, progress.percent);
+            if progress.is_complete {
+                return Ok((progress, blocks.written_bytes()));
+            }
+        }
+    }
+}
+
+fn unwritten(to: &Path, error: io::Error) -> CliError {
+    failed(format!("cannot write the dump to {}: {error}", to.display()))
+}
+
+async fn interrupted() -> io::Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    }
+}

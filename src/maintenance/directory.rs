@@ -1,0 +1,48 @@
+//! What the commands need to open a data directory, and to word their failures.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::cli::CliError;
+use crate::config::{Config, StoreKind};
+use crate::domain::dot::ActorId;
+use crate::server::options::store_options;
+use crate::store::embedded::{EmbeddedOptions, Idleness, OpenError};
+
+/// These commands read most blocks only once.
+const CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+pub(super) const NOT_EMBEDDED: &str =
+    "this command is for the embedded store; Cassandra has `nodetool` and `ombak cassandra check`";
+
+pub(super) fn embedded_options(config: &Config) -> Result<EmbeddedOptions, CliError> {
+    if config.store != StoreKind::Embedded {
+        return Err(failed(NOT_EMBEDDED));
+    }
+    let actor = ActorId(getrandom::u64().map_err(failed)?);
+    let store = store_options(config, actor, Arc::new(Idleness::new(0)));
+    Ok(EmbeddedOptions { cache_size_bytes: store.cache_size_bytes.min(CACHE_BYTES_MAX), ..store })
+}
+
+/// Refuses to make files that the server's user could not change.
+pub(super) fn check_owner(dir: &Path) -> Result<(), CliError> {
+    match dir.join("LOCK").metadata().map(|lock| lock.uid()) {
+        Ok(owner) if owner != rustix::process::geteuid().as_raw() => Err(failed(format!(
+            "the files in {} belong to the user {owner}: run the command as that user",
+            dir.display()
+        ))),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn not_opened(error: OpenError) -> CliError {
+    match error {
+        OpenError::Locked { .. } => failed(format!("{error}: stop the server first")),
+        OpenError::Failed { dir, reason } => failed(format!("{}: {reason}", dir.display())),
+        error => failed(error),
+    }
+}
+
+pub(super) fn failed(reason: impl ToString) -> CliError {
+    CliError::Failed { reason: reason.to_string() }
+}
