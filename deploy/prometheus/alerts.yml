@@ -42,3 +42,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The standby {{ $labels.standby }} lacks changes of {{ $labels.instance }}."
+
+      - alert: OmbakBackupOld
+        expr: time() - ombak_last_backup_timestamp_seconds > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."

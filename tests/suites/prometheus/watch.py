@@ -36,6 +36,7 @@ EXPECTED = {
     ("OmbakWritesStall", "stalled"),
     ("OmbakCertificateEnding", "loaded"),
     ("OmbakStandbyBehind", "loaded"),
+    ("OmbakBackupOld", "stalled"),
 }
 
 processes = []
@@ -116,6 +117,9 @@ def start_servers(work):
 
 
 def make_causes(loaded, standby, failed, stalled):
+    for server in loaded, stalled:
+        assert server.ombak("backup", "--to", "-").wait() == 0
+    os.utime(stalled.data / "LAST_BACKUP", (time.time() - 27 * 3600,) * 2)
     loaded.ombak("map", "backup", "--to", standby.grpc)
     failed.bench("put", "--connections", "4", "--value-bytes", "100000", "--value-random-percent", "100")
     stalled.bench("put", "--connections", "32", "--value-bytes", "1000000", "--value-random-percent", "100")
