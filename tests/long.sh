@@ -10,11 +10,12 @@
 #   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
 #              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
+#   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(power mixed starts set grpc soak cassandra fuzz)
+parts=(power mixed starts set grpc soak cassandra dump fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -45,6 +46,10 @@ soak() {
 cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture disasters::
+}
+dump() {
+    OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \
+        tests/support/cargo_test.sh --release --test cassandra -- --nocapture backup::
 }
 fuzz() { fuzz/run.sh 60; }
 

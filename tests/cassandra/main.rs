@@ -1,9 +1,12 @@
 //! Tests with a real Cassandra cluster: the contract of every store, recorded histories, servers that are killed and
 //! stopped, and the setup of a cluster. Run them with `tests/cassandra/with.sh cargo test --test cassandra`.
 
+mod backup;
 mod cluster;
 mod contract;
 mod disasters;
+#[path = "../support/dumps.rs"]
+mod dumps;
 #[path = "../support/examples.rs"]
 mod examples;
 #[path = "../support/requests.rs"]

@@ -1,5 +1,6 @@
 //! Tests of a running server, through its sockets, commands and signals.
 
+mod backup;
 mod crash;
 mod doors;
 mod files;
@@ -9,6 +10,8 @@ mod pbc;
 mod receipts;
 mod releases;
 
+#[path = "../support/dumps.rs"]
+mod dumps;
 #[path = "../support/examples.rs"]
 mod examples;
 #[path = "../support/grpc_client.rs"]

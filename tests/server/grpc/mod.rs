@@ -5,7 +5,7 @@ mod inside;
 mod large;
 mod process;
 mod soak;
-mod standby;
+pub mod standby;
 mod streams;
 mod traces;
 mod wire;

@@ -1,0 +1,107 @@
+//! Backups and restores that are refused or cut off.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use super::format::fixture;
+use crate::dumps::*;
+use crate::support::{PATIENCE, Server, after_shell, serve};
+
+#[track_caller]
+fn wait_until(is_so: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !is_so() {
+        assert!(began.elapsed() < PATIENCE);
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[test]
+fn a_store_with_data_is_refused_and_one_that_was_only_started_is_filled() {
+    for (command, found) in [
+        (&["put", "b", "k", "v"][..], "the key \"k\" in default/b"),
+        (&["map", "put", "m", "k", "v"], "Atomix maps"),
+        (&["security", "add-user", "bob"], "the setting \"security\""),
+        (&["bucket-type", "update", "sets", r#"{"props":{"r":1}}"#], "the setting \"type/sets\""),
+    ] {
+        let mut server = Server::start();
+        server.printed(command);
+        server.kill();
+        // The second refusal shows that the first has left the data.
+        for _ in 0..2 {
+            expect_refusal(restore(embedded(&server.data_dir), fixture(), &[]), &format!("not empty: it has {found}"));
+        }
+    }
+    let mut server = Server::start();
+    let dir = server.data_dir.clone();
+    expect_refusal(restore(embedded(&dir), fixture(), &[]), "stop the server first");
+    server.kill();
+    expect_refusal(restore(embedded(dir.parent().unwrap()), fixture(), &[]), "is not a data directory");
+    let mut other_partitions = embedded(&dir);
+    other_partitions.env("OMBAK_MAP_PARTITIONS", "3");
+    expect_refusal(restore(other_partitions, fixture(), &[]), "map_partitions = 8");
+    assert!(succeeded(restore(embedded(&dir), fixture(), &["--without-atomix-maps"])).contains("/users\n"));
+    assert!(!dir.join("UNSECURED").exists(), "the dump has users");
+    let filled = Server::start_on(&dir, &[]);
+    assert_eq!(members(&filled, "small").0, ["a", "c"]);
+    expect_refusal(filled.ombak(&["map", "get", "users", "ann"]), "not found");
+}
+
+#[test]
+fn a_restore_that_was_cut_off_is_never_served_and_can_be_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, most) = (dir.path().join("data"), &fixture()[..fixture().len() - 1]);
+    let expect_unusable = || {
+        let refusal = Server::try_spawn(serve(&data), &data, &dir.path().join("refused.log")).err().unwrap();
+        assert!(refusal.contains("run `ombak restore` again"), "{refusal}");
+        for command in [&["repair"][..], &["compact"], &["backup", "--to", "-"]] {
+            expect_refusal(embedded(&data).args(command).output().unwrap(), "run `ombak restore` again");
+        }
+    };
+    let mut killed = embedded(&data).args(["restore", "--from", "-"]).stdin(Stdio::piped()).spawn().unwrap();
+    killed.stdin.as_mut().unwrap().write_all(most).unwrap();
+    wait_until(|| data.join("restoring/log/FILES").exists());
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    expect_unusable();
+    expect_refusal(restore(embedded(&data), most, &[]), &format!("at byte {}: it is cut off", most.len()));
+    expect_unusable();
+    succeeded(restore(embedded(&data), fixture(), &[]));
+    assert_eq!(members(&Server::start_on(&data, &[]), "small").0, ["a", "c"]);
+}
+
+#[test]
+fn a_backup_that_fails_leaves_the_older_file_and_nothing_else() {
+    let (dir, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (data, file) = (dir.path().join("data"), backups.path().join("dump"));
+    succeeded(restore(embedded(&data), fixture(), &[]));
+    fs::write(&file, "older").unwrap();
+    let backup = || {
+        let mut command = embedded(&data);
+        command.args(["backup", "--to"]).arg(&file).stderr(Stdio::piped());
+        command
+    };
+    let sizes = || fs::read_dir(&backups).unwrap().map(|file| file.unwrap().metadata().unwrap().len());
+
+    expect_refusal(after_shell("trap '' XFSZ; ulimit -f 1", &backup()).output().unwrap(), "cannot write the dump");
+
+    let slow = backup().args(["--rate-limit", "1"]).spawn().unwrap();
+    wait_until(|| sizes().filter(|size| *size > 0).count() == 2);
+    assert!(Command::new("kill").arg(slow.id().to_string()).status().unwrap().success());
+    expect_refusal(slow.wait_with_output().unwrap(), "interrupted");
+
+    let tables = fs::read_dir(data.join("rows/tables")).unwrap().map(|table| table.unwrap().path());
+    let table = tables.max_by_key(|table| table.metadata().unwrap().len()).unwrap();
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[100] ^= 1;
+    fs::write(table, bytes).unwrap();
+    expect_refusal(backup().output().unwrap(), "the key \"large\" in sets/b: a stored row is damaged");
+    let mut server = Server::start_on(&data, &[]);
+    expect_refusal(backup().output().unwrap(), "damaged");
+    assert!(server.warnings().iter().any(|line| line.contains("a backup failed")));
+
+    assert_eq!((sizes().count(), &fs::read(&file).unwrap()[..]), (1, &b"older"[..]));
+    assert!(!data.join("LAST_BACKUP").exists());
+}
