@@ -45,13 +45,19 @@ impl Backup {
     pub(crate) fn start(snapshot: Box<dyn Snapshot>, without_security: bool) -> Self {
         let (chunks, receiver) = mpsc::channel(1);
         let (records, path, manifest) = Default::default();
-        let mut encoder = Encoder { snapshot, chunks, records, path, manifest };
-        spawn_blocking("a backup", move || {
-            if let Err(error) = Handle::current().block_on(encoder.run(without_security)) {
+        let mut encoder = Encoder { snapshot, chunks: chunks.clone(), records, path, manifest };
+        let reading = async move {
+            let read = tokio::select! {
+                read = encoder.run(without_security) => read,
+                // A database may take long to fill a chunk, and the runtime may be about to end.
+                () = chunks.closed() => return,
+            };
+            if let Err(error) = read {
                 // The receiver may be gone.
-                let _ = encoder.chunks.blocking_send(Err(error));
+                let _ = chunks.send(Err(error)).await;
             }
-        });
+        };
+        spawn_blocking("a backup", move || Handle::current().block_on(reading));
         Self(receiver)
     }
 
