@@ -118,7 +118,7 @@ impl Worker {
 
     fn send(&mut self, mut bytes: &[u8], ends: impl Fn() -> bool) -> io::Result<()> {
         while !bytes.is_empty() {
-            bytes = &bytes[retry(|| self.socket.get_mut().write(bytes), &ends)?..];
+            bytes = bytes.get(retry(|| self.socket.get_mut().write(bytes), &ends)?..).unwrap_or_default();
         }
         Ok(())
     }
