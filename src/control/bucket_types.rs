@@ -129,7 +129,7 @@ mod tests {
     fn refusals_are_riaks_texts() {
         for (props, reason) in [
             (r#""n_val": "x""#, "n_val must be an integer"),
-            (r#""allow_mult": 1"#, "allow_mult should be \"true\" or \"false\""),
+            (r#""allow_mult": "x""#, "allow_mult should be \"true\" or \"false\""),
             (r#""w": "some""#, "w must be an integer or (one|quorum|all)"),
             (r#""node_confirms": -1"#, "node_confirms must be an integer or (one|quorum|all)"),
             (r#""sync_on_write": "x""#, "sync_on_write: not_valid_sync_param"),

@@ -324,7 +324,7 @@ mod tests {
             ControlReply::BucketTypeList { types: vec![entry("a", false), entry("b", true)] }
         );
         assert_eq!(
-            ask(create("d", Some(r#"{"props":{"allow_mult":1}}"#))).await,
+            ask(create("d", Some(r#"{"props":{"allow_mult":"x"}}"#))).await,
             ControlReply::BucketTypeRefused { reasons: vec![name("allow_mult should be \"true\" or \"false\"")] }
         );
         assert_eq!(
