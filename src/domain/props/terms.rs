@@ -159,8 +159,8 @@ fn is_text(value: &Term, text: &str) -> bool {
 }
 
 fn boolean(value: &Term) -> Result<bool, Reason> {
-    if let Term::Integer(number) = value {
-        return Ok(*number > 0);
+    if let Term::Integer(number @ (0 | 1)) = value {
+        return Ok(*number == 1);
     }
     let text = value.as_binary().map(|text| text.to_ascii_lowercase());
     let is = |word: &str| value.is_atom(word) || text.as_deref() == Some(word.as_bytes());

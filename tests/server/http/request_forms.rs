@@ -14,12 +14,12 @@ fn server_with_object() -> Server {
 }
 
 #[test]
-fn boolean_properties_may_be_numbers() {
+fn boolean_properties_may_be_0_or_1() {
     let server = Server::start();
     server.create_type("plain", "{}");
     for path in ["/buckets/b/props", "/types/plain/props"] {
         for name in ["allow_mult", "basic_quorum", "notfound_ok"] {
-            for (number, shown) in [(1, true), (0, false), (2, true), (-1, false)] {
+            for (number, shown) in [(1, true), (0, false)] {
                 let props = format!(r#"{{"props":{{"{name}":{number}}}}}"#);
                 expect_status(204, &ask(&server, &format!("PUT {path}"), &[JSON], &props));
                 assert!(ask(&server, &format!("GET {path}"), &[], "").contains(&format!("\"{name}\":{shown}")));
