@@ -133,7 +133,7 @@ config_keys! {
     password_checks_max: usize = 0,
         "Passwords that are checked at a time; 0 means one less than there are processors, and at least one.";
     auth_failures_per_minute_max: u32 = 60,
-        "Failed logins of one address in a minute. Above that the address has one login answered every 5 seconds.";
+        "Failed logins of one user from one address in a minute. Above that, the user has one login from there answered every 5 seconds.";
     security_file: PathBuf = PathBuf::new(),
         "File with commands of `ombak security`, one a line, which the first start of a data directory carries out.";
     node_name: String = "riak@127.0.0.1".to_owned(),
@@ -312,6 +312,13 @@ config_keys! {
     /// The keys that [`Config`] does not have. Each new key goes here.
     #[non_exhaustive]
     ExtraConfig, EXTRA_KEY_DOCS;
+
+    #[serde(deserialize_with = "deserialize_addresses")]
+    trusted_proxies: Vec<String> = Vec::new(),
+        "Addresses or networks of the proxies whose Forwarded, X-Forwarded-For and PROXY protocol name the client: a list, or one text with commas.";
+    #[serde(deserialize_with = "deserialize_addresses")]
+    proxy_protocol: Vec<String> = Vec::new(),
+        "Listeners on which trusted_proxies must begin with the PROXY protocol: pbc, http, https, metrics, grpc, or single addresses of pbc_listen. A list, or one text with commas.";
 }
 
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.

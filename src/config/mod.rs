@@ -10,6 +10,7 @@ mod hints;
 mod keys;
 mod layers;
 mod normalize;
+mod proxies;
 mod units;
 mod values;
 
@@ -99,6 +100,7 @@ impl Settings {
         let extra = extract(&values, EXTRA_KEY_DOCS, &origins)?;
         defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
         check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
+        proxies::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra })
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use crate::telemetry::refused;
 use crate::telemetry::traffic::{self, DOORS};
 
 /// A front end of the server. `telemetry/traffic.rs` lists the front ends in the same order.
@@ -42,6 +43,23 @@ pub struct Caller {
     pub door: Door,
     /// The client's address, if it has one.
     pub peer: Option<SocketAddr>,
+}
+
+impl Caller {
+    /// Logs that the client is refused before a login. The number of such lines is limited.
+    pub(crate) fn log_refused(self, reason: &dyn fmt::Display) {
+        refused::connection(self.door.name(), self.peer, reason);
+    }
+
+    /// Logs that the client has not completed its handshake or its login in time.
+    pub(crate) fn log_timed_out(self) {
+        self.log_refused(&"authentication_timeout_ms is over");
+    }
+
+    /// Logs that the client sends a request in plain text while it must log in.
+    pub(crate) fn log_plain_text(self) {
+        self.log_refused(&"security is enabled, and logins need TLS");
+    }
 }
 
 /// The client's address, or the name of the front end if there is none.

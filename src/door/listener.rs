@@ -9,6 +9,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
 use super::accept::Accept;
 use super::caller::{Caller, Door};
+use super::proxy_protocol::ProxyProtocol;
 
 /// The number of connections that the system queues for the server (`riak-behaviour.md#connections`).
 const BACKLOG: u32 = 128;
@@ -19,6 +20,7 @@ pub struct Listener {
     door: Door,
     socket: TcpListener,
     address: SocketAddr,
+    pub(crate) proxy_protocol: ProxyProtocol,
 }
 
 impl Listener {
@@ -42,6 +44,7 @@ pub(crate) struct BoundSocket {
     door: Door,
     socket: TcpSocket,
     pub(crate) address: SocketAddr,
+    pub(crate) proxy_protocol: ProxyProtocol,
 }
 
 impl BoundSocket {
@@ -72,14 +75,14 @@ impl BoundSocket {
             socket.set_reuseaddr(false)?;
         }
         let address = socket.local_addr()?;
-        Ok(Self { door, socket, address })
+        Ok(Self { door, socket, address, proxy_protocol: ProxyProtocol::default() })
     }
 
     pub(crate) fn listen(self) -> io::Result<Listener> {
-        let Self { door, socket, address } = self;
+        let Self { door, socket, address, proxy_protocol } = self;
         // A restarted server can then bind the same port at once.
         socket.set_reuseaddr(true)?;
-        Ok(Listener { door, socket: socket.listen(BACKLOG)?, address })
+        Ok(Listener { door, socket: socket.listen(BACKLOG)?, address, proxy_protocol })
     }
 }
 

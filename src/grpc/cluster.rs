@@ -35,9 +35,8 @@ impl ClusterService for ClusterServer {
         )?;
         // The list of members never changes.
         let (_, members) = watch::channel(vec![member]);
-        let answer = move |members: &Vec<_>| JoinClusterResponse {
-            cluster_id: Some(cluster_id.clone()),
-            members: members.clone(),
+        let answer = move |members: &Vec<_>| {
+            Ok(JoinClusterResponse { cluster_id: Some(cluster_id.clone()), members: members.clone() })
         };
         Ok(Response::new(self.streams.tell(members, answer)?))
     }

@@ -11,7 +11,9 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
+use super::login_timeout::{LoginState, LoginTimeout};
 use crate::door::{Accepted, Accepting, Caller, ConnectionPermit, Door, Listener, accept};
+use crate::security::Logins;
 use crate::telemetry::task;
 use crate::tls::{self, Entrance, MaybeTls, Protocols};
 
@@ -19,21 +21,26 @@ use crate::tls::{self, Entrance, MaybeTls, Protocols};
 pub(super) fn connections(
     listener: Listener,
     entrance: Entrance,
+    logins: Option<Logins>,
     accepting: Accepting,
     stopping: CancellationToken,
 ) -> mpsc::Receiver<io::Result<Connection>> {
     let (connections, accepted) = mpsc::channel(1);
     let until = stopping.clone();
+    let proxy_protocol = listener.proxy_protocol.clone();
     let hand_over = move |accepted: Accepted<_>| {
-        let Accepted { stream, caller, permit } = accepted;
+        let Accepted { mut stream, caller, permit } = accepted;
         let (connections, entrance, stopping) = (connections.clone(), entrance.clone(), stopping.clone());
+        let (proxy_protocol, until) = (proxy_protocol.clone(), stopping.clone());
+        let timeout = LoginTimeout::start(entrance.login_timeout, logins.as_ref().is_some_and(Logins::are_asked_for));
         let hand_over = async move {
+            let Some(caller) = proxy_protocol.caller(&mut stream, caller, &until).await else { return };
             match entrance.open(stream, Protocols::HTTP_2).await {
                 Ok(stream) => {
-                    let peer = Peer::new(caller, &stream);
-                    let _ = connections.send(Ok(Connection { stream, peer, _permit: permit })).await;
+                    let peer = Peer::new(caller, &stream, timeout.state.clone());
+                    let _ = connections.send(Ok(Connection { stream, peer, timeout, _permit: permit })).await;
                 }
-                Err(error) => tracing::debug!(%error, peer = %caller, "a connection did not begin"),
+                Err(error) => tls::log_failed_handshake(caller, &error),
             }
         };
         async move {
@@ -52,15 +59,16 @@ pub(super) struct Peer {
     pub(super) is_secret: bool,
     /// The common name of the client's certificate, if it has shown one.
     pub(super) common_name: Option<Arc<str>>,
+    pub(super) login: Arc<LoginState>,
 }
 
 impl Peer {
-    fn new(caller: Caller, stream: &MaybeTls) -> Self {
+    fn new(caller: Caller, stream: &MaybeTls, login: Arc<LoginState>) -> Self {
         let (is_secret, common_name) = match stream {
             Either::Left(_) => (false, None),
             Either::Right(stream) => (true, tls::common_name(stream).map(Into::into)),
         };
-        Self { caller, is_secret, common_name }
+        Self { caller, is_secret, common_name, login }
     }
 }
 
@@ -69,7 +77,16 @@ impl Peer {
 pub(super) struct Connection {
     stream: MaybeTls,
     peer: Peer,
+    timeout: LoginTimeout,
     _permit: ConnectionPermit,
+}
+
+impl Connection {
+    /// The stream, unless the time for the login is over.
+    fn stream(&mut self, ctx: &mut Context<'_>) -> io::Result<Pin<&mut MaybeTls>> {
+        self.timeout.check(ctx, self.peer.caller)?;
+        Ok(Pin::new(&mut self.stream))
+    }
 }
 
 impl Connected for Connection {
@@ -81,10 +98,12 @@ impl Connected for Connection {
 }
 
 impl AsyncRead for Connection {
-    fn poll_read(self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, ctx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = Pin::new(&mut self.get_mut().stream).poll_read(ctx, buffer);
-        Door::Grpc.note_received(buffer.filled().len() - before);
+        let read = self.stream(ctx)?.poll_read(ctx, buffer);
+        let bytes = buffer.filled().len() - before;
+        self.timeout.note_received(bytes);
+        Door::Grpc.note_received(bytes);
         read
     }
 }
@@ -99,15 +118,15 @@ fn note_sent(written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, ctx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        note_sent(Pin::new(&mut self.get_mut().stream).poll_write(ctx, bytes))
+        note_sent(self.get_mut().stream(ctx)?.poll_write(ctx, bytes))
     }
 
     fn poll_flush(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(ctx)
+        self.get_mut().stream(ctx)?.poll_flush(ctx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, ctx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(ctx)
+        self.get_mut().stream(ctx)?.poll_shutdown(ctx)
     }
 
     fn poll_write_vectored(
@@ -115,7 +134,7 @@ impl AsyncWrite for Connection {
         ctx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        note_sent(Pin::new(&mut self.get_mut().stream).poll_write_vectored(ctx, slices))
+        note_sent(self.get_mut().stream(ctx)?.poll_write_vectored(ctx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -1,10 +1,12 @@
 //! Authenticates requests. If clients must log in, they do so with each request: by the header `authorization`, or by
 //! the certificate of the connection.
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
+use http_body_util::BodyExt;
+use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{HeaderMap, Request, Response};
 use tonic::{Extensions, Status};
@@ -17,6 +19,10 @@ use crate::security::{Access, Credentials, Logins, Permission, Place, lower_case
 /// Services that need no login: health and reflection.
 const OPEN: [&str; 2] = ["/grpc.health.", "/grpc.reflection."];
 
+/// If a request has this extension, its login puts the user's name there for the log.
+#[derive(Clone, Default)]
+pub(super) struct LoggedUser(pub(super) Arc<OnceLock<String>>);
+
 /// A service that adds the sender's [`Access`] to each request.
 #[derive(Clone)]
 pub(super) struct Guarded<S> {
@@ -25,16 +31,15 @@ pub(super) struct Guarded<S> {
     pub(super) logins: Option<Logins>,
 }
 
-impl<S, A, B> Service<Request<A>> for Guarded<S>
+impl<S, A> Service<Request<A>> for Guarded<S>
 where
-    S: Service<Request<A>, Response = Response<B>> + Clone + Send + 'static,
+    S: Service<Request<A>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send,
     A: Send + 'static,
-    B: Default,
 {
-    type Response = Response<B>;
+    type Response = Response<Body>;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<B>, S::Error>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, S::Error>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         // A request must not take a place that others wait for before it is authenticated.
@@ -50,32 +55,52 @@ where
                 None => Ok(Access::unlimited()),
                 Some(logins) => log_in(&logins, request.headers(), request.extensions().get::<Peer>()).await,
             };
-            match access {
-                Ok(access) => {
-                    request.extensions_mut().insert(access);
-                    inner.oneshot(request).await
-                }
-                Err(status) => Ok(status.into_http()),
+            let access = match access {
+                Ok(access) => access,
+                Err(status) => return Ok(status.into_http()),
+            };
+            if let Some((logged, user)) = request.extensions().get::<LoggedUser>().zip(access.user()) {
+                logged.0.get_or_init(|| user.to_owned());
             }
+            request.extensions_mut().insert(access);
+            let mut anonymous = None;
+            match request.extensions().get::<Peer>() {
+                Some(peer) if is_open => anonymous = Some(peer.login.begin_anonymous()),
+                Some(peer) => peer.login.let_in(),
+                None => {}
+            }
+            let response = inner.oneshot(request).await?;
+            let Some(anonymous) = anonymous else { return Ok(response) };
+            // The request lasts as long as the body of its answer.
+            let holding = move |frame| {
+                let _held = &anonymous;
+                frame
+            };
+            Ok(response.map(|body| Body::new(body.map_frame(holding))))
         })
     }
 }
 
 async fn log_in(logins: &Logins, headers: &HeaderMap, peer: Option<&Peer>) -> Result<Access, Status> {
-    let Some(Peer { caller, is_secret: true, common_name }) = peer else {
+    let Some(Peer { caller, is_secret: true, common_name, .. }) = peer else {
+        if let Some(peer) = peer {
+            peer.caller.log_plain_text();
+        }
         return Err(Status::unauthenticated("security is enabled, and no login is taken without TLS"));
     };
     let (user, password) = match headers.get("authorization") {
-        Some(header) => parse_authorization(header.as_bytes())
-            .ok_or_else(|| Status::unauthenticated("the header authorization is no login"))?,
+        Some(header) => parse_authorization(header.as_bytes()).ok_or_else(|| {
+            let reason = "the header authorization is no login";
+            caller.log_refused(&reason);
+            Status::unauthenticated(reason)
+        })?,
         None => {
             let nobody = || Status::unauthenticated("security is enabled, please authenticate");
             (lower_case(common_name.as_deref().ok_or_else(nobody)?), Vec::new().into())
         }
     };
-    let peer = caller.peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
-    let credentials = Credentials { user, password, peer, common_name: common_name.as_deref().map(str::to_owned) };
-    logins.log_in(credentials).await.ok_or_else(|| Status::unauthenticated("authentication failed"))
+    let credentials = Credentials::new(user, password, caller.peer, common_name.as_deref().map(str::to_owned));
+    logins.log_in_request(credentials, headers).await.ok_or_else(|| Status::unauthenticated("authentication failed"))
 }
 
 /// The permissions of a request's sender. A request that bypassed [`Guarded`] has none.

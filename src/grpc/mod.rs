@@ -13,6 +13,7 @@ pub mod generated;
 mod header;
 mod keepalive;
 mod login;
+mod login_timeout;
 mod map;
 mod member;
 mod options;

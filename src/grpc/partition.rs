@@ -39,13 +39,20 @@ impl PartitionService for PartitionServer {
         if id.name.is_empty() {
             id.name.clone_from(&self.options.group_name);
         }
-        permit_at(&sender, Permission::ATOMIX_ADMIN, Place::Bucket(id.namespace.as_bytes(), id.name.as_bytes()))?;
+        let permit = move |id: &PartitionGroupId| {
+            permit_at(&sender, Permission::ATOMIX_ADMIN, Place::Bucket(id.namespace.as_bytes(), id.name.as_bytes()))
+        };
+        permit(&id)?;
         // A partition group has the name of its protocol.
         if !self.maps.knows_protocol(id.namespace.as_bytes(), id.name.as_bytes()) {
             return Err(Status::not_found("partition group not found"));
         }
         let member = self.member.clone();
-        let answer = move |terms: &Vec<u64>| JoinPartitionGroupResponse { group: Some(group(&id, &member, terms)) };
+        let answer = move |terms: &Vec<u64>| {
+            // The stream may outlive the grant, or the user.
+            permit(&id)?;
+            Ok(JoinPartitionGroupResponse { group: Some(group(&id, &member, terms)) })
+        };
         Ok(Response::new(self.streams.tell(self.maps.terms(), answer)?))
     }
 }

@@ -118,14 +118,16 @@ impl GrpcServer {
 
         let log = RequestLog { slow: options.slow_request, all: options.access_log };
         let time_max = options.request_timeout;
+        let proxies = logins.as_ref().map(Logins::proxies).cloned().unwrap_or_default();
+        let guarding = logins.clone();
         let router = Server::builder()
             .max_concurrent_streams(options.streams_per_connection_max)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
             .layer(MapResponseLayer::new(with_usual_status))
-            .layer(layer_fn(move |inner| Traced { inner, log }))
+            .layer(layer_fn(move |inner| Traced { inner, log, proxies: proxies.clone() }))
             .layer(layer_fn(move |inner| Deadline { inner, time_max }))
-            .layer(layer_fn(move |inner| Guarded { inner, logins: logins.clone() }))
+            .layer(layer_fn(move |inner| Guarded { inner, logins: guarding.clone() }))
             .layer(GlobalConcurrencyLimitLayer::new(options.requests_in_flight_max))
             .add_service(map)
             .add_service(partition)
@@ -138,7 +140,7 @@ impl GrpcServer {
             permits: Arc::new(Semaphore::new(options.connections_max)),
             drain_timeout: options.drain_timeout,
         };
-        let incoming = ReceiverStream::new(connections(listener, entrance, accepting, stopping.clone()));
+        let incoming = ReceiverStream::new(connections(listener, entrance, logins, accepting, stopping.clone()));
         let served = router.serve_with_incoming_shutdown(incoming, stopping.clone().cancelled_owned());
         let following = follow(server_health, health.clone());
         let drained = async {

@@ -58,11 +58,11 @@ impl Streams {
         Ok(ReceiverStream::new(answered))
     }
 
-    /// Opens a stream that sends a state now and after each change, until one side closes it.
+    /// Opens a stream that sends a state now and after each change, until one side closes it or `answer` fails.
     pub(super) fn tell<S, T>(
         &self,
         mut state: watch::Receiver<S>,
-        answer: impl Fn(&S) -> T + Send + 'static,
+        answer: impl Fn(&S) -> Result<T, Status> + Send + 'static,
     ) -> Result<ReceiverStream<Result<T, Status>>, Status>
     where
         S: Send + Sync + 'static,
@@ -71,7 +71,7 @@ impl Streams {
         let streams = self.clone();
         self.open(1, |answers| async move {
             loop {
-                let now = answer(&state.borrow_and_update());
+                let now = answer(&state.borrow_and_update())?;
                 let _ = answers.send(Ok(now)).await;
                 tokio::select! {
                     status = streams.stopped() => return Err(status),

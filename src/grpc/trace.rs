@@ -10,7 +10,9 @@ use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
 
 use super::connection::Peer;
+use super::login::LoggedUser;
 use crate::door::{Caller, Door};
+use crate::security::TrustedProxies;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
 use crate::telemetry::requests::{Meter, Outcome, RequestKinds};
 use crate::telemetry::task::caught;
@@ -39,6 +41,7 @@ const REQUESTS: [&str; 11] = [
 pub(super) struct Traced<S> {
     pub(super) inner: S,
     pub(super) log: RequestLog,
+    pub(super) proxies: TrustedProxies,
 }
 
 impl<S, A, B> Service<Request<A>> for Traced<S>
@@ -55,13 +58,16 @@ where
         self.inner.poll_ready(ctx)
     }
 
-    fn call(&mut self, request: Request<A>) -> Self::Future {
+    fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let (uri, caller) = (request.uri().clone(), caller(&request));
+        let caller = Caller { peer: self.proxies.client(caller.peer, request.headers()), ..caller };
+        let user = self.log.all.then(|| request.extensions_mut().get_or_insert_default::<LoggedUser>().clone());
         let context = TraceContext::of(request.headers());
         let info = move || RequestInfo {
             request: uri.path().trim_start_matches('/').to_owned().into(),
             door: caller.door.name(),
             peer: caller.to_string(),
+            user: user.as_ref().and_then(|user| user.0.get().cloned()),
             trace: context.clone(),
             ..RequestInfo::default()
         };
@@ -116,7 +122,7 @@ mod tests {
             assert_eq!(request.uri().path(), "/other", "the test wants it");
             Ok::<_, Infallible>(Response::new(String::from("done")))
         });
-        let mut service = Traced { inner: panicking, log: RequestLog::default() };
+        let mut service = Traced { inner: panicking, log: RequestLog::default(), proxies: TrustedProxies::default() };
         let answer = service.call(Request::new(())).await.unwrap();
         assert_eq!(answer.headers()["grpc-status"], "13");
         let other = Request::builder().uri("/other").body(()).unwrap();

@@ -34,7 +34,7 @@ pub(super) async fn answer<A: Api>(
     let head = Head::new(parts, caller);
     let route = api.route(&head);
     let label = A::label(&head, &route);
-    let info = || info(&head, &label);
+    let info = || info(server, &head, &label);
     let log = RequestLog { slow: server.options.slow_request, all: server.options.access_log };
     let trace = RequestTrace::begin(log, 0, info);
     let meter = Meter::begin(label.kind, trace.began());
@@ -110,12 +110,14 @@ pub(super) async fn answer<A: Api>(
 }
 
 /// The names of a request, for the log and for spans.
-fn info(head: &Head, label: &Label<'_>) -> RequestInfo {
+fn info(server: &Server, head: &Head, label: &Label<'_>) -> RequestInfo {
     let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
+    let client = server.logins.as_ref().and_then(|logins| logins.proxies().client(head.caller.peer, &head.headers));
     RequestInfo {
         request: format!("{} {}", head.method, label.route).into(),
         door: head.caller.door.name(),
-        peer: head.caller.to_string(),
+        peer: Caller { peer: client.or(head.caller.peer), ..head.caller }.to_string(),
+        user: head.login.get().and_then(|login| login.user()).map(str::to_owned),
         bucket_type: label.bucket.map(|bucket| text(&bucket.bucket_type)).unwrap_or_default(),
         bucket: label.bucket.map(|bucket| text(&bucket.bucket)).unwrap_or_default(),
         trace: TraceContext::of(&head.headers),

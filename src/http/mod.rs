@@ -139,18 +139,19 @@ impl HttpServer {
     /// Serves until `stopping` is cancelled. After that, requests in work may go on until the drain timeout.
     pub async fn serve(self, accepting: Accepting, stopping: CancellationToken) {
         let Self { listener, service, entrance } = self;
-        let shared = Arc::new((service, entrance));
+        let shared = Arc::new((service, entrance, listener.proxy_protocol.clone()));
         accept(listener, accepting, stopping.clone(), |accepted| {
             let (shared, stopping) = (shared.clone(), stopping.clone());
             async move {
-                let Accepted { stream, caller, permit: _permit } = accepted;
-                let (since, (service, entrance)) = (Instant::now(), &*shared);
+                let Accepted { mut stream, caller, permit: _permit } = accepted;
+                let (since, (service, entrance, proxy_protocol)) = (Instant::now(), &*shared);
+                let Some(caller) = proxy_protocol.caller(&mut stream, caller, &stopping).await else { return };
                 match entrance.open(stream, Protocols::HTTP).await {
                     Ok(stream) => {
                         let socket = Some(tls::socket(&stream).clone());
                         service.serve(stream, Client { caller, since, socket }, &stopping).await;
                     }
-                    Err(error) => tracing::debug!(%error, peer = %caller, "no HTTPS connection"),
+                    Err(error) => tls::log_failed_handshake(caller, &error),
                 }
             }
         })

@@ -1,6 +1,7 @@
 //! The head of a request.
 
 use std::borrow::Cow;
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use hyper::http::request::Parts;
@@ -8,6 +9,7 @@ use hyper::{HeaderMap, Method, Uri, Version};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
 use crate::door::{Caller, SMALL_BYTES_MAX};
+use crate::security::Access;
 
 /// The greatest number of simultaneous requests on an HTTP/2 connection.
 pub(super) const STREAMS_MAX: u32 = 100;
@@ -24,6 +26,8 @@ pub(super) struct Head {
     /// The decoded parameters of the URL, in their order.
     parameters: Vec<(Bytes, Bytes)>,
     pub(super) caller: Caller,
+    /// The login, once it was found valid. The log names its user.
+    pub(super) login: OnceLock<Access>,
     /// The size up to which the bodies of request and answer are small. They need no part of the budget then.
     pub(super) small_bytes_max: usize,
 }
@@ -39,7 +43,15 @@ impl Head {
         let parameters = pairs.map(parameter).collect();
         // All requests of a connection share the bytes that need no budget.
         let requests_max = if version == Version::HTTP_2 { STREAMS_MAX as usize } else { 1 };
-        Self { method, uri, headers, parameters, caller, small_bytes_max: SMALL_BYTES_MAX / requests_max }
+        Self {
+            method,
+            uri,
+            headers,
+            parameters,
+            caller,
+            login: OnceLock::new(),
+            small_bytes_max: SMALL_BYTES_MAX / requests_max,
+        }
     }
 
     /// Whether the request only reads.

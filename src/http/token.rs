@@ -7,6 +7,7 @@ use std::sync::Arc;
 use subtle::ConstantTimeEq;
 
 use super::request::Head;
+use crate::security::strip_scheme;
 use crate::telemetry::task::spawn_blocking;
 use crate::text_file;
 
@@ -30,10 +31,14 @@ impl MetricsToken {
     /// Whether the header `Authorization` of a request has the token.
     pub(super) async fn is_in(&self, head: &Head) -> bool {
         let header = head.headers.get("authorization").map(|header| header.as_bytes());
-        let Some(given) = header.and_then(|header| header.strip_prefix(b"Bearer ")) else { return false };
+        let Some(given) = header.and_then(|header| strip_scheme(header, "Bearer")) else { return false };
         let path = self.0.clone();
         match spawn_blocking("the reading of a token", move || read(&path)).await {
-            Ok(Ok(token)) => token.as_bytes().ct_eq(given).into(),
+            Ok(Ok(token)) if token.as_bytes().ct_eq(given).into() => true,
+            Ok(Ok(_)) => {
+                head.caller.log_refused(&"its token is not that of metrics_token_file");
+                false
+            }
             Ok(Err(error)) => {
                 tracing::error!(%error, path = %self.0.display(), "nobody can be let in by metrics_token_file");
                 false

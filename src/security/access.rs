@@ -4,11 +4,18 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
+use super::directory::Identity;
 use super::{Denied, Permission, Place, Security};
 
 /// The rights of a client. Grants and revokes take effect at once. Clones share the same rights.
 #[derive(Clone, Default)]
-pub struct Access(Option<(Arc<str>, Security)>);
+pub struct Access(Option<Arc<Login>>);
+
+struct Login {
+    user: Arc<str>,
+    identity: Identity,
+    security: Security,
+}
 
 /// The reason why a client may not do something.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -30,13 +37,13 @@ impl Access {
         Self(None)
     }
 
-    pub(super) fn of(user: &str, security: Security) -> Self {
-        Self(Some((user.into(), security)))
+    pub(super) fn of(user: &str, identity: Identity, security: Security) -> Self {
+        Self(Some(Arc::new(Login { user: user.into(), identity, security })))
     }
 
     /// The user's name. `None` if the client did not have to log in.
     pub fn user(&self) -> Option<&str> {
-        self.0.as_ref().map(|(user, _)| &**user)
+        self.0.as_ref().map(|login| &*login.user)
     }
 
     /// Whether the client has all rights.
@@ -55,11 +62,15 @@ impl Access {
     /// # Errors
     /// When the client does not have it, or when the server cannot know.
     pub fn check(&self, permission: &'static str, place: Place<'_>) -> Result<(), NoAccess> {
-        let Some((user, security)) = &self.0 else { return Ok(()) };
+        let Some(Login { user, identity, security }) = self.0.as_deref() else { return Ok(()) };
         if !security.is_known() {
             return Err(NoAccess::Unknown);
         }
-        let rights = security.rights(user).ok_or_else(|| NoAccess::NoUser(user.clone()))?;
+        let rights = security.rights(user).filter(|rights| rights.identity.id == identity.id);
+        let rights = rights.ok_or_else(|| NoAccess::NoUser(user.clone()))?;
+        if identity.password.is_some() && identity.password != rights.identity.password {
+            return Err(Denied::by_new_password(user).into());
+        }
         Ok(rights.check(permission, place)?)
     }
 }
@@ -87,7 +98,7 @@ mod tests {
             directory.grant("riak_kv.get", &Resource::Any, &Names::parse("bob"))
         });
         grant.await.unwrap();
-        let access = Access::of("bob", security);
+        let access = Access::of("bob", security.directory().identity("bob").unwrap(), security);
         let check = || access.check("riak_kv.get", Place::Bucket(b"t", b"b"));
         assert_eq!(check(), Ok(()));
         store.cut_off();

@@ -18,6 +18,9 @@ pub struct Directory {
     /// Whether clients must log in and need permissions.
     pub enabled: bool,
     users: BTreeMap<String, User>,
+    /// A random number for each user, which tells it from earlier users of its name. Users of earlier releases have none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    user_ids: BTreeMap<String, u64>,
     groups: BTreeMap<String, Role>,
     /// The grants that all users have.
     grants: Grants,
@@ -47,6 +50,14 @@ pub struct User {
     pub password: Option<PasswordHash>,
     /// The user's own sources. Those of all users are valid as well.
     pub sources: BTreeMap<Network, Source>,
+}
+
+/// What a login is bound to. The login ends when this changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    pub(super) id: Option<u64>,
+    /// `None` in a login that needed no password.
+    pub(super) password: Option<PasswordHash>,
 }
 
 /// How users from one network must log in.
@@ -130,6 +141,11 @@ impl Directory {
         found.map(|(name, user)| (&name[..], user)).ok_or(Refusal::UnknownUser(name))
     }
 
+    /// The identity of the user with exactly this name.
+    pub(super) fn identity(&self, name: &str) -> Option<Identity> {
+        Some(Identity { id: self.user_ids.get(name).copied(), password: self.users.get(name)?.password.clone() })
+    }
+
     /// Finds a group by a name in any case. Returns the stored name too.
     ///
     /// # Errors
@@ -156,6 +172,7 @@ impl Directory {
     pub fn add_user(&mut self, name: &str, change: RoleChange) -> Result<(), Refusal> {
         let name = new_name(name, &self.users)?;
         let role = self.new_role(change.groups, change.options)?;
+        self.user_ids.insert(name.clone(), fastrand::u64(..));
         self.users.insert(name, User { role, password: change.password, sources: BTreeMap::new() });
         Ok(())
     }
@@ -208,6 +225,7 @@ impl Directory {
     pub fn delete_user(&mut self, name: &str) -> Result<(), Refusal> {
         let name = self.user(existing(name)?)?.0.to_owned();
         self.users.remove(&name);
+        self.user_ids.remove(&name);
         Ok(())
     }
 
@@ -302,7 +320,7 @@ impl Directory {
     }
 
     /// The users and groups that the names stand for, and the errors in the names.
-    fn named_holders(&self, names: &Names) -> (Vec<Holder>, Vec<Refusal>) {
+    pub(crate) fn named_holders(&self, names: &Names) -> (Vec<Holder>, Vec<Refusal>) {
         let names = match names {
             Names::All => return (vec![Holder::All], Vec::new()),
             Names::Each(names) if names.is_empty() => return (Vec::new(), vec![Refusal::Nothing("names")]),

@@ -7,13 +7,16 @@ use zeroize::Zeroizing;
 /// Parses `Basic` or `Bearer` with the base64 of `USER:PASSWORD`. The name ends at the first colon, and both parts may
 /// be empty. Returns `None` for any other form.
 pub fn parse_authorization(header: &[u8]) -> Option<(String, Zeroizing<Vec<u8>>)> {
-    let (scheme, credentials) = header.split_at_checked(header.iter().position(|byte| *byte == b' ')?)?;
-    if !scheme.eq_ignore_ascii_case(b"Basic") && !scheme.eq_ignore_ascii_case(b"Bearer") {
-        return None;
-    }
-    let decoded = Zeroizing::new(STANDARD.decode(credentials.trim_ascii()).ok()?);
+    let credentials = strip_scheme(header, "Basic").or_else(|| strip_scheme(header, "Bearer"))?;
+    let decoded = Zeroizing::new(STANDARD.decode(credentials).ok()?);
     let (user, password) = decoded.split_at_checked(decoded.iter().position(|byte| *byte == b':')?)?;
     Some((std::str::from_utf8(user).ok()?.to_owned(), Zeroizing::new(password.get(1..)?.to_vec())))
+}
+
+/// What follows the scheme in the header. Its case does not matter. `None` for another scheme.
+pub(crate) fn strip_scheme<'a>(header: &'a [u8], scheme: &str) -> Option<&'a [u8]> {
+    let (found, rest) = header.split_at_checked(scheme.len())?;
+    (found.eq_ignore_ascii_case(scheme.as_bytes()) && rest.starts_with(b" ")).then(|| rest.trim_ascii())
 }
 
 /// The value of the header for a user with a password.

@@ -1,10 +1,14 @@
 //! Checks credentials against users and sources.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::slice;
 
+use thiserror::Error;
 use zeroize::Zeroizing;
 
+use super::directory::Identity;
+use super::proxies::{Forwarded, UNKNOWN};
 use super::{Algorithm, Directory, PasswordHash, Source, name};
 
 /// The method that needs nothing but the name of a user.
@@ -33,21 +37,77 @@ impl fmt::Debug for Credentials {
     }
 }
 
+/// What the files of a server allow. Every login needs TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TlsSupport {
+    None,
+    /// There is no authority for the certificates of clients.
+    ServerOnly,
+    Mutual,
+}
+
+/// Why a login failed. This is for the log; the client does not learn it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub(super) enum LoginError {
+    #[error("there is no such user")]
+    User,
+    #[error("no source with a known method matches {0}")]
+    Source(IpAddr),
+    #[error("the client has no certificate with the user's name")]
+    Certificate,
+    #[error("the user has no password")]
+    NoPassword,
+    #[error("the password is wrong")]
+    Password,
+}
+
 impl Credentials {
-    /// Whether the credentials are valid. A refusal always takes as long as the check of a password, so that nobody
-    /// learns from the time which users exist. If there is no password to check, a dummy is hashed with `algorithm`.
-    pub(super) fn is_enough(&self, directory: &Directory, algorithm: Algorithm) -> bool {
-        let method = directory.source_for(&self.user, self.peer).map(|source| &source.method[..]);
+    pub(crate) fn new(
+        user: String,
+        password: Zeroizing<Vec<u8>>,
+        peer: Option<SocketAddr>,
+        common_name: Option<String>,
+    ) -> Self {
+        Self { user, password, peer: peer.map_or(UNKNOWN, |peer| peer.ip()), common_name }
+    }
+
+    /// Checks the credentials. A refusal always takes as long as the check of a password, so that nobody learns from
+    /// the time which users exist. If there is no password to check, a dummy is hashed with `algorithm`.
+    pub(super) fn verify(
+        &self,
+        forwarded: &Forwarded,
+        directory: &Directory,
+        algorithm: Algorithm,
+    ) -> Result<Identity, LoginError> {
+        let identity = self.identity(forwarded, directory).inspect_err(|_| {
+            std::hint::black_box(PasswordHash::of_nobody(algorithm).is_of(&self.password));
+        })?;
+        let is_right = identity.password.as_ref().is_none_or(|password| password.is_of(&self.password));
+        if is_right { Ok(identity) } else { Err(LoginError::Password) }
+    }
+
+    /// Checks everything but the password. The result has the user's password if a source asks for it.
+    fn identity(&self, forwarded: &Forwarded, directory: &Directory) -> Result<Identity, LoginError> {
+        let Identity { id, password: stored } = directory.identity(&self.user).ok_or(LoginError::User)?;
+        let method = |address| directory.source_for(&self.user, address).map(|source| &source.method[..]);
+        let addresses: &[IpAddr] = match forwarded {
+            Forwarded::Client(client) => slice::from_ref(client),
+            Forwarded::Either(clients) => clients,
+            Forwarded::Unverified(clients) if method(self.peer) == Some(TRUST) => clients,
+            Forwarded::Unverified(_) | Forwarded::Nobody => slice::from_ref(&self.peer),
+        };
         let certified = self.common_name.as_deref().map(name::lower_case);
-        if method == Some(TRUST) || method == Some(CERTIFICATE) && certified.as_deref() == Some(&self.user) {
-            return true;
+        let mut password = None;
+        for &address in addresses {
+            match method(address) {
+                Some(TRUST) => {}
+                Some(CERTIFICATE) if certified.as_ref() == Some(&self.user) => {}
+                Some(CERTIFICATE) => return Err(LoginError::Certificate),
+                Some(PASSWORD) => password = Some(stored.clone().ok_or(LoginError::NoPassword)?),
+                _ => return Err(LoginError::Source(address)),
+            }
         }
-        let user = directory.user(&self.user).ok().filter(|_| method == Some(PASSWORD));
-        let password = user.and_then(|(_, user)| user.password.as_ref());
-        match password {
-            Some(password) => password.is_of(&self.password),
-            None => PasswordHash::of_nobody(algorithm).is_of(&self.password),
-        }
+        Ok(Identity { id, password })
     }
 }
 
@@ -61,12 +121,18 @@ impl Source {
 impl Directory {
     /// Whether any user could log in from any address.
     pub fn lets_anybody_in(&self) -> bool {
-        let of_all = self.sources().filter(|(user, ..)| user.is_none()).map(|(_, _, source)| source);
-        let of_all: Vec<&Source> = of_all.collect();
+        self.lets_anybody_in_with(TlsSupport::Mutual)
+    }
+
+    pub(crate) fn lets_anybody_in_with(&self, tls: TlsSupport) -> bool {
+        let of_all: Vec<_> = self.sources().filter(|(user, ..)| user.is_none()).collect();
         self.users().any(|(_, user)| {
-            let mut sources = of_all.iter().copied().chain(user.sources.values());
+            let of_all = of_all.iter().filter(|(_, network, _)| !user.sources.contains_key(network));
+            let mut sources = of_all.map(|(.., source)| *source).chain(user.sources.values());
             sources.any(|source| match &source.method[..] {
-                TRUST | CERTIFICATE => true,
+                _ if tls == TlsSupport::None => false,
+                TRUST => true,
+                CERTIFICATE => tls == TlsSupport::Mutual,
                 PASSWORD => user.password.is_some(),
                 _ => false,
             })
@@ -80,6 +146,12 @@ mod tests {
     use super::*;
 
     const ALGORITHM: Algorithm = Algorithm::Pbkdf2 { iterations: 1 };
+
+    impl Credentials {
+        fn is_enough(&self, directory: &Directory, algorithm: Algorithm) -> bool {
+            self.verify(&Forwarded::Nobody, directory, algorithm).is_ok()
+        }
+    }
 
     /// The users `bob` (with the password `secret`) and `eve` (without one), and these sources: user, network, method.
     fn directory(sources: &[(&str, &str, &str)]) -> Directory {
@@ -158,6 +230,7 @@ mod tests {
         assert!(!anybody(&[]) && !anybody(&[("all", "::/0", "no-such-method")]));
         assert!(!anybody(&[("eve", "::/0", "password")]));
         assert!(anybody(&[("all", "::/0", "password")]) && anybody(&[("eve", "::/0", "trust")]));
+        assert!(!anybody(&[("all", "::/0", "password"), ("bob", "::/0", "pam")]));
         assert!(!Directory::default().lets_anybody_in());
     }
 }

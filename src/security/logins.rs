@@ -1,22 +1,22 @@
-//! Checks the logins of all front ends. Only a few checks run at the same time, and an address that guesses passwords
+//! Checks the logins of all front ends. Only a few checks run at the same time, and a client that guesses passwords
 //! gets pauses.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{OwnedMutexGuard, Semaphore};
+use hyper::HeaderMap;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
+use super::login::LoginError;
+use super::proxies::{Forwarded, TrustedProxies};
 use super::remembered::Remembered;
+use super::throttle::{Counts, Throttle};
 use super::{Access, Credentials, Security, SecurityError};
-use crate::telemetry::{task, traffic};
+use crate::telemetry::{refused, task, traffic};
 
-/// The time for which the failures of an address count.
-const WINDOW: Duration = Duration::from_secs(60);
-
-/// The pause between two answers to an address that has failed too often.
+/// The pause between two answers to a client that has failed too often.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The limits on logins.
@@ -24,40 +24,25 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub struct LoginLimits {
     /// The number of passwords that are checked at the same time. Each check takes tens of milliseconds of CPU time.
     pub checks_max: usize,
-    /// The number of failures that an address may have in a minute. After that, its attempts are answered one by one,
-    /// with pauses, even if they are valid.
+    /// The number of failures that a user may have from one address in a minute. After that, the user's attempts from
+    /// there are answered one by one, with pauses, even if they are valid.
     pub failures_per_minute_max: u32,
 }
 
 /// Checks logins. Clones share their counts.
 ///
-/// Only one password of an address is checked at a time. So other addresses wait for one check at most. Failures never
-/// slow down a user from other addresses. Otherwise, anybody could lock out a user.
+/// Only one password of an address is checked at a time. So other addresses wait for one check at most. Failures cause no
+/// pauses for the user at other addresses, or anybody could lock out a user. Nor do they for valid logins of other users,
+/// since all clients of a proxy may have one address.
 #[derive(Clone)]
-pub struct Logins(Arc<Inner>);
+pub struct Logins(Arc<Inner>, TrustedProxies);
 
 struct Inner {
     security: Security,
     checks: Arc<Semaphore>,
     failures_per_minute_max: u32,
     remembered: Mutex<Remembered>,
-    // Its size is limited by the number of connections, and by the number of passwords that can be checked in a minute.
-    addresses: Mutex<Addresses>,
-}
-
-/// The addresses that log in now, or have failed recently.
-struct Addresses {
-    since: Instant,
-    lines: HashMap<IpAddr, Line>,
-}
-
-/// The attempts of an address.
-#[derive(Clone)]
-struct Line {
-    failures: u32,
-    waiting: u32,
-    /// The next attempt locks this. The time is that of the last answer.
-    turn: Arc<tokio::sync::Mutex<Instant>>,
+    throttle: Arc<Throttle>,
 }
 
 impl Logins {
@@ -67,13 +52,23 @@ impl Logins {
     /// When the system has no random numbers.
     pub fn new(security: Security, limits: LoginLimits) -> Result<Self, SecurityError> {
         let LoginLimits { checks_max, failures_per_minute_max } = limits;
-        Ok(Self(Arc::new(Inner {
+        let inner = Inner {
             remembered: Mutex::new(Remembered::new(security.directory())?),
             security,
             checks: Arc::new(Semaphore::new(checks_max)),
             failures_per_minute_max,
-            addresses: Mutex::new(Addresses { since: Instant::now(), lines: HashMap::new() }),
-        })))
+            throttle: Throttle::new(),
+        };
+        Ok(Self(Arc::new(inner), TrustedProxies::default()))
+    }
+
+    /// The same checks, for which these proxies may name their clients.
+    pub(crate) fn behind(self, proxies: TrustedProxies) -> Self {
+        Self(self.0, proxies)
+    }
+
+    pub(crate) fn proxies(&self) -> &TrustedProxies {
+        &self.1
     }
 
     /// Whether new clients must log in.
@@ -84,130 +79,93 @@ impl Logins {
     /// Checks a login. A valid one is remembered for a minute, unless users or permissions change. If the client leaves
     /// before its turn, nothing is checked. If it leaves during the check, a failure still counts.
     pub async fn log_in(&self, credentials: Credentials) -> Option<Access> {
-        let access = self.let_in(credentials).await;
+        self.log_in_request(credentials, &HeaderMap::new()).await
+    }
+
+    /// Does the same for a request whose headers may name the client of a proxy.
+    pub(crate) async fn log_in_request(&self, credentials: Credentials, headers: &HeaderMap) -> Option<Access> {
+        let forwarded = self.proxies().forwarded(credentials.peer, headers);
+        let access = self.let_in(credentials, forwarded).await;
         traffic::note_login(access.is_some());
         access
     }
 
-    async fn let_in(&self, credentials: Credentials) -> Option<Access> {
-        let access = Access::of(&credentials.user, self.0.security.clone());
-        let waiting = Waiting::begin(&self.0, counted_address(credentials.peer));
-        // A client that guesses must not find a remembered password faster than others.
-        if !waiting.has_many() && self.remembers(&credentials) {
+    async fn let_in(&self, credentials: Credentials, forwarded: Forwarded) -> Option<Access> {
+        let (address, failures_max) = (client_address(&credentials, &forwarded), self.0.failures_per_minute_max);
+        let mut of_user = self.0.throttle.join(address, Some(&credentials.user));
+        // A client that gets no answer at once knows that its guess is not in the cache. So the cache is closed to it if
+        // too many of its attempts may be guesses, whether it has waited for their answers or not.
+        let recall = |Counts { waiting, failed, abandoned }| {
+            (waiting + failed + abandoned <= failures_max).then(|| self.recall(&credentials, &forwarded)).flatten()
+        };
+        if let Some(access) = recall(of_user.counts()) {
             return Some(access);
         }
-        let mut answered = waiting.turn.clone().lock_owned().await;
-        if waiting.has_failed_too_often() {
+        let began = Instant::now();
+        of_user.is_unanswered = self.0.security.directory().identity(&credentials.user).is_some();
+        let mut answered = of_user.turn().await;
+        if let Some(access) = recall(Counts { waiting: 0, ..of_user.counts() }) {
+            of_user.is_unanswered = false;
+            return Some(access);
+        }
+        if of_user.counts().failed > failures_max {
             sleep_until(*answered + PAUSE).await;
         }
-        if self.remembers(&credentials) {
+        let of_address = self.0.throttle.join(address, None);
+        // The semaphore never closes.
+        let turn = (of_address.turn().await, self.0.checks.clone().acquire_owned().await.ok()?);
+        let delays_failures = of_address.counts().failed > failures_max;
+        of_user.is_unanswered = false;
+        let logins = self.clone();
+        // A check goes on even if its client leaves, and the turns last until it ends. So a client that leaves early
+        // cannot use more than one processor, and its failures still count.
+        let check = move || {
+            let checked = logins.check(&credentials, &forwarded);
+            if let Err(reason) = &checked {
+                refused::login(address, &credentials.user, reason);
+                of_address.fail();
+                if of_user.fail() == failures_max {
+                    refused::throttled(address, &credentials.user);
+                }
+            }
             *answered = Instant::now();
-            return Some(access);
+            drop((turn, answered));
+            checked.ok()
+        };
+        let access = task::spawn_blocking("the check of a login", check).await.ok().flatten();
+        // This slows down a client that tries many names.
+        if access.is_none() && delays_failures {
+            sleep_until(began + PAUSE).await;
         }
-        self.check(credentials, waiting, answered).await.then_some(access)
+        access
     }
 
-    fn remembers(&self, credentials: &Credentials) -> bool {
-        self.remembered().has(&self.0.security.directory(), credentials)
+    fn recall(&self, credentials: &Credentials, forwarded: &Forwarded) -> Option<Access> {
+        self.remembered().get(&self.0.security.directory(), credentials, forwarded)
     }
 
     fn remembered(&self) -> MutexGuard<'_, Remembered> {
         self.0.remembered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Checks an attempt whose turn has come. A check goes on even if its client leaves, and the turn lasts until it
-    /// ends. So a client that leaves early cannot use more than one processor, and its failures still count.
-    async fn check(&self, credentials: Credentials, waiting: Waiting, mut answered: OwnedMutexGuard<Instant>) -> bool {
-        // The semaphore never closes.
-        let Ok(permit) = self.0.checks.clone().acquire_owned().await else { return false };
-        let logins = self.clone();
-        let check = move || {
-            let directory = logins.0.security.directory();
-            let is_right = credentials.is_enough(&directory, logins.0.security.algorithm());
-            drop(permit);
-            if is_right {
-                logins.remembered().add(&directory, &credentials);
-            } else {
-                waiting.fail();
-            }
-            *answered = Instant::now();
-            is_right
-        };
-        task::spawn_blocking("the check of a login", check).await.unwrap_or(false)
-    }
-}
-
-impl Inner {
-    /// The addresses. This forgets their failures when the time is over.
-    fn addresses(&self) -> MutexGuard<'_, Addresses> {
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
-        if addresses.since.elapsed() >= WINDOW {
-            addresses.since = Instant::now();
-            addresses.lines.retain(|_, line| line.waiting > 0);
-            addresses.lines.values_mut().for_each(|line| line.failures = 0);
+    /// Checks an attempt whose turn has come. This may hash a password.
+    fn check(&self, credentials: &Credentials, forwarded: &Forwarded) -> Result<Access, LoginError> {
+        if let Some(access) = self.recall(credentials, forwarded) {
+            return Ok(access);
         }
-        addresses
+        let (security, directory) = (&self.0.security, self.0.security.directory());
+        let identity = credentials.verify(forwarded, &directory, security.algorithm())?;
+        let access = Access::of(&credentials.user, identity, security.clone());
+        self.remembered().add(&directory, credentials, forwarded, access.clone());
+        Ok(access)
     }
 }
 
-/// An attempt that waits or is being checked.
-struct Waiting {
-    logins: Arc<Inner>,
-    address: IpAddr,
-    turn: Arc<tokio::sync::Mutex<Instant>>,
-}
-
-impl Waiting {
-    fn begin(logins: &Arc<Inner>, address: IpAddr) -> Self {
-        let mut addresses = logins.addresses();
-        let line = addresses.lines.entry(address).or_insert_with(|| Line {
-            failures: 0,
-            waiting: 0,
-            turn: Arc::new(tokio::sync::Mutex::new(Instant::now())),
-        });
-        line.waiting += 1;
-        Self { logins: logins.clone(), address, turn: line.turn.clone() }
-    }
-
-    fn counts(&self) -> (u32, u32) {
-        self.logins.addresses().lines.get(&self.address).map_or((0, 0), |line| (line.failures, line.waiting))
-    }
-
-    fn has_failed_too_often(&self) -> bool {
-        self.counts().0 > self.logins.failures_per_minute_max
-    }
-
-    /// Whether the address would fail too often if all its waiting attempts were wrong.
-    fn has_many(&self) -> bool {
-        let (failures, waiting) = self.counts();
-        failures.saturating_add(waiting) > self.logins.failures_per_minute_max
-    }
-
-    fn fail(&self) {
-        if let Some(line) = self.logins.addresses().lines.get_mut(&self.address) {
-            line.failures += 1;
-        }
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        let lines = &mut self.logins.addresses().lines;
-        if let Some(line) = lines.get_mut(&self.address) {
-            line.waiting -= 1;
-            if line.waiting == 0 && line.failures == 0 {
-                lines.remove(&self.address);
-            }
-        }
-    }
-}
-
-/// The address under which attempts are counted. An owner of an IPv6 address usually has all addresses with the same
-/// first 64 bits, so these count as one.
-fn counted_address(peer: IpAddr) -> IpAddr {
-    match peer.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
+/// The address under which an attempt is counted and logged. It is never one that the client can choose.
+fn client_address(credentials: &Credentials, forwarded: &Forwarded) -> IpAddr {
+    match forwarded {
+        Forwarded::Client(client) => *client,
+        _ => credentials.peer.to_canonical(),
     }
 }
 
@@ -215,10 +173,17 @@ fn counted_address(peer: IpAddr) -> IpAddr {
 mod tests {
     use zeroize::Zeroizing;
 
+    use super::super::throttle::WINDOW;
     use super::super::{Algorithm, Audit, Directory, Names, Refusal, RoleChange, Source};
     use super::*;
     use crate::domain::dot::ActorId;
     use crate::store::memory::MemoryStore;
+
+    impl Logins {
+        fn remembers(&self, credentials: &Credentials) -> bool {
+            self.recall(credentials, &Forwarded::Nobody).is_some()
+        }
+    }
 
     async fn change(security: &Security, change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send) {
         let audit = Audit { by: "a test".to_owned(), command: "a change".to_owned() };
@@ -267,7 +232,35 @@ mod tests {
         assert_eq!(log_in(&logins, "secret", "10.0.0.2").await, (true, 0));
         tokio::time::advance(WINDOW).await;
         assert_eq!(log_in(&logins, "secret", "10.0.0.1").await, (true, 0));
-        assert!(logins.0.addresses().lines.is_empty());
+        assert!(logins.0.throttle.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failures_of_one_user_do_not_delay_another_at_the_same_address() {
+        let logins = logins().await;
+        let guess = || logins.log_in(Credentials { user: "eve".to_owned(), ..credentials("old", "10.0.0.1") });
+        for _ in 0..4 {
+            assert!(guess().await.is_none());
+        }
+        let valid = || log_in(&logins, "secret", "10.0.0.1");
+        let (_, _, a, b, c, d) = tokio::join!(guess(), guess(), valid(), valid(), valid(), valid());
+        assert_eq!([a, b, c, d], [(true, 0); 4]);
+        // Another name does not make guesses fast again.
+        assert_eq!(log_in(&logins, "guess", "10.0.0.1").await, (false, 5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn guesses_that_nobody_waits_for_close_the_cache() {
+        let logins = logins().await;
+        assert!(log_in(&logins, "secret", "10.0.0.1").await.0);
+        let _busy = logins.0.checks.acquire().await;
+        let is_answered = async |password| {
+            tokio::time::timeout(Duration::from_secs(1), log_in(&logins, password, "10.0.0.1")).await.is_ok()
+        };
+        assert!(is_answered("secret").await);
+        for password in ["a", "b", "c", "d", "secret"] {
+            assert!(!is_answered(password).await, "{password}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -312,8 +305,8 @@ mod tests {
         }
         let attempt = tokio::time::timeout(PAUSE / 2, logins.log_in(credentials("guess", "10.0.0.1"))).await;
         assert!(attempt.is_err());
-        let line = logins.0.addresses().lines[&"10.0.0.1".parse::<IpAddr>().unwrap()].clone();
-        assert_eq!((line.failures, line.waiting), (4, 0));
+        let counts = logins.0.throttle.join([10, 0, 0, 1].into(), Some("bob")).counts();
+        assert_eq!(counts, Counts { waiting: 1, failed: 4, abandoned: 1 });
         assert_eq!(log_in(&logins, "secret", "10.0.0.1").await, (true, 2));
     }
 
@@ -324,11 +317,10 @@ mod tests {
             let mut attempt = Box::pin(logins.log_in(credentials("guess", "10.0.0.1")));
             // It is the turn of this attempt, so the first poll begins its check.
             let _ = tokio::time::timeout(Duration::ZERO, &mut attempt).await;
-            let turn = logins.0.addresses().lines[&address].turn.clone();
             drop(attempt);
-            drop(turn.lock().await);
+            drop(logins.0.throttle.join(address, Some("bob")).turn().await);
         }
-        assert_eq!(logins.0.addresses().lines[&address].failures, 3);
+        assert_eq!(logins.0.throttle.join(address, Some("bob")).counts().failed, 3);
     }
 
     #[tokio::test]

@@ -24,7 +24,7 @@ pub struct NetworkError(String);
 const MAPPED_BITS: u8 = 96;
 
 impl Network {
-    fn new(address: IpAddr, mask_bits: u8) -> Option<Self> {
+    pub(crate) fn new(address: IpAddr, mask_bits: u8) -> Option<Self> {
         let address = match address {
             IpAddr::V4(address) => {
                 let host_bits = 32_u32.checked_sub(mask_bits.into())?;

@@ -10,7 +10,8 @@ use sha2::Sha256;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::{Credentials, Directory, SecurityError};
+use super::proxies::Forwarded;
+use super::{Access, Credentials, Directory, SecurityError};
 
 /// How long a login stays in the cache.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
@@ -24,7 +25,8 @@ pub(super) struct Remembered {
     keyed: Hmac<Sha256>,
     /// The directory that the logins were checked against. A change of the directory empties the cache.
     directory: Arc<Directory>,
-    until: HashMap<[u8; 32], Instant>,
+    /// Each login with the time until which it counts.
+    logins: HashMap<[u8; 32], (Instant, Access)>,
 }
 
 impl Remembered {
@@ -32,34 +34,45 @@ impl Remembered {
         let mut key = Zeroizing::new([0; 64]);
         getrandom::fill(&mut *key).map_err(SecurityError::Random)?;
         let keyed = <Hmac<Sha256> as KeyInit>::new(&(*key).into());
-        Ok(Self { keyed, directory, until: HashMap::new() })
+        Ok(Self { keyed, directory, logins: HashMap::new() })
     }
 
-    /// Whether this login is in the cache and was checked against this directory.
-    pub(super) fn has(&self, directory: &Arc<Directory>, credentials: &Credentials) -> bool {
-        Arc::ptr_eq(&self.directory, directory)
-            && self.until.get(&self.hash(credentials)).is_some_and(|until| Instant::now() < *until)
+    /// The result of this login, if it is in the cache and was checked against this directory.
+    pub(super) fn get(
+        &self,
+        directory: &Arc<Directory>,
+        credentials: &Credentials,
+        forwarded: &Forwarded,
+    ) -> Option<Access> {
+        let (until, access) = self.logins.get(&self.hash(credentials, forwarded))?;
+        (Arc::ptr_eq(&self.directory, directory) && Instant::now() < *until).then(|| access.clone())
     }
 
-    pub(super) fn add(&mut self, directory: &Arc<Directory>, credentials: &Credentials) {
+    pub(super) fn add(
+        &mut self,
+        directory: &Arc<Directory>,
+        credentials: &Credentials,
+        forwarded: &Forwarded,
+        access: Access,
+    ) {
         if !Arc::ptr_eq(&self.directory, directory) {
-            self.until.clear();
+            self.logins.clear();
             self.directory = directory.clone();
         }
         let now = Instant::now();
-        if self.until.len() >= LOGINS_MAX {
-            self.until.retain(|_, until| now < *until);
+        if self.logins.len() >= LOGINS_MAX {
+            self.logins.retain(|_, (until, _)| now < *until);
         }
-        if self.until.len() < LOGINS_MAX {
-            self.until.insert(self.hash(credentials), now + REMEMBERED_FOR);
+        if self.logins.len() < LOGINS_MAX {
+            self.logins.insert(self.hash(credentials, forwarded), (now + REMEMBERED_FOR, access));
         }
     }
 
-    fn hash(&self, credentials: &Credentials) -> [u8; 32] {
+    fn hash(&self, credentials: &Credentials, forwarded: &Forwarded) -> [u8; 32] {
         let Credentials { user, password, peer, common_name } = credentials;
         let mut hash = self.keyed.clone();
         // The lengths go in too, so that different logins never hash the same bytes.
-        let peer = peer.to_canonical().to_string();
+        let peer = format!("{} {forwarded:?}", peer.to_canonical());
         for part in [user.as_bytes(), password, peer.as_bytes(), common_name.as_deref().unwrap_or_default().as_bytes()]
         {
             hash.update(&(part.len() as u64).to_le_bytes());
@@ -83,12 +96,15 @@ mod tests {
             peer: "::1".parse().unwrap(),
             common_name: None,
         };
-        remembered.add(&directory, &login("ab", "c"));
-        assert!(remembered.has(&directory, &login("ab", "c")));
-        assert!(!remembered.has(&directory, &login("a", "bc")));
+        remembered.add(&directory, &login("ab", "c"), &Forwarded::Nobody, Access::unlimited());
+        let has = |directory: &Arc<Directory>, login: &Credentials| {
+            remembered.get(directory, login, &Forwarded::Nobody).is_some()
+        };
+        assert!(has(&directory, &login("ab", "c")));
+        assert!(!has(&directory, &login("a", "bc")));
         // An equal directory after another change does not count.
-        assert!(!remembered.has(&Arc::new(Directory::default()), &login("ab", "c")));
+        assert!(!has(&Arc::new(Directory::default()), &login("ab", "c")));
         tokio::time::advance(REMEMBERED_FOR).await;
-        assert!(!remembered.has(&directory, &login("ab", "c")));
+        assert!(!has(&directory, &login("ab", "c")));
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use thiserror::Error;
 
+use super::directory::Identity;
 use super::{Directory, Holder, Permission, Permissions, Resource};
 use crate::domain::key::quoted;
 
@@ -32,19 +33,38 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// The user lacks a permission. The text is Riak's.
+/// The user lacks a permission, for which the text is Riak's. Or the password of the login is outdated.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("Permission denied: User '{user}' does not have '{permission}' on {place}")]
+#[error("Permission denied: User '{user}' {reason}")]
 pub struct Denied {
     user: String,
-    permission: &'static str,
-    place: String,
+    reason: Reason,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+enum Reason {
+    #[error("does not have '{permission}' on {place}")]
+    Lacks { permission: &'static str, place: String },
+    #[error("has a new password, please log in again")]
+    NewPassword,
+}
+
+impl Denied {
+    pub(super) fn by_new_password(user: &str) -> Self {
+        Self { user: user.to_owned(), reason: Reason::NewPassword }
+    }
+
+    /// Whether no later request of this login can succeed.
+    pub(crate) fn ends_login(&self) -> bool {
+        self.reason == Reason::NewPassword
+    }
 }
 
 /// The effective permissions of a user, groups included, in one version of the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rights {
     user: String,
+    pub(super) identity: Identity,
     anywhere: Permissions,
     types: HashMap<Vec<u8>, OnType>,
 }
@@ -58,12 +78,10 @@ struct OnType {
 impl Rights {
     /// The permissions of a user, or `None` if there is no such user.
     pub(super) fn of(user: &str, directory: &Directory) -> Option<Self> {
-        let holder = Holder::User(user.to_owned());
-        let grants = directory.grants_of(holder.clone());
-        if !grants.iter().any(|(found, _)| *found == holder) {
-            return None;
-        }
-        let mut rights = Self { user: user.to_owned(), anywhere: Permissions::default(), types: HashMap::new() };
+        let identity = directory.identity(user)?;
+        let grants = directory.grants_of(Holder::User(user.to_owned()));
+        let mut rights =
+            Self { user: user.to_owned(), identity, anywhere: Permissions::default(), types: HashMap::new() };
         for (on, permissions) in grants.iter().flat_map(|(_, grants)| grants.iter()) {
             let granted = match on {
                 Resource::Any => &mut rights.anywhere,
@@ -86,7 +104,7 @@ impl Rights {
         if Permission::named(permission).is_some_and(|permission| self.has(permission, place)) {
             return Ok(());
         }
-        Err(Denied { user: self.user.clone(), permission, place: place.to_string() })
+        Err(Denied { user: self.user.clone(), reason: Reason::Lacks { permission, place: place.to_string() } })
     }
 
     fn has(&self, permission: Permission, place: Place<'_>) -> bool {

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use zeroize::Zeroizing;
 
 use super::password::SALT_BYTES;
-use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights};
+use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{Records, SECURITY_RECORD, StoreBase};
 use crate::telemetry::task;
@@ -58,7 +58,7 @@ pub enum SecurityError {
 
 /// The directory of a store. Clones share it.
 #[derive(Clone)]
-pub struct Security(Arc<Inner>);
+pub struct Security(Arc<Inner>, TlsSupport);
 
 struct Inner {
     /// `None` for a draft.
@@ -126,12 +126,22 @@ impl Security {
         version: u64,
     ) -> Self {
         let current = RwLock::new(Arc::new(Current::new(directory)));
-        Self(Arc::new(Inner { store, algorithm, is_new, current, version: version.into(), changing: Arc::default() }))
+        let inner = Inner { store, algorithm, is_new, current, version: version.into(), changing: Arc::default() };
+        Self(Arc::new(inner), TlsSupport::Mutual)
+    }
+
+    /// The same directory, on a server with this much of TLS.
+    pub(crate) fn with_tls(self, tls: TlsSupport) -> Self {
+        Self(self.0, tls)
+    }
+
+    pub(crate) fn tls(&self) -> TlsSupport {
+        self.1
     }
 
     /// A copy of this directory that is not stored. It is for several changes that must succeed together.
     pub fn draft(&self) -> Self {
-        Self::new(None, self.0.algorithm, self.0.is_new, self.directory(), 0)
+        Self::new(None, self.0.algorithm, self.0.is_new, self.directory(), 0).with_tls(self.tls())
     }
 
     /// The algorithm for new passwords.
@@ -429,6 +439,11 @@ mod tests {
         };
         write(r#"{"version": 1, "directory": {"users": {"bob": {}}, "more": 1}}"#).await;
         assert!(load(&store).await.unwrap().directory().user("bob").is_ok());
+        // A user without an id is not the next one of its name either.
+        let mut directory = Directory::clone(&load(&store).await.unwrap().directory());
+        let stored = directory.identity("bob").unwrap();
+        directory.delete_user("bob").and_then(|()| add_user("bob")(&mut directory)).unwrap();
+        assert_ne!(directory.identity("bob").unwrap(), stored);
         write(r#"{"version": 2, "directory": []}"#).await;
         assert!(matches!(load(&store).await, Err(SecurityError::LaterRelease)));
         write("{").await;

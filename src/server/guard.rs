@@ -11,11 +11,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerError;
-use crate::config::{Config, Effective, Origin, PasswordHash, StoreKind};
+use crate::config::{Config, Effective, Origin, PasswordHash, Settings, StoreKind};
 use crate::control::administer_all;
 use crate::domain::dot::ActorId;
+use crate::door::ProxyProtocol;
 use crate::http::MetricsToken;
-use crate::security::{Algorithm, LoginLimits, Logins, Security};
+use crate::security::{Algorithm, LoginLimits, Logins, Network, Security, TlsSupport, TrustedProxies};
 use crate::store::StoreBase;
 use crate::store::memory::MemoryStore;
 use crate::text_file;
@@ -27,7 +28,7 @@ const FILES_INTERVAL: Duration = Duration::from_secs(10);
 /// The contents of the files that a [`Guard`] needs.
 pub(super) struct GuardFiles {
     tls: Option<TlsServer>,
-    hangup: Option<Signal>,
+    hangup: Signal,
     metrics_token: Option<MetricsToken>,
     /// The commands of `security_file`, if they were read. It may be a pipe, which can be read only once.
     commands: Option<String>,
@@ -36,8 +37,8 @@ pub(super) struct GuardFiles {
 impl GuardFiles {
     /// Reads the files, and tries the commands of `security_file` without storing their result.
     pub(super) async fn read(config: &Config) -> Result<Self, ServerError> {
+        let hangup = signal(SignalKind::hangup()).map_err(ServerError::Signals)?;
         let tls = tls_files(config).map(|files| TlsServer::new(files, config.handshakes_max)).transpose()?;
-        let hangup = tls.is_some().then(|| signal(SignalKind::hangup())).transpose().map_err(ServerError::Signals)?;
         let metrics_token = named(&config.metrics_token_file)
             .map(|path| MetricsToken::new(path.clone()).map_err(|cause| ServerError::MetricsToken { path, cause }))
             .transpose()?;
@@ -67,15 +68,16 @@ pub(super) struct Guard {
     pub(super) metrics_token: Option<MetricsToken>,
     /// SIGHUP, after which the server reads its certificates again. It is caught from the start, because it would end
     /// the server otherwise.
-    hangup: Option<Signal>,
+    hangup: Signal,
 }
 
 impl Guard {
     pub(super) async fn new(
-        config: &Config,
+        settings: &Settings,
         files: GuardFiles,
         store: Arc<dyn StoreBase>,
     ) -> Result<Self, ServerError> {
+        let config = &settings.config;
         let GuardFiles { tls, hangup, metrics_token, commands } = files;
         let security = load_security(config, store).await?;
         if run_security_file(config, &security, commands).await?.is_some_and(|commands| commands.trim().is_empty()) {
@@ -89,6 +91,7 @@ impl Guard {
             failures_per_minute_max: config.auth_failures_per_minute_max,
         };
         let logins = Logins::new(security.clone(), limits).map_err(|cause| failed(config, cause))?;
+        let logins = logins.behind(trusted_proxies(settings));
         let login_timeout = Duration::from_millis(config.authentication_timeout_ms.into());
         let entrance = Entrance { tls, tls_required: config.tls_required, login_timeout };
         Ok(Self { entrance, security, logins, metrics_token, hangup })
@@ -96,12 +99,16 @@ impl Guard {
 
     /// Reads the certificates again whenever their files change, and after SIGHUP. It ends with `stopping`.
     pub(super) async fn renew_certificates(self, stopping: CancellationToken) {
-        let (Some(tls), Some(mut hangup)) = (self.entrance.tls, self.hangup) else { return };
+        let (tls, mut hangup) = (self.entrance.tls, self.hangup);
         loop {
             let is_asked = tokio::select! {
                 () = stopping.cancelled() => return,
                 _ = hangup.recv() => true,
-                () = tokio::time::sleep(FILES_INTERVAL) => false,
+                () = tokio::time::sleep(FILES_INTERVAL), if tls.is_some() => false,
+            };
+            let Some(tls) = &tls else {
+                tracing::info!("SIGHUP changes nothing: there is no certificate to read again");
+                continue;
             };
             if is_asked || tls.is_outdated() {
                 match tls.reload() {
@@ -164,7 +171,25 @@ async fn load_security(config: &Config, store: Arc<dyn StoreBase>) -> Result<Sec
         PasswordHash::Pbkdf2 => Algorithm::PBKDF2,
         PasswordHash::Argon2id => Algorithm::ARGON2ID,
     };
-    Security::load(store, algorithm).await.map_err(|cause| failed(config, cause))
+    let tls = match tls_files(config) {
+        None => TlsSupport::None,
+        Some(TlsFiles { authorities: None, .. }) => TlsSupport::ServerOnly,
+        Some(_) => TlsSupport::Mutual,
+    };
+    Ok(Security::load(store, algorithm).await.map_err(|cause| failed(config, cause))?.with_tls(tls))
+}
+
+fn trusted_proxies(settings: &Settings) -> TrustedProxies {
+    TrustedProxies(
+        settings.extra.trusted_networks().filter_map(|(address, bits)| Network::new(address, bits)).collect(),
+    )
+}
+
+/// The PROXY protocol, for the listeners that have it.
+pub(super) fn proxy_protocol(settings: &Settings) -> ProxyProtocol {
+    let proxies = trusted_proxies(settings);
+    let timeout = Duration::from_millis(settings.config.authentication_timeout_ms.into());
+    ProxyProtocol::new(move |peer| proxies.contains(peer), timeout)
 }
 
 /// Whether the store may have users. Then `security_file` may be gone, since it has done its work.

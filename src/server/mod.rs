@@ -66,7 +66,7 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     let engine = Engine::start(store.objects(), engine_options(config));
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
     let maps = start_maps(store.maps(), config).await?;
-    let guard = Guard::new(config, files, store.objects()).await?;
+    let guard = Guard::new(effective, files, store.objects()).await?;
     if sockets.grpc.is_some() {
         guard.warn_of_plain_grpc(effective);
     }

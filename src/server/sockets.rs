@@ -4,7 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use super::error::ServerError;
-use crate::config::{Effective, OFF, Origin, StoreKind};
+use super::guard::proxy_protocol;
+use crate::config::{OFF, Origin, Settings, StoreKind};
 use crate::door::{BoundSocket, Door};
 
 /// The sockets of all front ends. They do not listen yet. One that is off is `None`.
@@ -19,7 +20,7 @@ pub(super) struct Sockets {
 impl Sockets {
     /// Binds all addresses. A front end that is on only by default stays off if its address is not available. Only that
     /// for Riak's protocol is always needed.
-    pub(super) async fn bind(effective: &Effective) -> Result<Self, ServerError> {
+    pub(super) async fn bind(effective: &Settings) -> Result<Self, ServerError> {
         let config = &effective.config;
         let mut sockets = Self { pbc: Vec::new(), http: None, https: None, metrics: None, grpc: None };
         for address in &config.pbc_listen {
@@ -51,11 +52,11 @@ impl Sockets {
     }
 }
 
-async fn bind(effective: &Effective, door: Door, key: &str, address: &str) -> Result<BoundSocket, ServerError> {
+async fn bind(effective: &Settings, door: Door, key: &str, address: &str) -> Result<BoundSocket, ServerError> {
     let keepalive_ms = effective.config.keepalive_ms;
     // gRPC has pings of its own.
     let keepalive = (keepalive_ms > 0 && door != Door::Grpc).then(|| Duration::from_millis(keepalive_ms.into()));
-    BoundSocket::bind(door, address, keepalive).await.map_err(|cause| {
+    let mut socket = BoundSocket::bind(door, address, keepalive).await.map_err(|cause| {
         let flag = match key {
             "pbc_listen" => " or flag --pbc",
             "http_listen" => " or flag --http",
@@ -64,7 +65,11 @@ async fn bind(effective: &Effective, door: Door, key: &str, address: &str) -> Re
         };
         let text = format!("{cause}; key `{key}`{flag} sets the address ({})", effective.origin(key));
         ServerError::Listen { address: address.to_owned(), cause: io::Error::new(cause.kind(), text) }
-    })
+    })?;
+    if effective.extra.has_proxy_protocol(key, address) {
+        socket.proxy_protocol = proxy_protocol(effective);
+    }
+    Ok(socket)
 }
 
 #[cfg(test)]
@@ -72,7 +77,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::config::Config;
+    use crate::config::{Config, Effective};
 
     const FREE: &str = "127.0.0.1:0";
 
@@ -80,7 +85,7 @@ mod tests {
     async fn bound([pbc, http, grpc]: [&str; 3], set: &[&'static str]) -> Result<Sockets, ServerError> {
         let (pbc_listen, http_listen, grpc_listen) = (vec![pbc.into()], http.into(), grpc.into());
         let config = Config { pbc_listen, http_listen, grpc_listen, ..Config::default() };
-        Sockets::bind(&Effective { config, origins: set.iter().map(|key| (*key, Origin::Flag)).collect() }).await
+        Sockets::bind(&Effective { config, origins: set.iter().map(|key| (*key, Origin::Flag)).collect() }.into()).await
     }
 
     #[tokio::test]

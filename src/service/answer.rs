@@ -75,7 +75,8 @@ impl Service {
 
 /// Describes a request for logs and traces.
 pub fn request_info(state: &ClientState, code: u8, payload: &Bytes) -> RequestInfo {
-    RawRequest { caller: state.caller, code, payload: payload.clone() }.info()
+    let info = RawRequest { caller: state.caller, code, payload: payload.clone() }.info();
+    RequestInfo { user: state.access.user().map(str::to_owned), ..info }
 }
 
 /// The reply to a frame that is too large to be read. The rest of the frame is not read, so the connection must be

@@ -23,7 +23,7 @@ pub(super) fn reply(refusal: &Refusal) -> Reply {
 }
 
 /// Whether the connection is closed after the reply. This is so if the request was malformed
-/// (`riak-behaviour.md#connections`), or if the client is not allowed to log in or its user was deleted.
+/// (`riak-behaviour.md#connections`), or if the client is not allowed to log in or its login has ended.
 pub(super) fn closes(refusal: &Refusal) -> bool {
     matches!(
         refusal,
@@ -32,7 +32,7 @@ pub(super) fn closes(refusal: &Refusal) -> bool {
             | Refusal::LoginFailed { is_last: true }
             | Refusal::NoAccess(NoAccess::NoUser(_))
             | Refusal::MapOperation(MapOpError::Malformed(_))
-    )
+    ) || matches!(refusal, Refusal::NoAccess(NoAccess::Denied(denied)) if denied.ends_login())
 }
 
 /// The text of an error.

@@ -1,7 +1,6 @@
 //! Logs clients in (`security.md#the-handshake`): first comes TLS, and then the name and password. Until then every
 //! other request is refused without decoding it.
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,8 +31,14 @@ pub(super) async fn answer(
     match &state.login {
         Some((Login::Tls { has_certificate }, _)) => match code {
             Some(Code::RpbStartTls) if *has_certificate => Ok(Outcome::Handshake(Reply::StartTls)),
-            Some(Code::RpbStartTls) => Err(Refusal::NoCertificate),
-            _ => Err(Refusal::TlsFirst),
+            Some(Code::RpbStartTls) => {
+                state.caller.log_refused(&"it asks for TLS, and tls_certificate_file is not set");
+                Err(Refusal::NoCertificate)
+            }
+            _ => {
+                state.caller.log_plain_text();
+                Err(Refusal::TlsFirst)
+            }
         },
         Some((Login::Name { .. }, _)) if code != Some(Code::RpbAuthReq) => Err(Refusal::LoginFirst),
         Some((Login::Name { common_name, failures }, deadline)) => {
@@ -62,10 +67,11 @@ async fn log_in(
     payload: &Bytes,
 ) -> Result<Option<Access>, Refusal> {
     let request = Request::decode_auth(payload.clone())?;
-    let Ok(user) = String::from_utf8(required(request.user).to_vec()) else { return Ok(None) };
-    // A client without an address matches only the network of all addresses.
-    let peer = state.caller.peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
+    let Ok(user) = String::from_utf8(required(request.user).to_vec()) else {
+        state.caller.log_refused(&"the user's name is not UTF-8");
+        return Ok(None);
+    };
     let password = required(request.password).to_vec().into();
     let Some(logins) = &service.logins else { return Ok(None) };
-    Ok(logins.log_in(Credentials { user, password, peer, common_name }).await)
+    Ok(logins.log_in(Credentials::new(user, password, state.caller.peer, common_name)).await)
 }

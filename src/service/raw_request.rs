@@ -31,6 +31,7 @@ impl RawRequest {
             request: Code::from_number(*code).map_or("unknown", Code::name).into(),
             door: caller.door.name(),
             peer: caller.to_string(),
+            user: None,
             bucket_type: match bucket_type {
                 Some(name) => text(name),
                 None if bucket.is_some() => "default".to_owned(),

@@ -86,6 +86,13 @@ impl ClientState {
         Self { login, ..self }
     }
 
+    /// Notes that a timeout ends the connection. It is logged if it is that of the login.
+    pub(crate) fn note_timeout(&self) {
+        if self.login_deadline().is_some_and(|deadline| deadline <= Instant::now()) {
+            self.caller.log_timed_out();
+        }
+    }
+
     /// The time by which the client must have logged in. `None` if it need not, or has done so.
     pub fn login_deadline(&self) -> Option<Instant> {
         self.login.as_ref().map(|(_, deadline)| *deadline)

@@ -144,7 +144,11 @@ impl<S: Stream> Connection<S> {
         self.peer.write_all().await?;
         let may_be_sending = match end {
             End::Handshake => return Ok(Ended::Handshake(self.peer.stream, self.state)),
-            End::Closed | End::TimedOut => false,
+            End::Closed => false,
+            End::TimedOut => {
+                self.state.note_timeout();
+                false
+            }
             End::Stopped => self.has_unread().await,
             End::Refused => true,
         };

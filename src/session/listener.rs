@@ -22,12 +22,15 @@ pub async fn serve(
     options: SessionOptions,
     stopping: CancellationToken,
 ) {
+    let proxy_protocol = listener.proxy_protocol.clone();
     let serve = |accepted: Accepted<_>| {
-        let Accepted { stream, caller, permit } = accepted;
+        let Accepted { mut stream, caller, permit } = accepted;
         let client = Client { entrance: entrance.clone(), service: service.clone(), budget: budget.clone(), options };
         // Each connection has its own token, because the lock of a shared one would slow them down.
         let stopping = stopping.child_token();
+        let proxy_protocol = proxy_protocol.clone();
         async move {
+            let Some(caller) = proxy_protocol.caller(&mut stream, caller, &stopping).await else { return };
             if let Err(error) = client.serve(stream, caller, stopping).await {
                 // Clients may close connections at any time.
                 tracing::debug!(%error, peer = %caller, "a connection ended");
@@ -52,12 +55,16 @@ impl Client {
         let time_for_login = entrance.login_timeout;
         let state = service.receive(caller, entrance.tls.is_some(), Instant::now() + time_for_login);
         let until = state.login_deadline().or_else(|| options.idle_timeout.map(|idle| Instant::now() + idle));
+        let log = move |error: &io::Error| tls::log_failed_handshake(caller, error);
         let begins_with_handshake = tokio::select! {
-            biased;
-            begins = entrance.begins_with_handshake(&stream) => begins?,
-            () = stopping.cancelled() => return Ok(()),
-            () = sleep_until_if(until) => return Ok(()),
-        };
+                    biased;
+                    begins = entrance.begins_with_handshake(&stream) => begins.inspect_err(log)?,
+                    () = stopping.cancelled() => return Ok(()),
+                    () = sleep_until_if(until) => {
+        state.note_timeout();
+        return Ok(());
+        }
+                };
         let (stream, state) = if begins_with_handshake {
             (stream, state)
         } else {
@@ -71,9 +78,9 @@ impl Client {
         let Some(tls) = entrance.tls else { return Ok(()) };
         let deadline = state.login_deadline().unwrap_or_else(|| Instant::now() + time_for_login);
         Box::pin(async move {
-            let shaking = timeout_at(deadline, tls.accept(SharedSocket::from(stream), Protocols::UNNAMED));
+            let shaking = timeout_at(deadline, tls.open(SharedSocket::from(stream), Protocols::UNNAMED));
             let Some(shaken) = stopping.run_until_cancelled(shaking).await else { return Ok(()) };
-            let stream = shaken?.map_err(io::Error::other)?;
+            let stream = shaken.unwrap_or_else(|late| Err(late.into())).inspect_err(log)?;
             let state = state.behind_handshake(tls::common_name(&stream));
             Connection::new(stream, state, service, budget, options).run(stopping).await.map(drop)
         })

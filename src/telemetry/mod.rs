@@ -10,6 +10,7 @@ pub mod measure;
 pub mod metrics;
 pub(crate) mod operation;
 pub(crate) mod process;
+pub(crate) mod refused;
 pub mod report;
 pub(crate) mod request;
 pub(crate) mod requests;

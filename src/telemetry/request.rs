@@ -19,6 +19,8 @@ pub struct RequestInfo {
     pub door: &'static str,
     /// The client.
     pub peer: String,
+    /// The user, if the client has logged in.
+    pub user: Option<String>,
     /// The bucket type in the request, if it has one.
     pub bucket_type: String,
     /// The bucket in the request, if it has one.
@@ -97,7 +99,7 @@ impl RequestTrace {
     /// Begins the trace of a request with `size_in` bytes.
     pub(crate) fn begin(log: RequestLog, size_in: usize, info: impl FnOnce() -> RequestInfo) -> Self {
         let span = is_listened_to().then(|| {
-            let RequestInfo { request, door, peer, bucket_type, bucket, trace } = info();
+            let RequestInfo { request, door, peer, bucket_type, bucket, trace, .. } = info();
             Box::new(tracing::debug_span!(
                 target: REQUEST,
                 "request",
@@ -141,7 +143,7 @@ impl RequestTrace {
         let Self { log, began, span } = self;
         let took = at.saturating_duration_since(began);
         if log.slow.is_some_and(|slow| took >= slow) {
-            let RequestInfo { request, door, peer, bucket_type, bucket, trace } = info();
+            let RequestInfo { request, door, peer, bucket_type, bucket, trace, .. } = info();
             let Work { rows_read, rows_written, .. } = work;
             let took_ms = millis(took);
             traffic::note_slow(door);
@@ -207,7 +209,7 @@ impl Drop for AnsweredTrace {
             span.record("durable_us", durable_us);
         }
         if let Some(Line { info, began, size_out }) = line {
-            let RequestInfo { request, door, peer, bucket_type, bucket, trace } = info;
+            let RequestInfo { request, door, peer, bucket_type, bucket, trace, user } = info;
             tracing::info!(
                 target: "ombak::access",
                 request = &**request,
@@ -220,6 +222,7 @@ impl Drop for AnsweredTrace {
                 outcome,
                 durable_us,
                 took_us = micros(began.elapsed()),
+                user,
                 "a request was answered"
             );
         }

@@ -7,8 +7,8 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::either::Either;
 
-use super::{Protocols, TlsServer, TlsStream};
-use crate::door::SharedSocket;
+use super::{Protocols, TlsError, TlsServer, TlsStream};
+use crate::door::{Caller, SharedSocket};
 
 /// The first bytes of a TLS handshake: the type of the record, its version and length, and the type ClientHello. A frame
 /// of Riak's protocol with 352 MiB can have the first five, but no payload begins with the sixth.
@@ -27,6 +27,21 @@ pub fn socket(stream: &MaybeTls) -> &SharedSocket {
     match stream {
         Either::Left(socket) => socket,
         Either::Right(stream) => stream.get_ref(),
+    }
+}
+
+/// Logs why a connection got no TLS. A client that only left, as health checks do, was not refused.
+pub(crate) fn log_failed_handshake(caller: Caller, error: &io::Error) {
+    tracing::debug!(%error, peer = %caller, "a connection did not begin");
+    match (error.kind(), error.get_ref().and_then(|cause| cause.downcast_ref())) {
+        (_, Some(TlsError::Handshake(error))) => {
+            if let Some(reason) = error.ssl_error().and_then(|stack| stack.errors().first()?.reason()) {
+                caller.log_refused(&format_args!("no TLS: {reason}"));
+            }
+        }
+        (io::ErrorKind::TimedOut, _) => caller.log_timed_out(),
+        (io::ErrorKind::Other, _) => caller.log_refused(error),
+        _ => {}
     }
 }
 
@@ -62,7 +77,8 @@ impl Entrance {
         let arrived = stream.peek(&mut first).await?;
         let begins = first.get(..arrived).is_some_and(may_be_handshake);
         if !begins && self.tls_required {
-            return Err(io::Error::other("the client does not begin with a handshake"));
+            let kind = if arrived == 0 { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::Other };
+            return Err(io::Error::new(kind, "the client does not begin with a handshake"));
         }
         Ok(begins)
     }
@@ -78,7 +94,7 @@ impl Entrance {
             if !self.begins_with_handshake(&stream).await? {
                 return Ok(Either::Left(stream.into()));
             }
-            tls.accept(SharedSocket::from(stream), protocols).await.map(Either::Right).map_err(io::Error::other)
+            tls.open(stream.into(), protocols).await.map(Either::Right)
         };
         timeout_at(Instant::now() + self.login_timeout, opening).await?
     }

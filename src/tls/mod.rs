@@ -24,6 +24,7 @@ use tokio::io::AsyncWrite;
 use crate::door::{SharedSocket, Stream};
 
 pub use self::client::{TlsClient, TlsClientFiles};
+pub(crate) use self::entrance::log_failed_handshake;
 pub use self::entrance::{Entrance, MaybeTls, socket};
 pub use self::server::{TLS_1_2_SUITES, TlsFiles, TlsServer};
 

@@ -1,5 +1,6 @@
 //! The server's side of TLS. All front ends have the same certificate, the same authorities and the same cipher suites.
 
+use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
@@ -11,6 +12,7 @@ use openssl::ex_data::Index;
 use openssl::ssl::{
     self, AlpnError, Ssl, SslAcceptor, SslContext, SslMethod, SslOptions, SslSessionCacheMode, SslVersion,
 };
+use openssl::x509::X509VerifyResult;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::authorities::trust_clients;
@@ -18,6 +20,7 @@ use super::files::{certificates_at, files_in};
 use super::identity::Identity;
 use super::turns::Turns;
 use super::{Protocols, TlsError, TlsStream};
+use crate::door::SharedSocket;
 use crate::telemetry::traffic::Handshake;
 
 /// The cipher suites for TLS 1.2. Old Riak clients have only the last ones.
@@ -124,6 +127,24 @@ impl TlsServer {
         stream: S,
         protocols: Protocols,
     ) -> Result<TlsStream<S>, TlsError> {
+        self.handshake(stream, protocols, &mut None).await
+    }
+
+    /// Does the same. If the client's certificate is refused, the error says why, which that of OpenSSL does not.
+    pub(crate) async fn open(&self, socket: SharedSocket, protocols: Protocols) -> io::Result<TlsStream<SharedSocket>> {
+        let mut flaw = None;
+        self.handshake(socket, protocols, &mut flaw).await.map_err(|error| match flaw {
+            Some(flaw) => io::Error::other(format!("no TLS: the client's certificate is refused: {flaw}")),
+            None => io::Error::other(error),
+        })
+    }
+
+    async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        protocols: Protocols,
+        certificate_flaw: &mut Option<X509VerifyResult>,
+    ) -> Result<TlsStream<S>, TlsError> {
         let _turn = self.0.turns.take().await;
         let handshake = Handshake::begin();
         let mut ssl = Ssl::new(&self.0.context.read().unwrap_or_else(PoisonError::into_inner))?;
@@ -132,11 +153,13 @@ impl TlsServer {
         }
         let mut stream = TlsStream::new(ssl, stream)?;
         let accepting = Pin::new(&mut stream).accept();
-        tokio::select! {
+        let accepted = tokio::select! {
             biased;
-            accepted = accepting => accepted?,
+            accepted = accepting => accepted,
             () = self.0.turns.give_way() => return Err(TlsError::Crowded),
-        }
+        };
+        *certificate_flaw = Some(stream.ssl().verify_result()).filter(|result| *result != X509VerifyResult::OK);
+        accepted?;
         handshake.succeed();
         Ok(stream)
     }

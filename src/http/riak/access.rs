@@ -1,7 +1,5 @@
 //! The permission that each request needs if clients must log in. The table is in `need`.
 
-use std::net::{IpAddr, Ipv4Addr};
-
 use hyper::Method;
 
 use super::error::Refusal;
@@ -9,7 +7,7 @@ use super::fold::{Fold, Told};
 use super::route::Route;
 use crate::domain::key::BucketName;
 use crate::http::request::Head;
-use crate::security::{Access, Credentials, Logins, Permission, Place, parse_authorization};
+use crate::security::{Access, Credentials, Logins, Permission, Place, parse_authorization, strip_scheme};
 
 /// The rights that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,15 +72,17 @@ pub(super) async fn let_in(logins: &Logins, is_secure: bool, head: &Head, route:
         return Err(Refusal::Forbidden(LINKS));
     }
     if !is_secure {
+        head.caller.log_plain_text();
         return Err(Refusal::Insecure);
     }
-    let header = head.headers.get("authorization").filter(|header| header.as_bytes().starts_with(b"Basic "));
-    let Some((user, password)) = header.and_then(|header| parse_authorization(header.as_bytes())) else {
+    let header = head.headers.get("authorization").ok_or(Refusal::NoLogin)?.as_bytes();
+    let Some((user, password)) = strip_scheme(header, "Basic").and_then(|_| parse_authorization(header)) else {
+        head.caller.log_refused(&"the header Authorization is no Basic login");
         return Err(Refusal::NoLogin);
     };
-    let peer = head.caller.peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
-    let credentials = Credentials { user, password, peer, common_name: None };
-    let access = logins.log_in(credentials).await.ok_or(Refusal::NoLogin)?;
+    let credentials = Credentials::new(user, password, head.caller.peer, None);
+    let access = logins.log_in_request(credentials, &head.headers).await.ok_or(Refusal::NoLogin)?;
+    head.login.get_or_init(|| access.clone());
     if let Need::Permission(permission, place) = need {
         access.require(permission, place)?;
     }

@@ -5,6 +5,7 @@
 //! - `sh`: commands. Those of `ombak` run here, in order, on one server for each document. [`RUN_ELSEWHERE`] has the others.
 //! - `bash`, `python`: a script, which runs here on a server of its own.
 //! - `toml`: a configuration file.
+//! - `haproxy`: a configuration that `tests/suites/security/haproxy.sh` runs.
 //! - `text`: what the block before it prints.
 
 use std::fs;
@@ -134,6 +135,7 @@ fn every_example_is_run_by_somebody() {
             let place = document.display();
             match language.as_str() {
                 "bash" | "python" | "toml" => {}
+                "haproxy" if document == Path::new("docs/proxies.md") => {}
                 "sh" if text.starts_with("ombak ") => {}
                 "sh" => {
                     for line in text.lines().filter(|line| !line.starts_with(' ')) {

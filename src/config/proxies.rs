@@ -1,0 +1,45 @@
+//! The keys `trusted_proxies` and `proxy_protocol`.
+
+use std::net::IpAddr;
+
+use super::keys::{Config, ExtraConfig};
+
+/// Each is the name of a key without `_listen`.
+const LISTENERS: [&str; 5] = ["pbc", "http", "https", "metrics", "grpc"];
+
+impl ExtraConfig {
+    /// The networks of `trusted_proxies`: each address with the length of its mask.
+    pub(crate) fn trusted_networks(&self) -> impl Iterator<Item = (IpAddr, u8)> {
+        self.trusted_proxies.iter().filter_map(|text| network(text))
+    }
+
+    /// Whether `proxy_protocol` names the listener with this key and address.
+    pub(crate) fn has_proxy_protocol(&self, key: &str, address: &str) -> bool {
+        self.proxy_protocol
+            .iter()
+            .any(|entry| key.strip_suffix("_listen") == Some(entry.as_str()) || key == "pbc_listen" && entry == address)
+    }
+}
+
+pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
+    if let Some(text) = extra.trusted_proxies.iter().find(|text| network(text).is_none()) {
+        return Err(("trusted_proxies", format!("`{text}` is no address or network, for example 10.0.0.0/24")));
+    }
+    let is_listener = |entry: &&String| LISTENERS.contains(&entry.as_str()) || config.pbc_listen.contains(entry);
+    if let Some(entry) = extra.proxy_protocol.iter().find(|entry| !is_listener(entry)) {
+        let reason = format!("`{entry}` is none of {}, and no address of pbc_listen", LISTENERS.join(", "));
+        return Err(("proxy_protocol", reason));
+    }
+    if !extra.proxy_protocol.is_empty() && extra.trusted_proxies.is_empty() {
+        return Err(("proxy_protocol", "needs trusted_proxies, the addresses that may send it".to_owned()));
+    }
+    Ok(())
+}
+
+fn network(text: &str) -> Option<(IpAddr, u8)> {
+    let mut parts = text.splitn(2, '/');
+    let address: IpAddr = parts.next()?.parse().ok()?;
+    let bits_max = if address.is_ipv4() { 32 } else { 128 };
+    let bits = parts.next().map_or(Ok(bits_max), str::parse).ok()?;
+    (bits <= bits_max).then_some((address, bits))
+}
