@@ -168,6 +168,11 @@ impl PasswordArgs {
             }
             None => return Ok(None),
         };
+        if password.is_empty() {
+            let argument = if self.ask_password { "--ask-password" } else { "--password-file" };
+            let reason = "the password is empty, so the user's name would be enough to log in".to_owned();
+            return Err(CliError::Argument { argument, reason });
+        }
         // This text is wiped from memory with the words of the command.
         Ok(Some(format!("password={}", *password)))
     }

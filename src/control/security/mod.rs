@@ -3,6 +3,7 @@
 mod print;
 mod script;
 mod table;
+mod warnings;
 
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -11,6 +12,7 @@ use super::message::security::{PASSWORD, SecurityWords};
 use super::message::{ControlReply, LINE_SIZE_BYTES_MAX};
 use crate::security::{
     Audit, Directory, Names, Network, NetworkError, Refusal, Resource, RoleChange, Security, SecurityError, Source,
+    TlsSupport,
 };
 use crate::tls::TLS_1_2_SUITES;
 
@@ -74,8 +76,8 @@ enum CommandError {
     UnknownCiphers,
     #[error("The ciphers cannot be changed. `ombak security ciphers` lists them")]
     FixedCiphers,
-    #[error("{NOBODY}: security stays as it was")]
-    Nobody,
+    #[error("{0}: security stays as it was")]
+    Nobody(String),
     #[error(transparent)]
     Security(#[from] SecurityError),
 }
@@ -85,9 +87,6 @@ impl From<Refusal> for CommandError {
         Self::Security(refusal.into())
     }
 }
-
-const NOBODY: &str =
-    "Nobody could log in. It takes a user (`ombak security add-user`) and a source for it (`add-source`)";
 
 /// Runs a command. `by` names the administrator in the log.
 ///
@@ -142,31 +141,33 @@ impl Command<'_> {
             ["status"] if directory().enabled => "Enabled\n".into(),
             ["status"] => "Disabled\n".into(),
             ["enable"] => self.enable().await?,
-            ["enable", "--check"] if directory().lets_anybody_in() => self.enable().await?,
-            ["enable", "--check"] => return Err(CommandError::Nobody),
+            ["enable", "--check"] => match self.lockout() {
+                Some(reason) => return Err(CommandError::Nobody(reason)),
+                None => self.enable().await?,
+            },
             ["disable"] => {
                 self.switch(false).await?;
                 "Disabled\n".into()
             }
             ["add-user", name, ref options @ ..] => {
-                let change = self.role_change(options).await?;
+                let (change, warning) = self.role_change(options).await?;
                 self.change(|directory| directory.add_user(name, change.clone())).await?;
-                print::users([directory().user(name)?]).into()
+                Printed { warning, ..print::users([directory().user(name)?]).into() }
             }
             ["alter-user", name, ref options @ ..] if !options.is_empty() => {
-                let change = self.role_change(options).await?;
+                let (change, warning) = self.role_change(options).await?;
                 self.change(|directory| directory.alter_user(name, change.clone())).await?;
-                print::users([directory().user(name)?]).into()
+                Printed { warning, ..print::users([directory().user(name)?]).into() }
             }
             ["add-group", name, ref options @ ..] => {
-                let change = self.role_change(options).await?;
+                let (change, warning) = self.role_change(options).await?;
                 self.change(|directory| directory.add_group(name, change.clone())).await?;
-                print::groups([directory().group(name)?]).into()
+                Printed { warning, ..print::groups([directory().group(name)?]).into() }
             }
             ["alter-group", name, ref options @ ..] if !options.is_empty() => {
-                let change = self.role_change(options).await?;
+                let (change, warning) = self.role_change(options).await?;
                 self.change(|directory| directory.alter_group(name, change.clone())).await?;
-                print::groups([directory().group(name)?]).into()
+                Printed { warning, ..print::groups([directory().group(name)?]).into() }
             }
             ["del-user", name] => {
                 self.change(|directory| directory.delete_user(name)).await?;
@@ -186,22 +187,25 @@ impl Command<'_> {
             }
             ["del-source", names, network] => {
                 let network: Network = network.parse()?;
+                let warning = warnings::delete_source(&directory(), &Names::parse(names), network);
                 let delete = |directory: &mut Directory| {
                     directory.delete_source(&Names::parse(names), network);
                     Ok(())
                 };
                 self.change(delete).await?;
-                "Deleted source\n".into()
+                Printed { warning, .."Deleted source\n".into() }
             }
             ["grant", permissions, "on", ref on @ .., "to", names] => {
                 let on = resource(on).ok_or_else(|| usage(&words))?;
                 self.change(|directory| directory.grant(permissions, &on, &Names::parse(names))).await?;
-                "Successfully granted\n".into()
+                Printed { warning: warnings::resource(&on), .."Successfully granted\n".into() }
             }
             ["revoke", permissions, "on", ref on @ .., "from", names] => {
                 let on = resource(on).ok_or_else(|| usage(&words))?;
-                self.change(|directory| directory.revoke(permissions, &on, &Names::parse(names))).await?;
-                "Successfully revoked\n".into()
+                let (before, names) = (directory(), Names::parse(names));
+                self.change(|directory| directory.revoke(permissions, &on, &names)).await?;
+                let warning = warnings::revoke(&before, &directory(), permissions, &on, &names);
+                Printed { warning, .."Successfully revoked\n".into() }
             }
             ["print-users"] => print::users(directory().users()).into(),
             ["print-user", name] => print::users([directory().user(name)?]).into(),
@@ -221,8 +225,21 @@ impl Command<'_> {
     /// Makes clients log in from now on.
     async fn enable(&self) -> Result<Printed, CommandError> {
         self.switch(true).await?;
-        let warning = (!self.security.directory().lets_anybody_in()).then(|| NOBODY.to_owned());
-        Ok(Printed { warning, ..Printed::from("Enabled\n") })
+        Ok(Printed { warning: self.lockout(), ..Printed::from("Enabled\n") })
+    }
+
+    /// The reason why nobody could log in, if that is so.
+    fn lockout(&self) -> Option<String> {
+        let directory = self.security.directory();
+        let missing = match self.security.tls() {
+            tls if directory.lets_anybody_in_with(tls) => return None,
+            _ if !directory.lets_anybody_in() => {
+                "a user (`ombak security add-user`) and a source for it (`add-source`)"
+            }
+            TlsSupport::None => "a certificate in tls_certificate_file, since logins need TLS",
+            _ => "the authority of the clients' certificates in tls_ca_file",
+        };
+        Some(format!("Nobody could log in. It takes {missing}"))
     }
 
     async fn switch(&self, enabled: bool) -> Result<(), CommandError> {
@@ -239,16 +256,17 @@ impl Command<'_> {
         Ok(self.security.change(audit, change).await?)
     }
 
-    /// Converts options to a change of a user or group.
-    async fn role_change(&self, options: &[&str]) -> Result<RoleChange, CommandError> {
+    /// Converts options to a change of a user or group, and a warning.
+    async fn role_change(&self, options: &[&str]) -> Result<(RoleChange, Option<String>), CommandError> {
         let mut options = parse_options(options)?;
+        let warning = warnings::options(&options);
         let mut take = |name| options.iter().position(|option| option.0 == name).map(|found| options.remove(found).1);
         let (password, groups) = (take(PASSWORD).map(Zeroizing::new), take(GROUPS));
         let password = match password {
             Some(password) => Some(self.security.hash(password).await?),
             None => None,
         };
-        Ok(RoleChange { groups, password, options })
+        Ok((RoleChange { groups, password, options }, warning))
     }
 }
 
