@@ -11,13 +11,14 @@ tools() {
     for tool in openssl pkg-config g++ strace curl shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
+    PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv python3-pip)
     [[ $(java -version 2>&1) =~ version\ \"(11|17)\. ]] || missing+=(openjdk-17-jre-headless)
     if [ ${#missing[@]} -gt 0 ]; then
         [ "$(id -u)" = 0 ] || sudo=(sudo)
         "${sudo[@]}" apt-get update
-        # With this run level the service of Prometheus does not start.
+        # With this run level the services of Prometheus and HAProxy do not start.
         "${sudo[@]}" env RUNLEVEL=1 apt-get install -y --no-install-recommends "${missing[@]}"
     fi
     if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 18 ? 0 : 1)' || ! npm --version; then

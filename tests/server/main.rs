@@ -6,6 +6,7 @@ mod doors;
 mod files;
 mod grpc;
 mod http;
+mod logins;
 mod pbc;
 mod receipts;
 mod releases;
