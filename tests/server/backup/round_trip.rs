@@ -78,7 +78,9 @@ async fn a_backup_under_load_is_one_moment_of_the_history() {
     let begun_by = write().await;
     while write().await < begun_by + KEYS {}
     // This replaces every table that the backup reads.
+    let tables: Vec<_> = fs::read_dir(server.data_dir.join("rows/tables")).unwrap().map(Result::unwrap).collect();
     server.printed(&["compact"]);
+    assert!(tables.iter().any(|table| table.path().exists()), "the backup keeps its files");
     let (mut output, mut dump) = beginning.join().unwrap().unwrap();
     output.read_to_end(&mut dump).unwrap();
     assert!(backup.wait().unwrap().success());
