@@ -44,6 +44,7 @@ use crate::store::{Demand, Snapshot, Store};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
 
+pub(crate) use self::buckets::DeclaredType;
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{decode_bucket_record, is_initial_record};
 pub use self::datatypes::{DataTypeBucket, Fetched, Update};
@@ -100,7 +101,7 @@ impl Engine {
         let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
         let buckets = buckets.await?;
         if options.create_default_types {
-            buckets.create_default_types().await?;
+            buckets.create_default_types(&[]).await?;
         }
         let inner =
             Arc::new(Inner { store, clock, locks: ObjectLocks::new(), large: LargeRequests::new(), buckets, options });

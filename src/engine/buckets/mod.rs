@@ -1,6 +1,8 @@
 //! Bucket types, and the properties of buckets. All of them are in memory. A change is written to the records of the
 //! store before it takes effect.
 
+mod creation;
+mod ready_made;
 mod records;
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
@@ -11,38 +13,17 @@ use thiserror::Error;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::sleep;
 
-use self::records::{Change, Known};
+use self::records::{Change, Known, TypeRecord};
 use super::error::EngineError;
-use crate::domain::datatype::DataType;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{BucketProps, Property, PropsChange, PropsError};
+use crate::domain::props::{BucketProps, PropsChange, PropsError};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::Store;
 use crate::telemetry::task;
 
+pub(crate) use self::creation::DeclaredType;
 pub use self::records::BucketType;
-pub(crate) use self::records::decode_bucket_record;
-
-/// The types that a new store can begin with.
-const DEFAULT_TYPES: [(&str, DataType); 5] = [
-    ("counters", DataType::Counter),
-    ("sets", DataType::Set),
-    ("gsets", DataType::GSet),
-    ("hlls", DataType::Hll),
-    ("maps", DataType::Map),
-];
-
-fn initial_props(data_type: DataType, n_val: u32) -> Result<BucketProps, PropsError> {
-    let datatype = Property::Datatype(Bytes::from_static(data_type.name().as_bytes()));
-    BucketProps::created(n_val, PropsChange { properties: vec![datatype] })
-}
-
-/// Whether a record has one of these types, as a first start writes it.
-pub(crate) fn is_initial_record(key: &Bytes, value: &[u8]) -> bool {
-    let Ok(Some((name, BucketType { props, .. }))) = decode_bucket_record(key, value) else { return false };
-    let is_unchanged = |data_type| initial_props(data_type, props.n_val).is_ok_and(|initial| initial == props);
-    DEFAULT_TYPES.iter().any(|&(initial, data_type)| name == initial && is_unchanged(data_type))
-}
+pub(crate) use self::records::{decode_bucket_record, is_initial_record};
 
 /// Why a bucket type cannot be created.
 #[derive(Debug, Error)]
@@ -127,9 +108,14 @@ impl Shared {
         Ok(())
     }
 
+    /// Reads the records again before a change. Only a failure of the store is an error.
+    async fn catch_up(&self) -> Result<(), StoreError> {
+        if let Err(EngineError::Store(error)) = self.reload().await { Err(error) } else { Ok(()) }
+    }
+
     /// Writes a record. When it is durable, it takes effect for all requests at once.
     async fn write(&self, change: Change) -> Result<(), StoreError> {
-        if let Change::Type(name, BucketType { props, active: true }) = &change {
+        if let Change::Type(name, TypeRecord { props, active: true, .. }) = &change {
             self.store.settle_type(name, props.n_val).await?;
         }
         let since = self.known().version;
@@ -207,40 +193,13 @@ impl Buckets {
                 Err(StoreError::Overtaken) => {}
                 written => return Ok(written?),
             }
-            if let Err(EngineError::Store(error)) = self.shared.reload().await {
-                return Err(error.into());
-            }
+            self.shared.catch_up().await?;
         }
         Err(StoreError::Overtaken.into())
     }
 
-    /// Creates the usual bucket types in a store that has none. If a crash interrupts this, the next start goes on with
-    /// it.
-    ///
-    /// # Errors
-    /// When they cannot be written.
-    pub(super) async fn create_default_types(&self) -> Result<(), EngineError> {
-        while self.next_default_type().is_some() {
-            let created = self.change(|| {
-                let Some((name, data_type)) = self.next_default_type() else { return Ok(None) };
-                let props = initial_props(data_type, self.n_val_default)?;
-                Ok::<_, EngineError>(Some(Change::Type(name.into(), BucketType { props, active: true })))
-            });
-            match created.await {
-                // Other servers create the default types at the same time. This one creates those that are still missing.
-                Err(EngineError::Store(StoreError::Overtaken)) => self.shared.reload().await?,
-                created => created?,
-            }
-        }
-        Ok(())
-    }
-
-    /// The next usual type to create. There is none if the store has types of its own.
-    fn next_default_type(&self) -> Option<(&'static str, DataType)> {
-        let types = self.types();
-        let has = |name: &str| types.iter().any(|(known, _)| known == name);
-        let made = DEFAULT_TYPES.iter().take_while(|(name, _)| has(name)).count();
-        DEFAULT_TYPES.get(made).filter(|_| types.len() == made).copied()
+    fn record(&self, name: &[u8]) -> Option<TypeRecord> {
+        self.shared.known().types.get(name).cloned()
     }
 
     /// The effective properties of a bucket; `None` if its type is unknown or not active.
@@ -261,12 +220,12 @@ impl Buckets {
         if bucket_type == DEFAULT_TYPE {
             return Some(self.default_props.clone());
         }
-        known.types.get(bucket_type).filter(|(_, active)| *active).map(|(props, _)| props.clone())
+        known.types.get(bucket_type).filter(|record| record.active).map(|record| record.props.clone())
     }
 
     /// All types by name, and whether they are active. The default type is not among them.
     pub fn types(&self) -> Vec<(Bytes, bool)> {
-        self.shared.known().types.iter().map(|(name, (_, active))| (name.clone(), *active)).collect()
+        self.shared.known().types.iter().map(|(name, record)| (name.clone(), record.active)).collect()
     }
 
     /// Finds a type by name, even if it is not active.
@@ -274,11 +233,7 @@ impl Buckets {
         if name == DEFAULT_TYPE {
             return Some(BucketType { props: (*self.default_props).clone(), active: true });
         }
-        self.shared
-            .known()
-            .types
-            .get(name)
-            .map(|(props, active)| BucketType { props: (**props).clone(), active: *active })
+        self.record(name).map(|record| BucketType { props: (*record.props).clone(), active: record.active })
     }
 
     /// Changes the properties of a bucket. It then has its own copy of all properties, and later changes of its type
@@ -293,7 +248,7 @@ impl Buckets {
         self.change(|| {
             let current = self.props(&bucket).ok_or(EngineError::NoSuchType)?;
             let props = current.changed(change.clone(), bucket.is_default_type())?;
-            Ok(Some(Change::Bucket(bucket.clone(), Some(props))))
+            Ok(Some(Change::Bucket(bucket.clone(), Some(props.into()))))
         })
         .await
     }
@@ -311,37 +266,6 @@ impl Buckets {
         .await
     }
 
-    /// Creates a type. If there is one with this name that is not active, it is replaced.
-    ///
-    /// # Errors
-    /// When the type is refused, or cannot be written.
-    pub async fn create_type(&self, name: Bytes, change: PropsChange) -> Result<(), CreateError> {
-        if name == DEFAULT_TYPE || name == "any" {
-            return Err(CreateError::Reserved);
-        }
-        self.change(|| {
-            if self.find_type(&name).is_some_and(|existing| existing.active) {
-                return Err(CreateError::AlreadyActive);
-            }
-            let props = BucketProps::created(self.n_val_default, change.clone())?;
-            Ok(Some(Change::Type(name.clone(), BucketType { props, active: false })))
-        })
-        .await
-    }
-
-    /// Activates a type. It is no error if it is active already.
-    ///
-    /// # Errors
-    /// When there is no such type, or the change cannot be written.
-    pub async fn activate_type(&self, name: Bytes) -> Result<(), TypeError> {
-        self.change(|| {
-            let existing = self.find_type(&name).ok_or(TypeError::Undefined)?;
-            let activated = |existing| Change::Type(name.clone(), BucketType { active: true, ..existing });
-            Ok((!existing.active).then(|| activated(existing)))
-        })
-        .await
-    }
-
     /// Changes the properties of an active type.
     ///
     /// # Errors
@@ -351,12 +275,12 @@ impl Buckets {
             return Err(TypeError::Default);
         }
         self.change(|| {
-            let existing = self.find_type(&name).ok_or(TypeError::Undefined)?;
-            if !existing.active {
+            let existing = self.record(&name).ok_or(TypeError::Undefined)?;
+            if !existing.active || existing.pending.is_some() {
                 return Err(TypeError::NotActive);
             }
             let props = existing.props.changed(change.clone(), false)?;
-            Ok(Some(Change::Type(name.clone(), BucketType { props, active: true })))
+            Ok(Some(Change::Type(name.clone(), TypeRecord { props: props.into(), ..existing })))
         })
         .await
     }
@@ -364,9 +288,11 @@ impl Buckets {
 
 #[cfg(test)]
 mod tests {
+    use super::ready_made::DEFAULT_TYPES;
     use super::records::TYPE_RECORDS;
     use super::*;
     use crate::domain::dot::ActorId;
+    use crate::domain::props::Property;
     use crate::domain::quorum::Quorum;
     use crate::store::memory::MemoryStore;
 
@@ -391,7 +317,7 @@ mod tests {
     #[tokio::test]
     async fn default_types_whose_creation_was_cut_short_are_completed() {
         let (store, buckets) = buckets().await;
-        buckets.create_default_types().await.unwrap();
+        buckets.create_default_types(&[]).await.unwrap();
         let all = buckets.types();
         assert_eq!(all.len(), DEFAULT_TYPES.len());
         for made in 0..DEFAULT_TYPES.len() {
@@ -401,7 +327,7 @@ mod tests {
             }
             let reloaded = load(store.clone()).await.unwrap();
             assert_eq!(reloaded.types().len(), made);
-            reloaded.create_default_types().await.unwrap();
+            reloaded.create_default_types(&[]).await.unwrap();
             assert_eq!(reloaded.types(), all);
         }
     }
@@ -414,9 +340,45 @@ mod tests {
             starts.push(load(store.clone()).await.unwrap());
         }
         // All have read the records before any of them writes.
-        let created = futures_util::future::join_all(starts.iter().map(Buckets::create_default_types)).await;
+        let created = futures_util::future::join_all(starts.iter().map(|start| start.create_default_types(&[]))).await;
         created.into_iter().for_each(|created| created.unwrap());
         assert_eq!(load(store).await.unwrap().types().len(), DEFAULT_TYPES.len());
+    }
+
+    #[tokio::test]
+    async fn servers_that_start_at_the_same_time_declare_their_types_once() {
+        let (store, first) = buckets().await;
+        let mut starts = vec![first];
+        for _ in 0..10 {
+            starts.push(load(store.clone()).await.unwrap());
+        }
+        let before = store.records().await.unwrap().version;
+        let declare = async |start: &Buckets| {
+            for name in ["a", "b", "c", "d", "e"] {
+                let declared = DeclaredType::new(name.into(), change(&[Property::NVal(5)]), 3).unwrap();
+                start.declare_type(&declared).await.unwrap();
+                assert_eq!(start.props(&bucket(name)).unwrap().n_val, 5);
+            }
+        };
+        futures_util::future::join_all(starts.iter().map(declare)).await;
+        assert_eq!(store.records().await.unwrap().version, before + 5);
+    }
+
+    #[tokio::test]
+    async fn an_unmarked_type_is_ready_made_only_with_that_name_and_those_properties() {
+        let (store, _) = buckets().await;
+        let map = || Property::Datatype("map".into());
+        for (name, properties, is_ready_made) in [
+            ("maps", vec![map()], true),
+            ("maps", vec![map(), Property::BasicQuorum(true)], false),
+            ("sets", vec![map()], false),
+        ] {
+            let stored = BucketType { props: BucketProps::created(3, change(&properties)).unwrap(), active: true };
+            let (key, value) = (format!("type/{name}"), serde_json::to_vec(&stored).unwrap());
+            store.put_record(key.into(), Some(value.into()), None, &mut Receipt::default()).await.unwrap();
+            let created = load(store.clone()).await.unwrap().create_type(name.into(), change(&[map()])).await;
+            assert_eq!(created.is_ok(), is_ready_made, "{name} {properties:?}");
+        }
     }
 
     #[tokio::test]
@@ -424,7 +386,7 @@ mod tests {
         let (_, buckets) = buckets().await;
         for name in ["t", "counters"] {
             buckets.create_type(name.into(), change(&[])).await.unwrap();
-            buckets.create_default_types().await.unwrap();
+            buckets.create_default_types(&[]).await.unwrap();
         }
         assert_eq!(buckets.types().len(), 2);
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::ready_made::looks_ready_made;
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::error::EngineError;
@@ -21,13 +22,51 @@ const RECORD_VERSION: u32 = 1;
 pub(super) const TYPE_RECORDS: &[u8] = records::TYPES.as_bytes();
 const BUCKET_RECORDS: &[u8] = records::BUCKETS.as_bytes();
 
-/// A bucket type as it is stored.
+/// A bucket type.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BucketType {
     /// Its properties.
     pub props: BucketProps,
     /// Whether requests may use it. An active type stays active.
     pub active: bool,
+}
+
+/// All that is known of a bucket type.
+#[derive(Clone, PartialEq)]
+pub(super) struct TypeRecord {
+    pub(super) props: Arc<BucketProps>,
+    pub(super) active: bool,
+    /// Whether the server has made the type, and nobody has created and activated it since.
+    pub(super) ready_made: bool,
+    /// The properties that a ready-made type gets when it is activated.
+    pub(super) pending: Option<Arc<BucketProps>>,
+}
+
+/// A [`TypeRecord`] as it is stored. Release 0.1.0 neither writes nor reads the last two fields.
+#[derive(Serialize, Deserialize)]
+struct StoredType {
+    props: BucketProps,
+    active: bool,
+    ready_made: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pending: Option<BucketProps>,
+}
+
+impl TypeRecord {
+    /// An active type that somebody has asked for.
+    pub(super) fn active(props: impl Into<Arc<BucketProps>>) -> Self {
+        Self { props: props.into(), active: true, ready_made: false, pending: None }
+    }
+
+    fn of_stored(name: &[u8], StoredType { props, active, ready_made, pending }: StoredType) -> Self {
+        let ready_made = ready_made.unwrap_or_else(|| active && looks_ready_made(name, &props));
+        Self { props: props.into(), active, ready_made, pending: pending.map(Arc::new) }
+    }
+
+    fn stored(&self) -> StoredType {
+        let (props, pending) = ((*self.props).clone(), self.pending.as_deref().cloned());
+        StoredType { props, active: self.active, ready_made: Some(self.ready_made), pending }
+    }
 }
 
 /// The properties of a single bucket, as they are stored.
@@ -43,34 +82,41 @@ struct BucketRecord {
 pub(super) struct Known {
     /// The version of the store's records that this shows.
     pub(super) version: u64,
-    pub(super) types: BTreeMap<Bytes, (Arc<BucketProps>, bool)>,
+    pub(super) types: BTreeMap<Bytes, TypeRecord>,
     pub(super) buckets: HashMap<BucketName, Arc<BucketProps>>,
 }
 
 /// The new content of a record.
 pub(super) enum Change {
     /// A bucket type, by name.
-    Type(Bytes, BucketType),
+    Type(Bytes, TypeRecord),
     /// A bucket. Without properties, its record is removed.
-    Bucket(BucketName, Option<BucketProps>),
+    Bucket(BucketName, Option<Arc<BucketProps>>),
 }
 
 /// Checks a record if it is that of a bucket type or a bucket. Returns a bucket type with its name.
 pub(crate) fn decode_bucket_record(key: &Bytes, value: &[u8]) -> Result<Option<(Bytes, BucketType)>, EngineError> {
     Ok(match Change::of_record(key, value)? {
-        Some(Change::Type(name, bucket_type)) => Some((name, bucket_type)),
+        Some(Change::Type(name, record)) => {
+            Some((name, BucketType { props: (*record.props).clone(), active: record.active }))
+        }
         _ => None,
     })
+}
+
+/// Whether a record has a ready-made type, with the properties that a first start gives it.
+pub(crate) fn is_initial_record(key: &Bytes, value: &[u8]) -> bool {
+    matches!(decode_bucket_record(key, value), Ok(Some((name, found))) if looks_ready_made(&name, &found.props))
 }
 
 impl Change {
     /// What a record says; `None` if it is of another kind.
     fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<Self>, EngineError> {
         Ok(if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
-            Some(Self::Type(key.slice_ref(name), decode(value)?))
+            Some(Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, decode(value)?)))
         } else if key.starts_with(BUCKET_RECORDS) {
             let BucketRecord { bucket_type, bucket, props } = decode(value)?;
-            Some(Self::Bucket(BucketName { bucket_type, bucket }, Some(props)))
+            Some(Self::Bucket(BucketName { bucket_type, bucket }, Some(props.into())))
         } else {
             None
         })
@@ -87,9 +133,10 @@ impl Change {
     /// The content of the record; `None` if it is removed.
     pub(super) fn value(&self) -> Option<Bytes> {
         match self {
-            Self::Type(_, bucket_type) => Some(encode(bucket_type)),
+            Self::Type(_, record) => Some(encode(record.stored())),
             Self::Bucket(BucketName { bucket_type, bucket }, props) => props
-                .clone()
+                .as_deref()
+                .cloned()
                 .map(|props| encode(BucketRecord { bucket_type: bucket_type.clone(), bucket: bucket.clone(), props })),
         }
     }
@@ -114,10 +161,8 @@ impl Known {
     /// Makes a change, which is in the store already.
     pub(super) fn take_in(&mut self, change: Change) {
         match change {
-            Change::Type(name, BucketType { props, active }) => {
-                drop(self.types.insert(name, (Arc::new(props), active)))
-            }
-            Change::Bucket(name, Some(props)) => drop(self.buckets.insert(name, Arc::new(props))),
+            Change::Type(name, record) => drop(self.types.insert(name, record)),
+            Change::Bucket(name, Some(props)) => drop(self.buckets.insert(name, props)),
             Change::Bucket(name, None) => drop(self.buckets.remove(&name)),
         }
     }

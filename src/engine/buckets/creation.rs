@@ -1,0 +1,215 @@
+//! How bucket types come to be: ready-made, declared, or created and activated.
+//!
+//! A ready-made type can be created once, although it is active. It serves clients all the time, and gets the new
+//! properties when it is activated.
+
+use bytes::Bytes;
+
+use super::ready_made::{DEFAULT_TYPES, change_for};
+use super::records::{Change, TypeRecord};
+use super::{BucketType, Buckets, CreateError, TypeError};
+use crate::domain::datatype::DataType;
+use crate::domain::key::DEFAULT_TYPE;
+use crate::domain::props::{BucketProps, PropertyError, PropsChange, PropsError, Reason};
+use crate::engine::error::EngineError;
+use crate::receipt::{Receipt, StoreError};
+
+/// A type that must exist, and be active. Its name and properties are valid.
+#[derive(Debug)]
+pub(crate) struct DeclaredType {
+    name: Bytes,
+    change: PropsChange,
+    /// All its properties, if it is new.
+    props: BucketProps,
+}
+
+impl DeclaredType {
+    pub(crate) fn new(name: Bytes, change: PropsChange, n_val_default: u32) -> Result<Self, CreateError> {
+        check_name(&name)?;
+        Ok(Self { name, props: BucketProps::created(n_val_default, change.clone())?, change })
+    }
+}
+
+impl Buckets {
+    /// Creates the usual bucket types in a store that has none. If a crash interrupts this, the next start goes on with
+    /// it. Those that are `declared` get these properties at once, because a store may place a type by its first `n_val`.
+    ///
+    /// # Errors
+    /// When they cannot be written.
+    pub(crate) async fn create_default_types(&self, declared: &[&DeclaredType]) -> Result<(), EngineError> {
+        while self.next_default_type().is_some() {
+            let created = self.change(|| {
+                let Some((name, data_type)) = self.next_default_type() else { return Ok(None) };
+                let record = match declared.iter().find(|declared| declared.name == name) {
+                    Some(declared) => TypeRecord::active(declared.props.clone()),
+                    None => {
+                        let props = BucketProps::created(self.n_val_default, change_for(data_type))?;
+                        TypeRecord { ready_made: true, ..TypeRecord::active(props) }
+                    }
+                };
+                Ok::<_, EngineError>(Some(Change::Type(name.into(), record)))
+            });
+            match created.await {
+                // Other servers create the default types at the same time. This one creates those that are still missing.
+                Err(EngineError::Store(StoreError::Overtaken)) => self.shared.reload().await?,
+                created => created?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The next usual type to create. There is none if the store has types of its own.
+    fn next_default_type(&self) -> Option<(&'static str, DataType)> {
+        let types = self.types();
+        let has = |name: &str| types.iter().any(|(known, _)| known == name);
+        let made = DEFAULT_TYPES.iter().take_while(|(name, _)| has(name)).count();
+        DEFAULT_TYPES.get(made).filter(|_| types.len() == made).copied()
+    }
+
+    /// Creates a type. If there is one with this name that is not active, it is replaced. A ready-made type is replaced
+    /// at its activation.
+    ///
+    /// # Errors
+    /// When the type is refused, or cannot be written.
+    pub async fn create_type(&self, name: Bytes, change: PropsChange) -> Result<(), CreateError> {
+        check_name(&name)?;
+        let has_objects = self.is_ready_made_with_objects(&name).await?;
+        self.change(|| {
+            let existing = self.record(&name).filter(|existing| existing.active);
+            if existing.as_ref().is_some_and(|existing| !existing.ready_made) {
+                return Err(CreateError::AlreadyActive);
+            }
+            let props = BucketProps::created(self.n_val_default, change.clone())?;
+            let record = match existing {
+                Some(existing) => {
+                    self.check_replacement(&name, &existing.props, &props, has_objects)?;
+                    TypeRecord { pending: Some(props.into()), ..existing }
+                }
+                None => TypeRecord { active: false, ..TypeRecord::active(props) },
+            };
+            Ok(Some(Change::Type(name.clone(), record)))
+        })
+        .await
+    }
+
+    /// Activates a type. It is no error if it is active already.
+    ///
+    /// # Errors
+    /// When there is no such type, when it would change the meaning of what a ready-made type holds, or when the change
+    /// cannot be written.
+    pub async fn activate_type(&self, name: Bytes) -> Result<(), TypeError> {
+        if name == DEFAULT_TYPE {
+            return Ok(());
+        }
+        // Another server may have created the type a moment ago.
+        self.shared.catch_up().await?;
+        let has_objects = self.is_ready_made_with_objects(&name).await?;
+        self.change(|| {
+            let existing = self.record(&name).ok_or(TypeError::Undefined)?;
+            let props = match existing.pending {
+                Some(pending) => {
+                    self.check_replacement(&name, &existing.props, &pending, has_objects)?;
+                    pending
+                }
+                None if existing.active => return Ok(None),
+                None => existing.props,
+            };
+            Ok(Some(Change::Type(name.clone(), TypeRecord::active(props))))
+        })
+        .await
+    }
+
+    /// A type as administrators see it: a ready-made one that they have created waits for its activation.
+    pub(crate) fn created_type(&self, name: &[u8]) -> Option<BucketType> {
+        let pending = self.record(name).and_then(|record| record.pending);
+        pending.map(|props| BucketType { props: (*props).clone(), active: false }).or_else(|| self.find_type(name))
+    }
+
+    /// Creates and activates a type. If it is active already, it gets the properties that the declaration names.
+    ///
+    /// # Errors
+    /// When the active type cannot have these properties, or the change cannot be written.
+    pub(crate) async fn declare_type(&self, declared: &DeclaredType) -> Result<(), CreateError> {
+        let DeclaredType { name, change, props } = declared;
+        let has_objects = self.is_ready_made_with_objects(name).await?;
+        let decide = || {
+            let existing = self.record(name).filter(|existing| existing.active);
+            let record = TypeRecord::active(match &existing {
+                None => props.clone(),
+                Some(existing) if existing.ready_made && other_meaning(&existing.props, props).is_some() => {
+                    self.check_replacement(name, &existing.props, props, has_objects)?;
+                    props.clone()
+                }
+                Some(existing) => match other_kind(&existing.props, props) {
+                    Some(property) => {
+                        return Err(
+                            refusal(property, format!("the type is active, so its {property} cannot change")).into()
+                        );
+                    }
+                    None => existing.props.changed(change.clone(), false)?,
+                },
+            });
+            Ok((existing.as_ref() != Some(&record)).then(|| Change::Type(name.clone(), record)))
+        };
+        loop {
+            match self.change(&decide).await {
+                // Other servers declare their types at the same time.
+                Err(CreateError::Store(StoreError::Overtaken)) => {}
+                declared => return declared,
+            }
+        }
+    }
+
+    async fn is_ready_made_with_objects(&self, name: &Bytes) -> Result<bool, StoreError> {
+        if !self.record(name).is_some_and(|record| record.ready_made) {
+            return Ok(false);
+        }
+        let mut receipt = Receipt::default();
+        let buckets = self.shared.store.buckets(name, None, 1, &mut receipt).await?;
+        receipt.await?;
+        Ok(!buckets.is_empty())
+    }
+
+    /// Checks that all that a ready-made type holds keeps its meaning with new properties.
+    fn check_replacement(
+        &self,
+        name: &[u8],
+        old: &BucketProps,
+        new: &BucketProps,
+        has_objects: bool,
+    ) -> Result<(), PropsError> {
+        let Some(property) = other_meaning(old, new) else { return Ok(()) };
+        // A bucket with its own properties has a copy of the old ones.
+        if !has_objects && self.shared.known().buckets.keys().all(|bucket| bucket.bucket_type != name) {
+            return Ok(());
+        }
+        let text = format!(
+            "already_active: this ready-made type has objects or bucket properties, so its {property} cannot change. \
+             Choose another name. With create_default_types = false, a new server has no ready-made types"
+        );
+        Err(refusal(property, text))
+    }
+}
+
+fn check_name(name: &[u8]) -> Result<(), CreateError> {
+    if name == DEFAULT_TYPE || name == b"any" { Err(CreateError::Reserved) } else { Ok(()) }
+}
+
+/// The property that makes these two different kinds of types, if there is one.
+fn other_kind(old: &BucketProps, new: &BucketProps) -> Option<&'static str> {
+    let differences = [
+        ("datatype", old.datatype != new.datatype),
+        ("write_once", old.is_write_once() != new.is_write_once()),
+        ("consistent", old.consistent.unwrap_or(false) != new.consistent.unwrap_or(false)),
+    ];
+    differences.into_iter().find_map(|(property, differs)| differs.then_some(property))
+}
+
+/// The property by which stored objects would be misread, if there is one.
+fn other_meaning(old: &BucketProps, new: &BucketProps) -> Option<&'static str> {
+    other_kind(old, new).or((new.hll_precision() > old.hll_precision()).then_some("hll_precision"))
+}
+
+fn refusal(property: &str, text: String) -> PropsError {
+    PropsError(vec![PropertyError::new(property, Reason::Text(text))])
+}
