@@ -25,6 +25,7 @@ pub use job_access::{check_job, read_guard};
 pub(crate) use metadata_limit::metadata_limit;
 pub use options::ServiceOptions;
 pub use props::{PropsProblem, parse_props};
+pub(crate) use props::{known_change, property_json};
 pub use sum::Sum;
 pub(crate) use switch::Off;
 pub use switch::{IndexQueries, LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Listings, Switch};

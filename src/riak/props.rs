@@ -1,7 +1,9 @@
-//! Parses the JSON text `{"props":{…}}`, with which the properties of buckets and types are changed.
+//! The JSON text `{"props":{…}}`, in which the properties of buckets and types are shown and changed.
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
+use crate::domain::props::{BucketProps, Hook, ModFun, Property, PropertyError, PropsChange, PropsError, Reason};
 use crate::erlang::Term;
 use crate::erlang::json::{self, Object};
 
@@ -28,6 +30,42 @@ pub fn parse_props(text: &str) -> Result<Vec<(String, Term)>, PropsProblem> {
     let props = given.get("props").and_then(Object::of).ok_or(PropsProblem::NoPropsField)?;
     let pair = |(name, value): (&[u8], &Term)| (String::from_utf8_lossy(name).into_owned(), value.clone());
     Ok(props.members().map(pair).collect())
+}
+
+/// The change for the given properties. Unknown names are refused, since they are probably mistakes. Answers also show
+/// the bucket's name and that its type is active. Clients may send these two back.
+pub(crate) fn known_change(given: Vec<(String, Term)>, props: &BucketProps) -> Result<PropsChange, PropsError> {
+    let mut unknown = Vec::new();
+    let mut properties = Vec::new();
+    for (name, value) in
+        given.into_iter().filter(|(name, value)| name != "name" && !(name == "active" && value.is_atom("true")))
+    {
+        match Property::from_term(&name, value) {
+            Property::Other(..) if !props.others.contains_key(&name) => {
+                unknown.push(PropertyError::new(&name, Reason::Atom("unknown_property")));
+            }
+            property => properties.push(property),
+        }
+    }
+    if unknown.is_empty() { Ok(PropsChange { properties }) } else { Err(PropsError(unknown)) }
+}
+
+/// The value of a property as JSON.
+pub(crate) fn property_json(property: &Property) -> Value {
+    let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
+    let function = |ModFun { module, function }: &ModFun| json!({ "mod": text(module), "fun": text(function) });
+    let hook = |hook: &Hook| match hook {
+        Hook::ModFun(hook) => function(hook),
+        Hook::Name(name) => json!({ "name": text(name) }),
+    };
+    match property {
+        Property::ChashKeyfun(named) | Property::Linkfun(named) => function(named),
+        Property::Precommit(hooks) | Property::Postcommit(hooks) => hooks.iter().map(hook).collect(),
+        other => {
+            let written = json::render(&other.to_term()).ok();
+            written.and_then(|written| serde_json::from_str(&written).ok()).unwrap_or(Value::Null)
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{BucketProps, Hook, ModFun, Property, PropertyError, PropsChange, PropsError, Reason};
+use crate::domain::props::BucketProps;
 use crate::engine::EngineError;
+use crate::erlang::Term;
 use crate::erlang::print::binary;
-use crate::erlang::{Term, json};
 use crate::http::error::HttpError;
 use crate::http::response::{self, JSON, Response};
 use crate::http::riak::ask::Ask;
@@ -18,7 +18,7 @@ use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::json::push_member;
 use crate::http::riak::negotiate::Chosen;
-use crate::riak::parse_props;
+use crate::riak::{known_change, parse_props, property_json};
 
 /// The largest text with properties, in bytes.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -69,7 +69,7 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
         let Some(props) = buckets.props(&self.bucket) else {
             return Ok(response::json(StatusCode::BAD_REQUEST, r#""no_type""#));
         };
-        let change = change(self.change, &props)?;
+        let change = known_change(self.change, &props)?;
         buckets.set_props(self.bucket, change).await.map_err(|error| match error {
             EngineError::Props(error) => Refusal::Props(error),
             other => other.into(),
@@ -120,7 +120,7 @@ impl Resource for TypeProps {
             let props = props.map(|props| shown(&props, &self.bucket_type, &ask.api.service.node_name, None));
             return Ok(response::json(StatusCode::OK, format!("{{\"props\":{}}}", props.unwrap_or("{}".into()))));
         }
-        let change = change(self.change, &props.unwrap_or_default())?;
+        let change = known_change(self.change, &props.unwrap_or_default())?;
         buckets.update_type(self.bucket_type, change).await?;
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
@@ -142,24 +142,6 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
     })
 }
 
-/// The change for the given properties. Unknown names are refused, since they are probably mistakes. Answers also show
-/// the bucket's name and that its type is active. Clients may send these two back.
-fn change(given: Vec<(String, Term)>, props: &BucketProps) -> Result<PropsChange, Refusal> {
-    let mut unknown = Vec::new();
-    let mut properties = Vec::new();
-    for (name, value) in
-        given.into_iter().filter(|(name, value)| name != "name" && !(name == "active" && value.is_atom("true")))
-    {
-        match Property::from_term(&name, value) {
-            Property::Other(..) if !props.others.contains_key(&name) => {
-                unknown.push(PropertyError::new(&name, Reason::Atom("unknown_property")));
-            }
-            property => properties.push(property),
-        }
-    }
-    if unknown.is_empty() { Ok(PropsChange { properties }) } else { Err(PropsError(unknown).into()) }
-}
-
 /// The properties of a bucket as a JSON object.
 pub(super) fn of_bucket(bucket: &BucketName, props: &BucketProps, node_name: &[u8]) -> String {
     shown(props, &bucket.bucket_type, node_name, Some(&bucket.bucket))
@@ -172,7 +154,7 @@ fn shown(props: &BucketProps, bucket_type: &[u8], node_name: &[u8], bucket: Opti
         push_member(&mut out, "name", &text(bucket));
     }
     for property in props.properties() {
-        push_member(&mut out, property.name(), &value(&property));
+        push_member(&mut out, property.name(), &property_json(&property));
     }
     // Riak shows neither of these for the default type.
     if bucket_type != DEFAULT_TYPE {
@@ -181,23 +163,6 @@ fn shown(props: &BucketProps, bucket_type: &[u8], node_name: &[u8], bucket: Opti
     }
     out.push(b'}');
     String::from_utf8(out).unwrap_or_default()
-}
-
-fn value(property: &Property) -> Value {
-    let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
-    let function = |ModFun { module, function }: &ModFun| json!({ "mod": text(module), "fun": text(function) });
-    let hook = |hook: &Hook| match hook {
-        Hook::ModFun(hook) => function(hook),
-        Hook::Name(name) => json!({ "name": text(name) }),
-    };
-    match property {
-        Property::ChashKeyfun(named) | Property::Linkfun(named) => function(named),
-        Property::Precommit(hooks) | Property::Postcommit(hooks) => hooks.iter().map(hook).collect(),
-        other => {
-            let written = json::render(&other.to_term()).ok();
-            written.and_then(|written| serde_json::from_str(&written).ok()).unwrap_or(Value::Null)
-        }
-    }
 }
 
 #[cfg(test)]
@@ -211,13 +176,13 @@ mod tests {
         let shown = of_bucket(&bucket, &props, b"n");
         let given = parse_props(&format!("{{\"props\":{shown}}}")).unwrap();
         let given = given.into_iter().filter(|(name, _)| name != "claimant").collect();
-        assert_eq!(props.changed(change(given, &props).unwrap(), false).unwrap(), props);
+        assert_eq!(props.changed(known_change(given, &props).unwrap(), false).unwrap(), props);
     }
 
     #[test]
     fn a_name_that_nobody_knows_is_a_slip() {
         let given = vec![("alow_mult".to_owned(), Term::atom("true")), ("n_val".to_owned(), Term::Integer(2))];
-        let refused = change(given, &BucketProps::default()).unwrap_err();
+        let refused = known_change(given, &BucketProps::default()).unwrap_err();
         assert_eq!(refused.to_string(), "[{alow_mult,unknown_property}]");
     }
 }
