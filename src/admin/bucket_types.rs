@@ -8,8 +8,11 @@ use crate::riak::{PropsProblem, parse_props};
 impl Admin {
     /// All types but `default`, sorted by name.
     pub(crate) fn bucket_types(&self) -> Vec<BucketTypeEntry> {
-        let types = self.engine.buckets().types().into_iter();
-        let types = types.map(|(name, active)| BucketTypeEntry { name: String::from_utf8_lossy(&name).into(), active });
+        let buckets = self.engine.buckets();
+        let types = buckets.types().into_iter().map(|(name, _)| BucketTypeEntry {
+            name: String::from_utf8_lossy(&name).into(),
+            active: buckets.created_type(&name).is_some_and(|found| found.active),
+        });
         let mut types: Vec<_> = types.collect();
         types.sort_by(|a, b| a.name.cmp(&b.name));
         types

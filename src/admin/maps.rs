@@ -5,11 +5,16 @@ use bytes::Bytes;
 use super::types::map::{MapPlace, MapValue};
 use super::types::wire_bytes::WireBytes;
 use super::{Admin, AdminError, MapAdmin};
-use crate::domain::atomix::{Condition, MapKey, MapName, Partition, Versioned};
+use crate::domain::atomix::{Condition, MapKey, MapName, PageLimits, Partition, Versioned};
 use crate::engine::atomix::Maps;
 use crate::receipt::Receipt;
 
 type Result<T> = std::result::Result<T, AdminError>;
+
+/// Where a listing goes on: the number of a partition, and a place in it.
+type Cursor = (u32, WireBytes);
+
+const PAGE_LIMITS: PageLimits = PageLimits { entries_max: 1024, size_bytes_max: 256 * 1024 };
 
 impl Admin {
     pub(crate) fn maps(&self) -> Result<&MapAdmin> {
@@ -38,6 +43,16 @@ impl Admin {
         Ok(maps.remove(partition, key, Condition::of_version(version), receipt).await?.map(value_of))
     }
 
+    /// A page of the keys of all maps, and where the next one begins. It has only what is on disk, and may be empty.
+    pub(crate) async fn map_keys(&self, at: Option<Cursor>) -> Result<(Vec<MapPlace>, Option<Cursor>)> {
+        let maps = &self.maps()?.maps;
+        let (number, after) = at.map_or((1, Bytes::new()), |(number, after)| (number, after.0));
+        let Some(partition) = maps.partitions().get(number) else { return Ok((Vec::new(), None)) };
+        let page = maps.keys(partition, after, PAGE_LIMITS).await?;
+        let keys = page.keys.iter().filter(|state| !state.removed).map(|state| place_of(&state.key)).collect();
+        Ok((keys, Some((number + u32::from(page.next.is_empty()), WireBytes(page.next)))))
+    }
+
     fn locate(&self, place: MapPlace) -> Result<(&Maps, Partition, MapKey)> {
         let (maps, key) = (&self.maps()?.maps, key_of(place));
         Ok((maps, maps.locate(maps.partitions().home_of(&key.key).number(), &key)?, key))
@@ -52,6 +67,12 @@ fn key_of(place: MapPlace) -> MapKey {
         primitive_name: place.map.1.into(),
     };
     MapKey { map, key: place.key.into() }
+}
+
+fn place_of(key: &MapKey) -> MapPlace {
+    let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+    let [protocol_namespace, protocol, namespace, name] = key.map.parts().map(text);
+    MapPlace { protocol: (protocol_namespace, protocol), map: (namespace, name), key: text(&key.key) }
 }
 
 fn value_of(found: Versioned) -> MapValue {

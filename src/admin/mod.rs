@@ -1,11 +1,13 @@
-//! Job: carry out what administrators ask for: bucket types, parts of objects, and keys of Atomix maps.
+//! Job: carry out what administrators ask for: bucket types, properties, a self-test, parts of objects, and keys of Atomix maps.
 //! Knows: the engine. The caller waits for the receipt before it answers, also after an error.
 //! Must not know: sockets, requests and replies, how errors are worded.
 #![deny(clippy::indexing_slicing)]
 
 pub(crate) mod bucket_types;
+mod buckets;
 mod inspect;
 mod maps;
+mod self_test;
 pub(crate) mod types;
 
 use std::pin::Pin;
@@ -15,7 +17,7 @@ use bytes::Bytes;
 
 use self::types::map::{StandbyProgress, StandbyRequest};
 use crate::engine::atomix::{MapError, Maps};
-use crate::engine::{CreateError, Engine, InspectError, TypeError};
+use crate::engine::{CreateError, Engine, EngineError, InspectError, TypeError};
 use crate::riak::PropsProblem;
 use crate::security::Security;
 use crate::telemetry::report::Report;
@@ -72,4 +74,8 @@ pub(crate) enum AdminError {
     Map(#[from] MapError),
     #[error("this server's store keeps no maps")]
     NoMaps,
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("the object that was written was not read back")]
+    NotReadBack,
 }

@@ -1,18 +1,19 @@
 //! Words the answers about bucket types. The texts are those of Riak's own command.
 
 use super::message::ControlReply;
+use crate::admin::bucket_types::change_of;
 use crate::admin::types::bucket_type::BucketTypeState;
 use crate::admin::{Admin, AdminError};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::props::{BucketProps, Property, PropertyError, PropsError, Reason};
-use crate::engine::{CreateError, TypeError};
+use crate::engine::{CreateError, DeclaredType, TypeError};
 use crate::erlang::print;
 
 const UNDEFINED: ControlReply = ControlReply::BucketTypeStatus { state: BucketTypeState::Undefined, props: Vec::new() };
 
 /// The state and properties of a type, `default` included.
 pub(super) fn status(admin: &Admin, name: &str) -> ControlReply {
-    let Some(found) = admin.engine.buckets().find_type(name.as_bytes()) else { return UNDEFINED };
+    let Some(found) = admin.engine.buckets().created_type(name.as_bytes()) else { return UNDEFINED };
     let state = if found.active { BucketTypeState::Active } else { BucketTypeState::Ready };
     let mut props = printed(&found.props);
     // Riak does not show these properties for the default type.
@@ -38,13 +39,36 @@ pub(super) async fn activate(admin: &Admin, name: &str) -> ControlReply {
     match admin.activate_type(name).await {
         Ok(()) => ControlReply::BucketTypeActivated { none_active },
         Err(AdminError::Type(TypeError::Undefined)) => UNDEFINED,
+        Err(AdminError::Type(TypeError::Props(error))) => ControlReply::failed(reasons(&error).join("; ")),
         Err(error) => ControlReply::failed(error),
     }
 }
 
+/// Checks a declaration with the properties in `{"props":{…}}`. The error is one line.
+pub(crate) fn declared_type(name: &str, props: &str, n_val_default: u32) -> Result<DeclaredType, String> {
+    let change = change_of(props).map_err(|problem| problem.to_string())?;
+    DeclaredType::new(name.to_owned().into(), change, n_val_default).map_err(creation_refusal)
+}
+
+/// Why a type cannot be created, in one line.
+pub(crate) fn creation_refusal(error: CreateError) -> String {
+    match error {
+        CreateError::Props(error) => reasons(&error).join("; "),
+        error => error.to_string(),
+    }
+}
+
+/// A warning if `{"props":{…}}` has unknown properties. Riak takes them in silence, but most are misspelt.
+pub(crate) fn unknown_properties(props: &str) -> Option<String> {
+    let properties = change_of(props).ok()?.properties;
+    let unknown = properties.iter().filter(|property| matches!(property, Property::Other(..)));
+    let names: Vec<_> = unknown.map(|property| format!("{:?}", property.name())).collect();
+    (!names.is_empty()).then(|| format!("unknown properties are stored, but have no effect: {}", names.join(", ")))
+}
+
 /// Whether no type was active before this command. Riak then prints a warning.
 fn none_active(admin: &Admin) -> bool {
-    !admin.bucket_types().iter().any(|entry| entry.active)
+    !admin.engine.buckets().types().iter().any(|(_, active)| *active)
 }
 
 fn refusal(name: &str, error: AdminError) -> ControlReply {
@@ -63,7 +87,7 @@ fn refusal(name: &str, error: AdminError) -> ControlReply {
     ControlReply::BucketTypeRefused { reasons: vec![reason.to_owned()] }
 }
 
-fn reasons(error: &PropsError) -> Vec<String> {
+pub(super) fn reasons(error: &PropsError) -> Vec<String> {
     let reason = |error: &PropertyError| match &error.reason {
         Reason::Atom("not_integer") => format!("{} must be an integer", error.property),
         Reason::Atom("not_boolean") => format!("{} should be \"true\" or \"false\"", error.property),
@@ -84,7 +108,6 @@ fn printed(props: &BucketProps) -> Vec<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::bucket_types::change_of;
 
     /// Creates a type with these properties. Returns the properties that it shows, or the reasons why it was refused.
     fn created(props: &str) -> Result<Vec<(String, String)>, Vec<String>> {

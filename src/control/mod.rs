@@ -7,6 +7,7 @@
 mod answer;
 mod backup;
 mod bucket_types;
+mod calls;
 mod client;
 mod compact;
 mod error;
@@ -14,8 +15,11 @@ mod message;
 mod security;
 mod server;
 mod socket;
+mod stop;
 
 pub(crate) use self::backup::RemoteBackup;
+pub(crate) use self::bucket_types::{creation_refusal, declared_type, unknown_properties};
+pub(crate) use self::calls::{Call, CallReply, MapKeyPage, NodeState, call};
 pub use self::client::{Replies, request, request_stream};
 pub(crate) use self::compact::{CompactReply, request_compaction};
 pub use self::error::ControlError;
@@ -23,6 +27,7 @@ pub use self::message::security::SecurityWords;
 pub use self::message::{ControlReply, ControlRequest};
 pub use self::security::administer_all;
 pub use self::server::ControlServer;
+pub(crate) use self::stop::request_stop;
 pub use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
 pub use crate::admin::types::inspection::{
     Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,

@@ -18,7 +18,7 @@ use super::error::ControlError;
 use super::message::{ControlReply, ControlRequest, decode, encode};
 use super::security::{Printed, administer};
 use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_request};
-use super::{backup, compact};
+use super::{backup, calls, compact, stop};
 use crate::admin::Admin;
 use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
@@ -140,6 +140,17 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
                     let Some(Some(reply)) = shutdown.run_until_cancelled(compacting).await else {
                         return write_reply(&mut writer, &ControlReply::failed("the server is stopping")).await;
                     };
+                    write_reply(&mut writer, &reply).await?;
+                    continue;
+                }
+                Err(_) if stop::is_request(&line) => {
+                    write_reply(&mut writer, &stop::answer(&admin.report.health)).await?;
+                    // The connection closes with the process. So the command knows when the directory is free.
+                    std::mem::forget(writer);
+                    return Ok(());
+                }
+                Err(_) if let Ok(call) = decode(&line) => {
+                    let Some(reply) = while_there(&mut reader, calls::answer(admin, call)).await else { return Ok(()) };
                     write_reply(&mut writer, &reply).await?;
                     continue;
                 }

@@ -22,6 +22,7 @@ pub(crate) mod object_size;
 #[doc(hidden)]
 pub mod pattern;
 pub(crate) mod precondition;
+pub(crate) mod printable;
 pub mod props;
 pub mod quorum;
 pub mod replica;

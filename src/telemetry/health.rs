@@ -35,7 +35,12 @@ impl Health {
 
     /// Notes that the server is about to stop. From now on it is not ready.
     pub fn stop(&self) {
-        self.0.is_stopping.store(true, Ordering::Relaxed);
+        self.begin_stop();
+    }
+
+    /// Does the same, and returns whether this is the first time.
+    pub(crate) fn begin_stop(&self) -> bool {
+        !self.0.is_stopping.swap(true, Ordering::Relaxed)
     }
 
     /// The results of all checks.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::table::{listed, table};
+use crate::domain::printable::line;
 use crate::erlang::print::string;
 use crate::security::{Directory, Holder, Permission, Permissions, Refusal, Resource, Role, Source, User};
 use crate::tls::TLS_1_2_SUITES;
@@ -44,7 +45,7 @@ pub(super) fn sources(directory: &Directory) -> String {
     }
     let row = |((_, network, is_of_users, source), users): ((_, _, bool, &Source), Vec<&str>)| {
         let users = if is_of_users { listed(users.into_iter(), NAMES_WIDTH) } else { ALL.to_owned() };
-        [users, String::from(network), source.method.clone(), options(&source.options)]
+        [users, String::from(network), line(&source.method), options(&source.options)]
     };
     let rows: Vec<_> = alike.into_iter().map(row).collect();
     table([("users", 20), ("cidr", 10), ("source", 10), ("options", 10)], &rows)
@@ -107,8 +108,8 @@ fn resource(on: &Resource) -> [String; 2] {
     let every = || "*".to_owned();
     match on {
         Resource::Any => [every(), every()],
-        Resource::Type(name) => [name.clone(), every()],
-        Resource::Bucket(of_type, name) => [of_type.clone(), name.clone()],
+        Resource::Type(name) => [line(name), every()],
+        Resource::Bucket(of_type, name) => [line(of_type), line(name)],
     }
 }
 
@@ -123,5 +124,5 @@ fn options(options: &[(String, String)]) -> String {
 
 /// A string as Erlang prints it. An empty string is printed as an empty list.
 pub(super) fn text(text: &str) -> String {
-    if text.is_empty() { "[]".to_owned() } else { string(text) }
+    if text.is_empty() { "[]".to_owned() } else { line(string(text)) }
 }
