@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::bucket_types::{BucketTypes, deserialize_bucket_types};
 use super::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, PasswordHash, Replicas, StoreKind,
     WritingDatacenters, deserialize_addresses,
@@ -319,6 +320,11 @@ config_keys! {
     #[serde(deserialize_with = "deserialize_addresses")]
     proxy_protocol: Vec<String> = Vec::new(),
         "Listeners on which trusted_proxies must begin with the PROXY protocol: pbc, http, https, metrics, grpc, or single addresses of pbc_listen. A list, or one text with commas.";
+    #[serde(deserialize_with = "deserialize_bucket_types")]
+    bucket_types: BucketTypes = BucketTypes::new(),
+        "Bucket types that each start creates and activates: a table of names, each with a data type or a table of properties, or a text such as \"carts=set,users=map\".";
+    bucket_types_dir: PathBuf = PathBuf::new(),
+        "Directory whose files NAME.dt declare further bucket types. Each holds a data type, or properties as JSON.";
 }
 
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.

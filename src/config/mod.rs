@@ -3,6 +3,7 @@
 //! Knows: the keys, their types and their ranges.
 //! Must not know: any room but `text_file`. `server` turns the configuration into the options of each room.
 
+mod bucket_types;
 mod check;
 mod defaults;
 mod error;
@@ -25,6 +26,7 @@ use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
 use self::layers::{Layer, env_layer, file_layer, flag_layer, to_dict};
 use self::normalize::normalize;
 
+pub(crate) use self::bucket_types::{Declaration, declarations};
 pub use self::error::{ConfigError, Origin};
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};

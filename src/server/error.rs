@@ -14,6 +14,24 @@ use crate::store::cassandra::setup::SetupError;
 use crate::store::embedded::OpenError;
 use crate::tls::TlsError;
 
+/// A [`ServerError`], or a reason that it has no variant for. Programs may match all variants of that.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A part of the server cannot start.
+    #[error(transparent)]
+    Server(ServerError),
+    /// A declared bucket type cannot be read or created. The text names its key or file.
+    #[error("{0}")]
+    BucketType(String),
+}
+
+impl<E: Into<ServerError>> From<E> for StartError {
+    fn from(error: E) -> Self {
+        Self::Server(error.into())
+    }
+}
+
 /// Why the server does not start.
 #[derive(Debug, Error)]
 pub enum ServerError {

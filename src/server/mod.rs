@@ -3,6 +3,7 @@
 //! Must not know: what requests mean.
 
 pub(crate) mod cassandra;
+mod declared_types;
 mod descriptors;
 mod doors;
 mod error;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::declared_types::DeclaredTypes;
 use self::doors::Doors;
 use self::guard::Guard;
 use self::options::{engine_options, map_options};
@@ -29,13 +31,13 @@ use self::preflight::Preflight;
 use self::signals::Signals;
 use self::stores::OpenStore;
 use crate::config::{Config, Effective, Settings};
-use crate::engine::Engine;
 use crate::engine::atomix::Maps;
+use crate::engine::{Engine, EngineOptions};
 use crate::store::maps::MapStore;
 
 pub use self::cassandra::{check_cluster, create_schema, retire_slot, schema_script, slots};
-pub use self::error::ServerError;
 pub use self::preflight::check_config;
+pub use self::error::{ServerError, StartError};
 pub use crate::store::cassandra::schema::Release;
 pub use crate::store::embedded::Idleness;
 
@@ -44,7 +46,12 @@ pub use crate::store::embedded::Idleness;
 /// # Errors
 /// When the server cannot start.
 pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerError> {
-    serve(&Effective::of(config).into(), idleness).await
+    let data_dir = config.data_dir.clone();
+    serve(&Effective::of(config).into(), idleness).await.map_err(|error| match error {
+        StartError::Server(error) => error,
+        // These come from keys that a `Config` does not have.
+        other => ServerError::DataDir { data_dir, cause: std::io::Error::other(other) },
+    })
 }
 
 /// Runs the server until a signal stops it.
@@ -53,18 +60,26 @@ pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerEr
 ///
 /// # Errors
 /// When the server cannot start.
-pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), ServerError> {
+pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), StartError> {
     let config = &effective.config;
     let mut signals = Signals::listen().map_err(ServerError::Signals)?;
     guard::hide_memory();
     if let Some(warning) = effective.deprecation_warning() {
         tracing::warn!("{warning}");
     }
+    let types = DeclaredTypes::read(effective)?;
+    types.warnings().for_each(|warning| tracing::warn!("{warning}"));
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
     let store = OpenStore::open(config, idleness).await?;
-    let engine = Engine::start(store.objects(), engine_options(config));
+    // The ready-made types come with the declared ones.
+    let engine =
+        Engine::start(store.objects(), EngineOptions { create_default_types: false, ..engine_options(config) });
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
+    if let Err(error) = types.create(engine.buckets(), config).await {
+        store.close().await;
+        return Err(error);
+    }
     let maps = start_maps(store.maps(), config).await?;
     let guard = Guard::new(effective, files, store.objects()).await?;
     if sockets.grpc.is_some() {
