@@ -3,7 +3,10 @@
 use std::io::{self, IsTerminal, Write};
 
 use anyhow::Context;
+use ombak::cli::escaped;
 use ombak::config::{Config, LogFormat};
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
@@ -18,8 +21,10 @@ pub(crate) fn set_up(config: &Config) -> anyhow::Result<Traces> {
     // By default, the library reports its own errors on standard error. If nobody reads that, it panics.
     let lines = lines.log_internal_errors(false);
     let lines: Listener = match config.log_format {
-        LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).with_filter(filter).boxed(),
-        LogFormat::Json => lines.json().with_filter(filter).boxed(),
+        LogFormat::Text => {
+            lines.fmt_fields(EscapedFields).with_ansi(io::stderr().is_terminal()).with_filter(filter).boxed()
+        }
+        LogFormat::Json => lines.json().with_writer(|| EscapedJson(Lossy(io::stderr()))).with_filter(filter).boxed(),
     };
     let mut listeners = vec![lines];
     let traces = Traces::begin(config, &mut listeners)?;
@@ -73,10 +78,28 @@ impl Traces {
     pub(crate) async fn end(self) {}
 }
 
-/// Writes a line to standard error. If nobody reads standard error, the line is dropped.
-pub(crate) fn tell(line: std::fmt::Arguments) {
-    // `Lossy` never fails.
-    let _ = writeln!(Lossy(io::stderr()), "{line}");
+/// Writes the message and the fields of an event with escapes for control characters. Any of them may have a client's text.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escaped(text.as_bytes()))
+    }
+}
+
+/// Escapes the control characters that JSON allows in strings. Each write is a whole event.
+struct EscapedJson<W>(W);
+
+impl<W: Write> Write for EscapedJson<W> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        self.0.write_all((escaped(event.trim_ascii_end()) + "\n").as_bytes()).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// A writer that ignores all errors. If the reader of the output ends, as `tee` does on a full disk, the server must go

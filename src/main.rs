@@ -3,15 +3,14 @@
 // `print!` and its kind panic when nobody reads the output.
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 
-use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context;
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Subcommand};
+use clap::{FromArgMatches, Subcommand};
 use ombak::cli::{
     AskCommand, CassandraCommand, Cli, CliError, Command, ConfigCommand, DatabaseArg, Outcome, SchemaArgs, SlotLine,
-    print_check, print_slots,
+    ToolCommand, print_check, print_slots,
 };
 use ombak::config::{Config, Flags, Settings, Sources};
 use ombak::maintenance::MaintenanceCommand;
@@ -30,34 +29,39 @@ fn main() -> ExitCode {
     if let Some(code) = ombak::mapreduce::host_javascript_workers() {
         return code;
     }
-    // Programs may match all variants of `Command`, so later commands have an enum of their own.
-    let released = Cli::command();
-    let about = released.get_about().cloned().unwrap_or_default();
-    match run(&MaintenanceCommand::augment_subcommands(released).about(about).get_matches()) {
+    match run() {
         Ok(code) => code,
         Err(error) => {
-            logging::tell(format_args!("ombak: {error:#}"));
+            ombak::cli::warn(format_args!("{error:#}"));
             ExitCode::from(error.downcast_ref::<CliError>().map_or(1, CliError::exit_code))
         }
     }
 }
 
-fn run(arguments: &ArgMatches) -> anyhow::Result<ExitCode> {
+fn run() -> anyhow::Result<ExitCode> {
+    // Programs may match all variants of `Command`, so later commands have enums of their own.
+    let program = || ombak::cli::program(MaintenanceCommand::augment_subcommands);
+    let arguments = &program().get_matches_from(ombak::cli::translate_arguments(std::env::args_os().collect())?);
+    if let Some(script) = ombak::cli::completions(arguments, program) {
+        return finish(&script);
+    }
     let current_dir = std::env::current_dir().context("cannot tell the current directory")?;
     let env = std::env::vars_os().collect();
-    if let Ok(command) = MaintenanceCommand::from_arg_matches(arguments) {
+    let sources = |current_dir, env| {
         let flags = Flags { data_dir: arguments.get_one("data_dir").cloned(), ..Flags::default() };
-        let sources = Sources { file: arguments.get_one("config").cloned(), current_dir, env, flags };
-        return finish(&small_runtime()?.block_on(command.run(&ombak::config::load(&sources)?.config))?);
+        Sources { file: arguments.get_one("config").cloned(), current_dir, env, flags }
+    };
+    if let Ok(command) = ToolCommand::from_arg_matches(arguments) {
+        return finish(&small_runtime()?.block_on(command.run(&Settings::load(&sources(current_dir, env))?.config))?);
+    }
+    if let Ok(command) = MaintenanceCommand::from_arg_matches(arguments) {
+        return finish(&small_runtime()?.block_on(command.run(&Settings::load(&sources(current_dir, env))?.config))?);
     }
     let cli = Cli::from_arg_matches(arguments)?;
     let effective = Settings::load(&cli.sources(current_dir, env))?;
     match &cli.command {
         Command::Serve(_) => serve(&effective),
-        Command::Cassandra(command) => {
-            print(&cassandra(command, &effective.config)?)?;
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::Cassandra(command) => finish(&cassandra(command, &effective.config)?),
         Command::Ask(command) => ask(command, &effective),
     }
 }
@@ -130,9 +134,9 @@ fn ask(command: &AskCommand, effective: &Settings) -> anyhow::Result<ExitCode> {
 }
 
 fn finish(outcome: &Outcome) -> anyhow::Result<ExitCode> {
-    print(outcome)?;
+    ombak::cli::print(&outcome.text)?;
     if let Some(warning) = &outcome.warning {
-        logging::tell(format_args!("ombak: {warning}"));
+        ombak::cli::warn(warning);
     }
     Ok(ExitCode::from(outcome.exit_code))
 }
@@ -153,13 +157,4 @@ fn serving_runtime(threads: usize, idleness: &Arc<Idleness>) -> anyhow::Result<R
         .enable_all()
         .build()
         .context("cannot start the worker threads")
-}
-
-fn print(outcome: &Outcome) -> anyhow::Result<()> {
-    let mut stdout = std::io::stdout().lock();
-    match stdout.write_all(outcome.text.as_bytes()).and_then(|()| stdout.flush()) {
-        // The reader of the output has closed it, which is no error.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        written => written.context("cannot write the output"),
-    }
 }

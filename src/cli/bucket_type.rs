@@ -6,9 +6,12 @@ use std::path::Path;
 
 use clap::Subcommand;
 
+use super::call::call;
 use super::outcome::FAILED;
+use super::target::read_text;
 use super::{CliError, Outcome};
-use crate::control::{self, BucketTypeState, ControlReply, ControlRequest, PropsProblem};
+use crate::control::{self, BucketTypeEntry, BucketTypeState, Call, ControlReply, ControlRequest, PropsProblem};
+use crate::domain::printable::line;
 
 #[derive(Debug, Clone, Subcommand)]
 #[command(after_help = "\
@@ -19,12 +22,12 @@ Examples:
   ombak bucket-type update carts '{\"props\": {\"n_val\": 1}}'
   ombak bucket-type list")]
 pub enum BucketTypeCommand {
-    /// Create a bucket type, or replace one that is not active
+    /// Create a bucket type, or replace one that is ready-made or not active
     #[command(override_usage = "ombak bucket-type create NAME ['{\"props\":{…}}']")]
     Create {
         /// Name of the bucket type
         name: String,
-        /// Properties as JSON: {"props": {"datatype": "map"}}
+        /// Properties as JSON: {"props": {"datatype": "map"}}; - reads them from standard input
         #[arg(value_name = "JSON")]
         props_json: Option<String>,
     },
@@ -39,44 +42,64 @@ pub enum BucketTypeCommand {
     Update {
         /// Name of the bucket type
         name: String,
-        /// Properties as JSON: {"props": {"n_val": 1}}
+        /// Properties as JSON: {"props": {"n_val": 1}}; - reads them from standard input
         #[arg(value_name = "JSON")]
         props_json: String,
     },
     /// Print the state and the properties of a bucket type
-    #[command(override_usage = "ombak bucket-type status NAME")]
+    #[command(override_usage = "ombak bucket-type status NAME [--json]")]
     Status {
         /// Name of the bucket type
         name: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
     },
     /// Print all bucket types
-    List,
+    List {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 pub(super) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<Outcome, CliError> {
-    let reply = control::request(data_dir, &request(command)).await?;
-    print(command, reply)
-}
-
-fn request(command: &BucketTypeCommand) -> ControlRequest {
-    match command.to_owned() {
+    let mut warning = None;
+    let mut read =
+        |given: String| read_text("JSON", given.as_ref()).inspect(|props| warning = control::unknown_properties(props));
+    let request = match command.to_owned() {
         BucketTypeCommand::Create { name, props_json } => {
-            // As in Riak, an empty text means no properties.
-            let props_json = props_json.filter(|json| !json.is_empty());
+            // As in Riak, an empty argument means no properties.
+            let props_json = props_json.filter(|json| !json.is_empty()).map(read).transpose()?;
             ControlRequest::BucketTypeCreate { name, props_json }
         }
         BucketTypeCommand::Activate { name } => ControlRequest::BucketTypeActivate { name },
-        BucketTypeCommand::Update { name, props_json } => ControlRequest::BucketTypeUpdate { name, props_json },
-        BucketTypeCommand::Status { name } => ControlRequest::BucketTypeStatus { name },
-        BucketTypeCommand::List => ControlRequest::BucketTypeList,
-    }
+        BucketTypeCommand::Update { name, props_json } => {
+            ControlRequest::BucketTypeUpdate { name, props_json: read(props_json)? }
+        }
+        BucketTypeCommand::Status { name, json: true } => {
+            return Ok(Outcome::json(&call(data_dir, &Call::TypeProps { name }).await?));
+        }
+        BucketTypeCommand::Status { name, json: false } => ControlRequest::BucketTypeStatus { name },
+        BucketTypeCommand::List { .. } => ControlRequest::BucketTypeList,
+    };
+    let outcome = print(command, control::request(data_dir, &request).await?)?;
+    Ok(Outcome { warning: warning.filter(|_| outcome.exit_code == 0), ..outcome })
 }
 
 fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, CliError> {
     use BucketTypeCommand as Command;
     let refused = |text| Ok(Outcome { text, exit_code: FAILED, ..Outcome::default() });
+    let lines = |reasons: &[String]| reasons.iter().map(line).collect::<Vec<_>>().join("\n");
+    let name = &match command {
+        Command::Create { name, .. }
+        | Command::Activate { name }
+        | Command::Update { name, .. }
+        | Command::Status { name, .. } => line(name),
+        Command::List { .. } => String::new(),
+    };
     match (command, reply) {
-        (Command::Create { name, .. }, ControlReply::BucketTypeCreated { none_active }) => {
+        (Command::Create { .. }, ControlReply::BucketTypeCreated { none_active }) => {
             let mut text = format!("{name} created\n");
             if none_active {
                 let _ = write!(
@@ -87,10 +110,10 @@ fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, Cl
             }
             Ok(Outcome::done(text))
         }
-        (Command::Create { name, .. }, ControlReply::BucketTypeRefused { reasons }) => {
-            refused(format!("Error creating bucket type {name}:\n{}\n", reasons.join("\n")))
+        (Command::Create { .. }, ControlReply::BucketTypeRefused { reasons }) => {
+            refused(format!("Error creating bucket type {name}:\n{}\n", lines(&reasons)))
         }
-        (Command::Activate { name }, ControlReply::BucketTypeActivated { none_active }) => {
+        (Command::Activate { .. }, ControlReply::BucketTypeActivated { none_active }) => {
             let mut text = format!("{name} has been activated\n");
             if none_active {
                 text.push_str(
@@ -100,34 +123,36 @@ fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, Cl
             }
             Ok(Outcome::done(text))
         }
-        (Command::Activate { name }, ControlReply::BucketTypeStatus { state, .. }) => {
+        (Command::Activate { .. }, ControlReply::BucketTypeStatus { state, .. }) => {
             refused(format!("{}\n", state_line(name, state)))
         }
-        (Command::Update { name, .. }, ControlReply::BucketTypeUpdated) => {
-            Ok(Outcome::done(format!("{name} updated\n")))
+        (Command::Update { .. }, ControlReply::BucketTypeUpdated) => Ok(Outcome::done(format!("{name} updated\n"))),
+        (Command::Update { .. }, ControlReply::BucketTypeRefused { reasons }) => {
+            refused(format!("Error updating bucket type {name}:\n{}\n", lines(&reasons)))
         }
-        (Command::Update { name, .. }, ControlReply::BucketTypeRefused { reasons }) => {
-            refused(format!("Error updating bucket type {name}:\n{}\n", reasons.join("\n")))
-        }
-        (Command::Create { name, .. } | Command::Update { name, .. }, ControlReply::BucketTypeBadProps { problem }) => {
+        (Command::Create { .. } | Command::Update { .. }, ControlReply::BucketTypeBadProps { problem }) => {
             refused(format!("{}\n", bad_props_line(command, name, problem)))
         }
-        (Command::Status { name }, ControlReply::BucketTypeStatus { state, props }) => {
+        (Command::Status { .. }, ControlReply::BucketTypeStatus { state, props }) => {
             let mut text = format!("{}\n", state_line(name, state));
             if state == BucketTypeState::Undefined {
                 return refused(text);
             }
             text.push('\n');
             for (name, value) in props {
-                let _ = writeln!(text, "{name}: {value}");
+                let _ = writeln!(text, "{}: {}", line(name), line(value));
             }
             Ok(Outcome::done(text))
         }
-        (Command::List, ControlReply::BucketTypeList { types }) => {
-            let mut text = "default (active)\n".to_owned();
+        (Command::List { json }, ControlReply::BucketTypeList { mut types }) => {
+            types.insert(0, BucketTypeEntry { name: "default".to_owned(), active: true });
+            if *json {
+                return Ok(Outcome::json(&serde_json::json!({ "types": types })));
+            }
+            let mut text = String::new();
             for entry in types {
                 let state = if entry.active { "active" } else { "not active" };
-                let _ = writeln!(text, "{} ({state})", entry.name);
+                let _ = writeln!(text, "{} ({state})", line(entry.name));
             }
             Ok(Outcome::done(text))
         }
@@ -157,7 +182,6 @@ fn bad_props_line(command: &BucketTypeCommand, name: &str, problem: PropsProblem
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::BucketTypeEntry;
 
     fn create() -> BucketTypeCommand {
         BucketTypeCommand::Create { name: "T".to_owned(), props_json: None }
@@ -172,7 +196,7 @@ mod tests {
     }
 
     fn status() -> BucketTypeCommand {
-        BucketTypeCommand::Status { name: "T".to_owned() }
+        BucketTypeCommand::Status { name: "T".to_owned(), json: false }
     }
 
     #[track_caller]
@@ -212,7 +236,7 @@ mod tests {
         );
         let entry = |name: &str, active| BucketTypeEntry { name: name.to_owned(), active };
         check(
-            BucketTypeCommand::List,
+            BucketTypeCommand::List { json: false },
             ControlReply::BucketTypeList { types: vec![entry("a", true), entry("b", false)] },
             "default (active)\na (active)\nb (not active)\n",
             false,
@@ -241,7 +265,7 @@ mod tests {
     fn other_replies_are_errors() {
         let failed = ControlReply::Failed { reason: "the store is read-only".to_owned() };
         assert_eq!(print(&create(), failed).unwrap_err().to_string(), "the store is read-only");
-        let error = print(&BucketTypeCommand::List, ControlReply::BucketTypeUpdated).unwrap_err();
+        let error = print(&BucketTypeCommand::List { json: false }, ControlReply::BucketTypeUpdated).unwrap_err();
         assert!(matches!(error, CliError::UnexpectedReply));
     }
 }

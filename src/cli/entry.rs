@@ -13,7 +13,7 @@ use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
 /// The server that a command talks to.
-#[derive(Debug, Clone, Default, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(super) struct ServerArgs {
     /// Server to talk to [default: the first address of pbc_listen]
     #[arg(long, value_name = "HOST:PORT")]

@@ -1,8 +1,10 @@
 //! The errors of commands.
 
+use super::advice::explained;
 use super::outcome::FAILED;
 use crate::client::ClientError;
 use crate::control::{ControlError, ControlReply};
+use crate::domain::printable;
 use crate::json::error::OperationError;
 use crate::tls::TlsError;
 
@@ -13,8 +15,8 @@ pub enum CliError {
     #[error(transparent)]
     Control(#[from] ControlError),
     /// The server did not answer on the client port, or refused the request.
-    #[error(transparent)]
-    Client(#[from] ClientError),
+    #[error("{}", explained(.0))]
+    Client(ClientError),
     /// A file for TLS is missing or invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -55,11 +57,23 @@ pub enum CliError {
     NotFound,
 }
 
+// A derived conversion would make the error its own source, and its text would be printed twice.
+impl From<ClientError> for CliError {
+    fn from(error: ClientError) -> Self {
+        Self::Client(error)
+    }
+}
+
 impl CliError {
+    /// A failure in one line, whatever names its reason has.
+    pub(super) fn failed(reason: String) -> Self {
+        Self::Failed { reason: printable::line(reason) }
+    }
+
     /// The error for an unexpected reply of the control socket.
     pub(super) fn of_reply(reply: ControlReply) -> Self {
         match reply {
-            ControlReply::Failed { reason } => Self::Failed { reason },
+            ControlReply::Failed { reason } => Self::failed(reason),
             _ => Self::UnexpectedReply,
         }
     }

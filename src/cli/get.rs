@@ -1,12 +1,16 @@
-//! `ombak get`: prints an object with all its siblings as JSON.
+//! `ombak get`: prints an object with all its siblings as JSON, or one value as it is.
+
+use std::io::IsTerminal;
+use std::num::NonZeroUsize;
 
 use clap::Args;
 use serde_json::{Map, Value as Json, json};
 
 use super::target::{Target, parse_quorum};
-use super::{CliError, Outcome};
+use super::{CliError, Outcome, output};
 use crate::client::{RpbContent, RpbGetReq, RpbPair};
 use crate::config::Config;
+use crate::domain::printable;
 use crate::json::value::{base64, bytes};
 
 #[derive(Debug, Args)]
@@ -16,13 +20,20 @@ Bytes that are no UTF-8 are printed as {\"base64\": \"...\"}.
 
 Examples:
   ombak get users alice
-  ombak get plain/users alice --head")]
+  ombak get plain/users alice --head
+  ombak get photos alice --raw > alice.jpg")]
 pub struct GetArgs {
     #[command(flatten)]
     target: Target,
     /// Leave out the values
     #[arg(long)]
     head: bool,
+    /// Print only the value, byte for byte; a terminal gets escapes for control characters
+    #[arg(long, conflicts_with = "head")]
+    raw: bool,
+    /// Which value --raw prints if there are several, counted from 1
+    #[arg(long, value_name = "N", requires = "raw")]
+    sibling: Option<NonZeroUsize>,
     /// Replicas that must answer: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     r: Option<u32>,
@@ -43,8 +54,26 @@ pub(super) async fn run(args: &GetArgs, config: &Config) -> Result<Outcome, CliE
     if reply.content.is_empty() {
         return Err(CliError::NotFound);
     }
+    if args.raw {
+        return print_raw(&reply.content, args.sibling);
+    }
     let siblings = if args.head { Values::LeftOut } else { Values::Shown };
     Ok(Outcome::json(&object(&reply.content, reply.vclock.as_deref(), siblings)))
+}
+
+fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Outcome, CliError> {
+    let count = siblings.len();
+    let index = chosen.map(|number| number.get() - 1).or((count == 1).then_some(0));
+    let content = index.and_then(|index| siblings.get(index)).ok_or_else(|| {
+        CliError::failed(format!("choose one of the object's siblings with --sibling N, from 1 to {count}"))
+    })?;
+    if content.deleted() {
+        return Err(CliError::NotFound);
+    }
+    if std::io::stdout().is_terminal() {
+        return Ok(Outcome::done(printable::lines(&content.value)));
+    }
+    output::write(&content.value).map(|_| Outcome::default())
 }
 
 /// Whether siblings are printed with their values. A reply with only the metadata has empty values.

@@ -1,5 +1,6 @@
 //! `ombak map`: reads and changes Atomix maps, and copies them to another server.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,15 +8,22 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
+use tokio::time::{Instant, timeout_at};
 
+use super::call::call;
 use super::entry::password;
+use super::output::{ListPrinter, warn};
 use super::target::read_value;
 use super::{CliError, Outcome};
 use crate::control::{
-    self, ControlReply, ControlRequest, MapChange, MapPlace, MapValue, StandbyLogin, StandbyPhase, StandbyProgress,
-    StandbyRequest, WireBytes,
+    self, Call, ControlReply, ControlRequest, MapChange, MapKeyPage, MapPlace, MapValue, StandbyLogin, StandbyPhase,
+    StandbyProgress, StandbyRequest, WireBytes,
 };
+use crate::domain::printable;
 use crate::json::value::bytes;
+
+/// How long `backup --once` tries to reach a standby after a failure.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -34,6 +42,23 @@ pub enum MapCommand {
     Put(PutArgs),
     /// Remove a key and print its last value
     Remove(RemoveArgs),
+    /// Print the name, the protocol and the number of keys of each map; this reads all maps
+    List {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Print the keys of a map, in no order; this reads all maps
+    Keys {
+        /// Map, as NAME or NAMESPACE/NAME
+        map: String,
+        /// Protocol of the map, as NAME or NAMESPACE/NAME
+        #[arg(long, default_value = "default")]
+        protocol: String,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Copy all maps to another server, and keep the copy up to date
     Backup(BackupArgs),
 }
@@ -86,7 +111,7 @@ pub struct BackupArgs {
     /// gRPC address of the standby: HOST:PORT, or a URL with http or https
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
-    /// Exit when the standby has everything
+    /// Exit when the standby has everything; fail if it stays out of reach for 3 seconds
     #[arg(long)]
     once: bool,
     /// Compare all keys, even if the standby is known
@@ -131,8 +156,52 @@ pub(super) async fn run(command: &MapCommand, data_dir: &Path) -> Result<Outcome
             let change = MapChange::Remove { version: *version };
             value(control::request(data_dir, &ControlRequest::MapChange { place: place(key), change }).await?)
         }
+        MapCommand::List { json } => list(*json, data_dir).await,
+        MapCommand::Keys { map, protocol, json } => {
+            let (map, protocol, mut printer) = (name(map), name(protocol), ListPrinter::new("keys", *json));
+            let print = |page: Vec<MapPlace>| {
+                let found = page.iter().filter(|place| place.map == map && place.protocol == protocol);
+                found.for_each(|place| printer.push_name(place.key.as_bytes()));
+                printer.flush()
+            };
+            scan(data_dir, print).await?;
+            printer.finish(None).map(|()| Outcome::default())
+        }
         MapCommand::Backup(args) => backup(args, data_dir).await,
     }
+}
+
+/// Hands the keys of all maps to `take`, page by page, as long as it returns true.
+async fn scan(data_dir: &Path, mut take: impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>) -> Result<(), CliError> {
+    let mut at = None;
+    loop {
+        let MapKeyPage { keys, next } = call(data_dir, &Call::MapKeys { at }).await?;
+        if !take(keys)? || next.is_none() {
+            return Ok(());
+        }
+        at = next;
+    }
+}
+
+async fn list(is_json: bool, data_dir: &Path) -> Result<Outcome, CliError> {
+    let mut counts = BTreeMap::<_, u64>::new();
+    let count = |page: Vec<MapPlace>| {
+        page.into_iter().for_each(|place| *counts.entry([place.map, place.protocol]).or_default() += 1);
+        Ok(true)
+    };
+    scan(data_dir, count).await?;
+    let mut printer = ListPrinter::new("maps", is_json);
+    for (names, keys) in counts {
+        let [map, protocol] = names.map(joined);
+        let json = || json!({ "map": map, "protocol": protocol, "keys": keys });
+        printer.push(&[map.as_bytes(), protocol.as_bytes(), keys.to_string().as_bytes()], json);
+    }
+    printer.finish(None).map(|()| Outcome::default())
+}
+
+/// The text that [`name`] splits into these parts.
+fn joined((namespace, name): (String, String)) -> String {
+    if namespace.is_empty() && !name.contains('/') { name } else { format!("{namespace}/{name}") }
 }
 
 fn place(KeyArgs { map, key, protocol }: &KeyArgs) -> MapPlace {
@@ -184,14 +253,35 @@ async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError>
     let mut replies = control::request_stream(data_dir, &ControlRequest::MapBackup { standby }).await?;
     let bar = ProgressBar::new(0).with_style(style());
     bar.enable_steady_tick(Duration::from_millis(200));
+    // Since when the standby is lost, and the last reason.
+    let mut lost: Option<(Instant, String)> = None;
     loop {
-        let progress = match replies.next().await? {
+        let reply = match &lost {
+            Some((since, problem)) if args.once => {
+                timeout_at(*since + RECONNECT_TIMEOUT, replies.next()).await.map_err(|_| {
+                    let to = &args.to;
+                    CliError::failed(format!("cannot copy to {to}: {problem} (--to takes the standby's gRPC address)"))
+                })?
+            }
+            _ => replies.next().await,
+        };
+        let mut progress = match reply? {
             ControlReply::MapBackup { progress } => progress,
             other => {
                 bar.finish_and_clear();
                 return Err(CliError::of_reply(other));
             }
         };
+        progress.problem = progress.problem.map(printable::line);
+        match (&lost, &progress.problem) {
+            // Only a terminal shows the bar.
+            _ if !bar.is_hidden() => {}
+            (None, Some(problem)) => warn(format_args!("{} is lost ({problem}); trying again", args.to)),
+            (Some(_), None) => warn(format_args!("{} is reached", args.to)),
+            _ => {}
+        }
+        let since = lost.map_or_else(Instant::now, |(since, _)| since);
+        lost = progress.problem.clone().map(|problem| (since, problem));
         show(&bar, args, &progress);
         if args.once && progress.phase == StandbyPhase::Following && progress.behind == 0 {
             bar.finish_and_clear();

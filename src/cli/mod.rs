@@ -3,35 +3,49 @@
 //! Knows: the client, the control messages, data types with their JSON, and the configuration.
 //! Must not know: the engine, stores.
 
+mod advice;
 mod bench;
 mod bucket_type;
+mod call;
 mod cassandra;
+mod completions;
 mod config_show;
 mod del;
 mod entry;
 mod error;
 mod fetch;
 mod get;
+mod help;
 mod inspect;
+mod list;
 mod map;
+mod node;
 mod outcome;
+mod output;
+mod props;
 mod put;
+mod riak_names;
 mod security;
 mod status;
 mod target;
+mod tools;
 mod update;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::config::{Effective, Flags, Sources};
 
 pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, print_check, print_slots};
+pub use self::completions::completions;
 pub use self::config_show::ConfigCommand;
 pub use self::error::CliError;
 pub use self::outcome::Outcome;
+pub use self::output::{escaped, print, warn};
+pub use self::riak_names::translate_arguments;
+pub use self::tools::ToolCommand;
 pub use crate::json::error::OperationError;
 
 /// A server that Riak clients connect to unchanged, and the commands to look after it
@@ -100,7 +114,7 @@ pub enum AskCommand {
     Fetch(fetch::FetchArgs),
     /// Change a counter, set, gset, hll or map
     Update(update::UpdateArgs),
-    /// Read and change maps, and keep a copy of them on another server
+    /// Read and change Atomix maps, and keep a copy of them on another server
     #[command(subcommand)]
     Map(map::MapCommand),
     /// Read a part of a data type: a member, a field, a count, a range; or an object's causal state
@@ -147,6 +161,14 @@ impl Cli {
     }
 }
 
+/// The whole command line, with its help. `augment` adds the commands of other rooms.
+pub fn program(augment: impl FnOnce(clap::Command) -> clap::Command) -> clap::Command {
+    let program = Cli::command();
+    // Each enum of commands would replace this by its own comment.
+    let about = program.get_about().cloned().unwrap_or_default();
+    help::grouped(augment(ToolCommand::augment_subcommands(program)).subcommand(completions::command()).about(about))
+}
+
 /// Runs a command that ends with something to print.
 pub async fn run(command: &AskCommand, effective: &Effective) -> Result<Outcome, CliError> {
     let config = &effective.config;
@@ -168,7 +190,6 @@ pub async fn run(command: &AskCommand, effective: &Effective) -> Result<Outcome,
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
     use serde_json::json;
 
     use super::*;
@@ -206,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_arguments_are_consistent() {
-        Cli::command().debug_assert();
+        program(|program| program).debug_assert();
     }
 
     #[test]

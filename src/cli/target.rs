@@ -3,6 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,9 @@ use clap::Args;
 use super::CliError;
 use super::entry::ServerArgs;
 use crate::client::Client;
-use crate::config::Config;
+use crate::config::{Config, parse_duration};
+use crate::domain::key::BucketName;
+use crate::text_file;
 
 /// The server and the object of a data command.
 #[derive(Debug, Args)]
@@ -23,12 +26,19 @@ pub(super) struct Target {
     server: ServerArgs,
 }
 
-/// The object of a command. Names may be any bytes.
+/// The bucket of a command.
 #[derive(Debug, Args)]
-pub(super) struct ObjectArgs {
+pub struct BucketArgs {
     /// Bucket type and bucket, or a bucket of the type `default`
     #[arg(value_name = "TYPE/BUCKET")]
     bucket: OsString,
+}
+
+/// The object of a command. Names may be any bytes.
+#[derive(Debug, Args)]
+pub(super) struct ObjectArgs {
+    #[command(flatten)]
+    bucket: BucketArgs,
     /// Key of the object
     key: OsString,
 }
@@ -40,25 +50,33 @@ pub(super) struct ObjectName {
     pub(super) key: Bytes,
 }
 
-impl ObjectArgs {
+impl BucketArgs {
     /// Parses the name. The first slash separates the type from the bucket.
-    pub(super) fn object(&self) -> Result<ObjectName, CliError> {
+    pub(super) fn name(&self) -> Result<BucketName, CliError> {
         let text = self.bucket.as_bytes();
         let (bucket_type, bucket) = match text.iter().position(|byte| *byte == b'/') {
             Some(slash) => (&text[..slash], &text[slash + 1..]),
             None => (b"default".as_slice(), text),
         };
-        for (argument, part) in [("TYPE/BUCKET", bucket_type), ("TYPE/BUCKET", bucket), ("KEY", self.key.as_bytes())] {
-            if part.is_empty() {
-                return Err(CliError::Argument { argument, reason: "has an empty part".to_owned() });
-            }
-        }
-        Ok(ObjectName {
-            bucket_type: Bytes::copy_from_slice(bucket_type),
-            bucket: Bytes::copy_from_slice(bucket),
-            key: Bytes::copy_from_slice(self.key.as_bytes()),
+        Ok(BucketName {
+            bucket_type: name_part("TYPE/BUCKET", bucket_type)?,
+            bucket: name_part("TYPE/BUCKET", bucket)?,
         })
     }
+}
+
+impl ObjectArgs {
+    pub(super) fn object(&self) -> Result<ObjectName, CliError> {
+        let BucketName { bucket_type, bucket } = self.bucket.name()?;
+        Ok(ObjectName { bucket_type, bucket, key: name_part("KEY", self.key.as_bytes())? })
+    }
+}
+
+fn name_part(argument: &'static str, part: &[u8]) -> Result<Bytes, CliError> {
+    if part.is_empty() {
+        return Err(CliError::Argument { argument, reason: "has an empty part".to_owned() });
+    }
+    Ok(Bytes::copy_from_slice(part))
 }
 
 impl Target {
@@ -82,6 +100,12 @@ pub(super) fn parse_quorum(text: &str) -> Result<u32, String> {
     }
 }
 
+/// Parses a timeout. A number without a unit means seconds.
+pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text, "s")?;
+    if timeout.as_millis() == 0 { Err("must be at least 1ms".to_owned()) } else { Ok(timeout) }
+}
+
 /// Parses a context as the commands print it.
 pub(super) fn parse_context(text: &str) -> Result<Bytes, String> {
     STANDARD.decode(text).map(Bytes::from).map_err(|error| format!("is not base64: {error}"))
@@ -97,12 +121,18 @@ pub(super) fn read_value(argument: &OsStr) -> Result<Vec<u8>, CliError> {
     Ok(value)
 }
 
+/// Does the same for text, which may come from a file as an editor has saved it. `argument` is its name in the help.
+pub(super) fn read_text(argument: &'static str, given: &OsStr) -> Result<String, CliError> {
+    text_file::read_from(&read_value(given)?[..])
+        .map_err(|error| CliError::Argument { argument, reason: error.to_string() })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn object(bucket: &str, key: &str) -> Result<(Bytes, Bytes, Bytes), String> {
-        let object = ObjectArgs { bucket: bucket.into(), key: key.into() };
+        let object = ObjectArgs { bucket: BucketArgs { bucket: bucket.into() }, key: key.into() };
         match object.object() {
             Ok(name) => Ok((name.bucket_type, name.bucket, name.key)),
             Err(error) => Err(error.to_string()),

@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::fetch::print;
-use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
+use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
 use crate::client::{Client, DtFetchReq, DtUpdateReq};
 use crate::config::Config;
@@ -63,9 +63,7 @@ fn data_type_names() -> impl TypedValueParser<Value = DataType> {
 
 pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
-    let text = read_value(&args.operation)?;
-    let text = std::str::from_utf8(&text)
-        .map_err(|error| CliError::Argument { argument: "OPERATION", reason: format!("is not UTF-8: {error}") })?;
+    let text = &read_text("OPERATION", &args.operation)?;
     // If the data type is given, a malformed operation is refused before the connection is opened.
     let ((operation, context), mut client) = match args.datatype {
         Some(given) => (Parser::CLIENT.parse(given, text)?, args.target.connect(config).await?),

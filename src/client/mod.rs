@@ -4,6 +4,7 @@
 //! Must not know: anything behind the protocol.
 
 mod datatype;
+mod listing;
 mod operation;
 mod pipeline;
 mod stream;
@@ -31,6 +32,7 @@ pub use crate::message::generated::{
     DtFetchReq, DtUpdateReq, RpbContent, RpbDelReq, RpbGetReq, RpbGetResp, RpbLink, RpbPair, RpbPutReq, RpbPutResp,
 };
 pub(crate) use datatype::{DataTypeReply, data_type_update};
+pub(crate) use listing::{IndexQuery, Listing};
 pub use operation::{
     Datatype, Fetched, Field, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Updated, Value,
     update_request,
@@ -201,6 +203,13 @@ impl Client {
     pub async fn call(&mut self, request: &Request) -> Result<Reply, ClientError> {
         self.send(request).await?;
         self.receive().await
+    }
+
+    pub(crate) async fn ping(&mut self) -> Result<(), ClientError> {
+        match self.call(&Request::Ping).await? {
+            Reply::Ping => Ok(()),
+            reply => Err(unexpected(reply)),
+        }
     }
 
     /// Reads an object. If it does not exist, the reply has neither content nor vclock.

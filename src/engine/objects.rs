@@ -432,7 +432,13 @@ impl Engine {
             tally::note(Event::LargeObject, 1);
             let key = String::from_utf8_lossy(&name.key);
             let bucket = String::from_utf8_lossy(&name.bucket.bucket);
-            tracing::warn!(%bucket, %key, siblings, size_bytes, "an object grows beyond what reads well");
+            tracing::warn!(
+                bucket = &*bucket,
+                key = &*key,
+                siblings,
+                size_bytes,
+                "an object grows beyond what reads well"
+            );
         }
     }
 

@@ -36,8 +36,8 @@ use crate::engine::{Engine, EngineOptions};
 use crate::store::maps::MapStore;
 
 pub use self::cassandra::{check_cluster, create_schema, retire_slot, schema_script, slots};
-pub use self::preflight::check_config;
 pub use self::error::{ServerError, StartError};
+pub use self::preflight::check_config;
 pub use crate::store::cassandra::schema::Release;
 pub use crate::store::embedded::Idleness;
 

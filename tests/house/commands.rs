@@ -1,7 +1,8 @@
 //! Generates `commands.md` from the definitions of the commands, and checks that the page is up to date.
 
-use clap::{Arg, ArgAction, Command, CommandFactory, Subcommand};
-use ombak::cli::Cli;
+use std::collections::BTreeSet;
+
+use clap::{Arg, ArgAction, Command, Subcommand};
 use ombak::maintenance::MaintenanceCommand;
 
 use super::source::read;
@@ -10,7 +11,7 @@ const PAGE: &str = "docs/commands.md";
 const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --test house commands";
 
 fn program() -> Command {
-    let mut program = MaintenanceCommand::augment_subcommands(Cli::command()).disable_help_subcommand(true);
+    let mut program = ombak::cli::program(MaintenanceCommand::augment_subcommands).disable_help_subcommand(true);
     program.build();
     program
 }
@@ -110,7 +111,7 @@ fn the_reference_is_up_to_date() {
 fn the_reference_has_all_commands_of_the_program() {
     let help = std::process::Command::new(env!("CARGO_BIN_EXE_ombak")).arg("-h").output().unwrap().stdout;
     let help = String::from_utf8(help).unwrap();
-    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-    let names = lines.filter_map(|line| line.split(' ').nth(2)).filter(|name| !["", "help"].contains(name));
-    assert_eq!(names.collect::<Vec<_>>(), program().get_subcommands().map(Command::get_name).collect::<Vec<_>>());
+    let lines = help.lines().take_while(|line| *line != "Options:");
+    let names: BTreeSet<_> = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    assert_eq!(names, program().get_subcommands().map(Command::get_name).collect());
 }

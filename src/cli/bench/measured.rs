@@ -11,6 +11,7 @@ use super::series::{Series, SeriesFile};
 use super::window::Window;
 use crate::cli::CliError;
 use crate::client::Received;
+use crate::domain::printable;
 
 /// The largest latency that is recorded. Latencies have three significant digits.
 const LATENCY_US_MAX: u64 = 60_000_000;
@@ -156,7 +157,7 @@ impl Measured {
             self.latencies_us.max() as f64 / 1000.0,
         );
         if let Some(reason) = &self.first_refusal {
-            text.push_str(&format!("{} refused, the first with: {reason}\n", self.refused));
+            text.push_str(&format!("{} refused, the first with: {}\n", self.refused, printable::line(reason)));
         }
         text
     }

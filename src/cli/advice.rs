@@ -1,0 +1,31 @@
+//! Adds to Riak's error texts what the user of a command can do.
+
+use crate::client::ClientError;
+use crate::domain::printable;
+
+/// Parts of error texts, each with its advice.
+const ADVICE: [(&[&str], &str); 8] = [
+    (
+        &["no_type", "No bucket-type named", "Error no bucket type"],
+        "the bucket type is unknown or not active: see `ombak bucket-type list`. Write a bucket with a slash in its name as default/BUCKET",
+    ),
+    (&["{unknown_field_type,"], "the name of an index ends in _bin or _int, as in --index age_int=30"),
+    (&["{field_parsing_failed,"], "an index whose name ends in _int takes integers; _bin takes any text"),
+    (
+        &["Security is enabled, please"],
+        "log in with --user NAME and --password-file FILE; --tls-ca FILE names the authority of the server's certificate",
+    ),
+    (&["Security not enabled"], "leave out --starttls and --user"),
+    (&["Authentication failed"], "check --user and --password-file, and see `ombak security print-sources`"),
+    (&["Permission denied: User"], "see `ombak security grant --help`"),
+    (&["match_found"], "the object exists, and --if-none-match was given"),
+];
+
+/// The error in one line. A server's text may have what other clients have stored.
+pub(super) fn explained(error: &ClientError) -> String {
+    let text = printable::line(error.to_string());
+    match ADVICE.iter().find(|(parts, _)| parts.iter().any(|part| text.contains(part))) {
+        Some((_, advice)) => format!("{text} ({advice})"),
+        None => text,
+    }
+}

@@ -1,0 +1,132 @@
+//! The commands of start scripts and health checks: `ping`, `test`, `ringready`, `wait-for-service` and `stop`. If they
+//! succeed, they print the same as those of Riak.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use clap::Args;
+use tokio::time::{sleep, timeout};
+
+use super::call::{call, result};
+use super::entry::ServerArgs;
+use super::outcome::FAILED;
+use super::output::warn;
+use super::target::parse_timeout;
+use super::{CliError, Outcome};
+use crate::client::ClientError;
+use crate::config::Config;
+use crate::control::{self, Call, ControlError, NodeState};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+const WHICH_SERVER: &str = "\
+Asks the server of the data directory, which needs no login. With --host or an option for security, it sends a ping to the
+port for clients instead.";
+
+#[derive(Debug, Args)]
+pub struct TimeoutArgs {
+    /// Fail after this time without an answer
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_timeout)]
+    timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = WHICH_SERVER)]
+pub struct PingArgs {
+    #[command(flatten)]
+    limit: TimeoutArgs,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = WHICH_SERVER)]
+pub struct WaitArgs {
+    /// Service of Riak; both are up when the server is ready
+    #[arg(default_value = "riak_kv", value_parser = ["riak_kv", "riak_pipe"])]
+    service: String,
+    /// Name of the node, as Riak takes it; it has no effect
+    node: Option<String>,
+    /// Fail after this time [default: wait for ever]
+    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+impl TimeoutArgs {
+    async fn bound<T>(&self, work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+        let late = |_| CliError::failed(format!("the server has not answered in {:?}", self.timeout));
+        timeout(self.timeout, work).await.map_err(late)?
+    }
+}
+
+/// Reaches the server. Returns why it is not ready, if it says so.
+async fn probe(server: &ServerArgs, config: &Config) -> Result<Option<String>, CliError> {
+    if *server == ServerArgs::default() {
+        return Ok(call::<NodeState>(&config.data_dir, &Call::Node).await?.problem);
+    }
+    server.server(config)?.connect().await?.ping().await?;
+    Ok(None)
+}
+
+pub(super) async fn ping(args: &PingArgs, config: &Config) -> Result<Outcome, CliError> {
+    args.limit.bound(probe(&args.server, config)).await?;
+    Ok(Outcome::done("pong\n"))
+}
+
+pub(super) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
+    let NodeState { node, .. } = limit.bound(call(&config.data_dir, &Call::Test)).await?;
+    Ok(Outcome::done(format!("Successfully completed 1 read/write cycle to {node}\n")))
+}
+
+pub(super) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
+    let NodeState { node, problem } = limit.bound(call(&config.data_dir, &Call::Node)).await?;
+    Ok(match problem {
+        None => Outcome::done(format!("TRUE All nodes agree on the ring [{node}]\n")),
+        Some(problem) => {
+            Outcome { exit_code: FAILED, ..Outcome::done(format!("FALSE {node} is not ready: {problem}\n")) }
+        }
+    })
+}
+
+pub(super) async fn wait_for_service(args: &WaitArgs, config: &Config) -> Result<Outcome, CliError> {
+    let service = &args.service;
+    let waiting = async {
+        let mut told = String::new();
+        loop {
+            let problem = match probe(&args.server, config).await {
+                Ok(None) => return Ok(Outcome::done(format!("{service} is up\n"))),
+                Ok(Some(problem)) => problem,
+                Err(error) if is_transient(&error) => error.to_string(),
+                Err(error) => return Err(error),
+            };
+            if problem != told {
+                warn(format_args!("waiting for {service}: {problem}"));
+                told = problem;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    let Some(limit) = args.timeout else { return waiting.await };
+    let late = |_| CliError::failed(format!("{service} is not up after {limit:?}"));
+    timeout(limit, waiting).await.map_err(late)?
+}
+
+/// Whether the start of a server can end an error.
+fn is_transient(error: &CliError) -> bool {
+    use ClientError::{Closed, Connect, Connection, ConnectionRefused};
+    match error {
+        CliError::Control(ControlError::Io { cause, .. }) | CliError::Client(Connect { cause, .. }) => {
+            !matches!(cause.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::NotADirectory)
+        }
+        CliError::Control(ControlError::NoServer { .. })
+        | CliError::Client(ConnectionRefused { .. } | Connection { .. } | Closed { .. }) => true,
+        _ => false,
+    }
+}
+
+pub(super) async fn stop(config: &Config) -> Result<Outcome, CliError> {
+    result(control::request_stop(&config.data_dir).await?)?;
+    Ok(Outcome::done("ok\n"))
+}

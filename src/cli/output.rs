@@ -1,0 +1,86 @@
+//! Writes to standard output and standard error.
+
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Write};
+
+use serde_json::Value as Json;
+
+use super::CliError;
+use crate::domain::printable;
+use crate::json::value::bytes;
+
+/// The text in one line, with escapes for control characters and for bytes that are no UTF-8. JSON keeps its meaning.
+pub fn escaped(text: &[u8]) -> String {
+    printable::line(text)
+}
+
+/// Prints lines, with escapes for control characters.
+///
+/// # Errors
+/// When the output cannot be written. It is no error if its reader has closed it.
+pub fn print(text: &str) -> Result<(), CliError> {
+    write(printable::lines(text).as_bytes()).map(drop)
+}
+
+/// Prints a warning or an error, with escapes for control characters. If nobody reads it, it is dropped.
+pub fn warn(message: impl Display) {
+    let _ = writeln!(io::stderr(), "ombak: {}", printable::lines(message.to_string()));
+}
+
+/// Writes bytes as they are. Returns whether the output still has a reader.
+pub(super) fn write(bytes: &[u8]) -> Result<bool, CliError> {
+    let mut stdout = io::stdout().lock();
+    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(CliError::failed(format!("cannot write the output: {error}"))),
+    }
+}
+
+/// Prints a list of any length page by page: a line for each item, or one JSON object.
+pub(super) struct ListPrinter {
+    is_json: bool,
+    is_empty: bool,
+    page: String,
+}
+
+impl ListPrinter {
+    /// In JSON, the list is the member `name`.
+    pub(super) fn new(name: &str, is_json: bool) -> Self {
+        Self { is_json, is_empty: true, page: if is_json { format!("{{\"{name}\": [") } else { String::new() } }
+    }
+
+    pub(super) fn push_name(&mut self, name: &[u8]) {
+        self.push(&[name], || bytes(name));
+    }
+
+    /// Adds an item. In a line, tabs separate its columns.
+    pub(super) fn push(&mut self, columns: &[&[u8]], json: impl FnOnce() -> Json) {
+        if self.is_json {
+            self.page += if self.is_empty { "\n  " } else { ",\n  " };
+            self.page += &printable::line(json().to_string());
+        } else {
+            self.page += &columns.iter().map(printable::line).collect::<Vec<_>>().join("\t");
+            self.page.push('\n');
+        }
+        self.is_empty = false;
+    }
+
+    /// Prints the items so far. Returns whether the output still has a reader.
+    pub(super) fn flush(&mut self) -> Result<bool, CliError> {
+        write(std::mem::take(&mut self.page).as_bytes())
+    }
+
+    /// Ends the list. Without this, JSON stays incomplete, so that nobody takes a part for the whole.
+    pub(super) fn finish(mut self, continuation: Option<&[u8]>) -> Result<(), CliError> {
+        if self.is_json {
+            let more = continuation.map(|next| format!(", \"continuation\": {}", bytes(next)));
+            self.page += &format!("\n]{}}}\n", printable::line(more.unwrap_or_default()));
+        }
+        self.flush()?;
+        if let Some(next) = continuation.filter(|_| !self.is_json) {
+            warn(format_args!("more may follow: --continuation {}", printable::line(next)));
+        }
+        Ok(())
+    }
+}
