@@ -1,6 +1,7 @@
 //! Tests of a running server, through its sockets, commands and signals.
 
 mod backup;
+mod commands;
 mod crash;
 mod doors;
 mod files;

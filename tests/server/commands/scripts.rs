@@ -1,0 +1,90 @@
+//! What start scripts, health checks and shells call.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use super::{fails, printed, run};
+use crate::support::{Server, ombak, text};
+
+#[test]
+fn a_script_for_riak_waits_for_the_server_sets_it_up_and_stops_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    for name in ["riak", "riak-admin"] {
+        std::os::unix::fs::symlink(ombak().get_program(), dir.path().join(name)).unwrap();
+    }
+    let script = r#"
+        riak-admin wait_for_service riak_kv riak@127.0.0.1
+        riak ping
+        riak admin bucket-type create maps '{"props":{"datatype":"map"}}'
+        riak --data-dir "$OMBAK_DATA_DIR" admin bucket-type activate maps
+        riak-admin security enable
+        riak-admin test
+        riak admin ringready
+        riak-admin cluster join a@b 2>&1 || echo $?
+        riak stop
+        riak ping || echo $?"#;
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-ec", script]).env_clear().env("PATH", dir.path()).env("OMBAK_DATA_DIR", &data).current_dir("/");
+    let mut shell = shell.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let waiting = BufReader::new(shell.stderr.as_mut().unwrap()).lines().next().unwrap().unwrap();
+    assert!(waiting.contains("waiting for riak_kv"), "{waiting}");
+
+    let mut server = Server::start_on(&data, &[("OMBAK_SHUTDOWN_DELAY_MS", "300")]);
+    let output = shell.wait_with_output().unwrap();
+    let expected = "riak_kv is up\npong\nmaps created\nmaps has been activated\nEnabled\n\
+        Successfully completed 1 read/write cycle to 'riak@127.0.0.1'\n\
+        TRUE All nodes agree on the ring ['riak@127.0.0.1']\n\
+        ombak: cluster: Ombak has no ring of nodes; see `ombak status`, and `ombak cassandra --help` for several servers\n\
+        2\nok\n1\n";
+    assert_eq!(text(&output.stdout), expected, "{output:?}");
+    assert!(server.wait().success());
+}
+
+#[test]
+fn probes_fail_when_the_server_does() {
+    let mut server = Server::start_with(&[("OMBAK_SHUTDOWN_DELAY_MS", "60000")]);
+    let host = format!("--host {}", server.address);
+    assert_eq!(printed(&server, &format!("ping {host} --data-dir /none")), "pong\n");
+    assert_eq!(printed(&server, &format!("wait-for-service {host} --data-dir /none")), "riak_kv is up\n");
+    assert_eq!(run(&server, "wait-for-service yokozuna", b"").status.code(), Some(2));
+    printed(&server, "test");
+    printed(&server, "test");
+    assert_eq!(printed(&server, "buckets"), "");
+    printed(&server, r#"props set __ombak_test__ {"props":{"precommit":[{"name":"refuse"}]}}"#);
+    fails(&server, "test", "hook");
+    printed(&server, "security enable");
+    fails(&server, &format!("wait-for-service {host}"), "--user");
+
+    server.signal("STOP");
+    fails(&server, "ping --timeout 100ms", "has not answered");
+    server.signal("CONT");
+    server.signal("TERM");
+    while run(&server, "ringready", b"").status.success() {}
+    fails(&server, "ringready", "FALSE 'riak@127.0.0.1' is not ready");
+    fails(&server, "wait-for-service --timeout 200ms", "riak_kv is not up");
+    server.kill();
+    for command in ["ping", "test", "ringready", "stop"] {
+        fails(&server, command, "No Ombak server is running");
+    }
+}
+
+#[test]
+fn bash_completes_commands_and_options_whatever_the_configuration_is() {
+    let script = r#"source <("$0" completions bash)
+        COMP_WORDS=(ombak wait) COMP_CWORD=1; _ombak ombak wait ombak; echo "${COMPREPLY[*]}"
+        COMP_WORDS=(ombak bucket-type list --j) COMP_CWORD=3; _ombak ombak --j list; echo "${COMPREPLY[*]}""#;
+    let mut bash = Command::new("bash");
+    let output = bash.args(["-c", script]).arg(ombak().get_program()).env("OMBAK_NO_KEY", "1").output().unwrap();
+    assert_eq!(text(&output.stdout), "wait-for-service\n--json\n", "{output:?}");
+}
+
+#[test]
+fn the_help_groups_commands_by_task() {
+    let help = text(&ombak().arg("--help").output().unwrap().stdout);
+    for (heading, entry) in [("Run a server:", "ping"), ("Copy and maintain data:", "repair"), ("Options:", "--config")]
+    {
+        let is_there = |group: &str| group.starts_with(heading) && group.contains(&format!("  {entry} "));
+        assert!(help.split("\n\n").any(is_there), "{help}");
+    }
+}
