@@ -101,8 +101,6 @@ impl Buckets {
         if name == DEFAULT_TYPE {
             return Ok(());
         }
-        // Another server may have created the type a moment ago.
-        self.shared.catch_up().await?;
         let has_objects = self.is_ready_made_with_objects(&name).await?;
         self.change(|| {
             let existing = self.record(&name).ok_or(TypeError::Undefined)?;
@@ -111,6 +109,8 @@ impl Buckets {
                     self.check_replacement(&name, &existing.props, &pending, has_objects)?;
                     pending
                 }
+                // Another server may have created the type a moment ago. Then this write is overtaken, and tried again.
+                None if existing.ready_made => return Ok(Some(Change::Type(name.clone(), existing))),
                 None if existing.active => return Ok(None),
                 None => existing.props,
             };

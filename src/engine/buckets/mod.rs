@@ -108,11 +108,6 @@ impl Shared {
         Ok(())
     }
 
-    /// Reads the records again before a change. Only a failure of the store is an error.
-    async fn catch_up(&self) -> Result<(), StoreError> {
-        if let Err(EngineError::Store(error)) = self.reload().await { Err(error) } else { Ok(()) }
-    }
-
     /// Writes a record. When it is durable, it takes effect for all requests at once.
     async fn write(&self, change: Change) -> Result<(), StoreError> {
         if let Change::Type(name, TypeRecord { props, active: true, .. }) = &change {
@@ -193,7 +188,9 @@ impl Buckets {
                 Err(StoreError::Overtaken) => {}
                 written => return Ok(written?),
             }
-            self.shared.catch_up().await?;
+            if let Err(EngineError::Store(error)) = self.shared.reload().await {
+                return Err(error.into());
+            }
         }
         Err(StoreError::Overtaken.into())
     }
