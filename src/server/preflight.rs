@@ -4,8 +4,9 @@
 use std::io::ErrorKind;
 
 use super::cassandra::cluster;
+use super::declared_types::DeclaredTypes;
 use super::descriptors::ConnectionLimits;
-use super::error::ServerError;
+use super::error::{ServerError, StartError};
 use super::guard::{GuardFiles, named};
 use super::options::engine_options;
 use super::sockets::Sockets;
@@ -42,9 +43,10 @@ impl Preflight {
 ///
 /// # Errors
 /// The first fault.
-pub async fn check_config(settings: &Settings) -> Result<(), ServerError> {
+pub async fn check_config(settings: &Settings) -> Result<(), StartError> {
     let config = &settings.config;
     check_default_props(config)?;
+    DeclaredTypes::read(settings)?;
     GuardFiles::check(config).await?;
     // Standbys and collectors need it even without a certificate.
     if let authorities @ Some(_) = named(&config.tls_ca_file) {
@@ -55,7 +57,7 @@ pub async fn check_config(settings: &Settings) -> Result<(), ServerError> {
     }
     match config.data_dir.read_dir() {
         Err(cause) if cause.kind() != ErrorKind::NotFound => {
-            Err(ServerError::DataDir { data_dir: config.data_dir.clone(), cause })
+            Err(ServerError::DataDir { data_dir: config.data_dir.clone(), cause }.into())
         }
         _ => Ok(()),
     }

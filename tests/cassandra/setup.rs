@@ -77,12 +77,17 @@ fn several_servers_start_for_the_first_time_at_once() {
     assert_eq!(text(&keyspace.schema(&["--apply"]).stdout), "The tables have been created\n");
     assert_eq!(text(&keyspace.schema(&["--apply"]).stdout), "The tables exist already\n");
     let servers: Vec<Server> = std::thread::scope(|scope| {
-        let starts: Vec<_> = (0..6).map(|_| scope.spawn(|| keyspace.start())).collect();
+        let start = || Server::start_with(&keyspace.env(&[("OMBAK_BUCKET_TYPES", "carts=set,plain")]));
+        let starts: Vec<_> = (0..6).map(|_| scope.spawn(start)).collect();
         starts.into_iter().map(|start| start.join().unwrap()).collect()
     });
     for server in &servers {
-        assert_eq!(server.printed(&["bucket-type", "list"]).matches("(active)").count(), 6);
+        assert_eq!(server.printed(&["bucket-type", "list"]).matches("(active)").count(), 8);
     }
+    servers[0].printed(&["bucket-type", "create", "maps", r#"{"props":{"datatype":"map","r":1}}"#]);
+    servers[1].printed(&["bucket-type", "activate", "maps"]);
+    let status = servers[1].printed(&["bucket-type", "status", "maps"]);
+    assert!(status.starts_with("maps is active\n") && status.contains("\nr: 1\n"), "{status}");
 }
 
 #[test]

@@ -122,6 +122,8 @@ fn a_bad_declaration_is_named_before_the_store_is_opened() {
         command.envs(env);
         let log = Server::try_spawn(command, &data, &dir.path().join("log")).err().unwrap();
         assert!(log.contains(name) && log.contains(cause) && !data.exists(), "{log}");
+        let checked = ombak().envs(env).args(["config", "check"]).output().unwrap();
+        assert!(!checked.status.success() && text(&checked.stderr).contains(cause), "{checked:?}");
     }
 }
 
