@@ -211,6 +211,16 @@ pub trait Store: StoreBase {
         Box::pin(std::future::ready(Ok(None)))
     }
 
+    /// Flushes all previous writes to tables, and keeps the files of the current tables until the result is dropped.
+    /// `None` if the store has no tables of its own.
+    ///
+    /// # Errors
+    /// When the store cannot flush.
+    #[doc(hidden)]
+    fn pin_tables(&self) -> StoreFuture<'_, Option<Box<dyn Send>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Decides where the store keeps the objects of a bucket type, by the number of its replicas. The engine calls this
     /// before the type is used. The decision never changes.
     ///

@@ -129,6 +129,7 @@ fn root_of(dir: &Path) -> PathBuf {
 fn start_after(task: &Task, library: &Path, seed: u64) {
     let number = task.point.number;
     let root = root_of(&task.dir);
+    keep_identity(&root);
     if !number.is_multiple_of(SECOND_FAILURE_EVERY) {
         return holds_what_is_expected(serve(&data(&root)), &root, &task.expected);
     }
@@ -143,7 +144,17 @@ fn start_after(task: &Task, library: &Path, seed: u64) {
     fs::create_dir(&second).unwrap();
     let told = disk.fail(&journal, &mut random, &second);
     println!("point {number}: a second failure at record {at}: {told}");
+    keep_identity(&second);
     holds_what_is_expected(serve(&data(&second)), &second, &task.expected);
+}
+
+/// The simulated disk is a copy. With a new identity, the server could not be caught using a time or a version twice.
+fn keep_identity(root: &Path) {
+    let file = data(root).join("IDENTITY");
+    if let Ok(text) = fs::read_to_string(&file) {
+        assert!(text.lines().count() == 2 && text.ends_with('\n'), "IDENTITY is torn: {text:?}");
+        fs::remove_file(file).unwrap();
+    }
 }
 
 /// Checks that the server opens, shows what is expected, takes writes, and ends without an error.

@@ -250,7 +250,7 @@ pub(super) fn write_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// Makes a directory and its missing parents. All of them are on disk when this returns.
-fn make_dir(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
+pub(super) fn make_dir(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
     // The loop below starts at the root. A relative path ends with an empty name, which means the current directory.
     let mut above: Vec<&Path> = dir.ancestors().skip(1).collect();
     if above.last().is_some_and(|uppermost| uppermost.as_os_str().is_empty()) {

@@ -13,17 +13,20 @@ use super::tree::view::{Range, View};
 use crate::domain::dot::{ActorId, Time};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
+use crate::store::records::map_copy;
 
 /// This replaces the name of the log if there is no log.
 pub(super) const NO_LOG: u64 = 0;
 
-/// The metadata that a start adds in a new directory.
+/// The metadata that a start adds in a new directory, or in a copy.
 #[derive(Default)]
 pub(super) struct NewMetadata {
     /// The actor of the directory.
     pub(super) actor: Option<ActorId>,
     /// The bound of its clock.
     pub(super) clock_bound: Option<Time>,
+    /// Whether the directory was found to be a copy. Its Atomix maps must know that.
+    pub(super) is_copy: bool,
 }
 
 /// The log position up to which the tables are complete. In a new directory, it is before the first write.
@@ -67,7 +70,14 @@ pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
 pub(super) fn name_log(tree: &Tree, name: u64, new: NewMetadata) -> Result<(), StoreError> {
     let actor = new.actor.map(|actor| row(row_key::own_actor(), actor.0));
     let clock_bound = new.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
-    tree.put_in_tables(actor.into_iter().chain(clock_bound).chain([row(row_key::own_log(), name)]).collect())
+    let copy = new.is_copy.then(map_copy).map(|(name, value)| {
+        let key = row_key::record(&name);
+        let value = row_value::encode_record(&key, &value);
+        (key.row, value)
+    });
+    tree.put_in_tables(
+        actor.into_iter().chain(copy).chain(clock_bound).chain([row(row_key::own_log(), name)]).collect(),
+    )
 }
 
 /// The metadata for a flush: the tables are complete up to `position`. The last flush also notes that there is no log.

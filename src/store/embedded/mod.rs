@@ -41,12 +41,14 @@ mod threads;
 // The start of a store.
 mod directory;
 mod examine;
+mod identity;
 mod migrate;
 mod open;
 mod replay;
 mod unsecured;
 
-// Work on the directory of a store that is not open.
+// Work on the directory of a store that this process has not opened.
+pub(crate) mod checkpoint;
 pub(crate) mod offline;
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use super::replay::{Replayed, merge_if_behind, replay};
 use super::store::{EmbeddedStore, GRANTED_US, Threads};
 use super::tree::Tree;
 use super::tree::tables::Tables;
-use super::{migrate, threads, unsecured};
+use super::{identity, migrate, threads, unsecured};
 use crate::domain::atomix::Partitions;
 use crate::domain::dot::Time;
 use crate::receipt::watermark::LogPosition;
@@ -34,7 +34,7 @@ const INDEXES_PART: u64 = 8;
 
 impl EmbeddedStore {
     /// Opens a data directory, or makes a new one. This replays the commit log, and then makes a new log. If the
-    /// disk is too full for that, the store opens read-only.
+    /// disk is too full for that, the store opens read-only. A copy of a directory keeps its actor until a server opens it.
     ///
     /// # Errors
     /// When the directory cannot be used, is in use, or lacks acknowledged writes.
@@ -42,12 +42,13 @@ impl EmbeddedStore {
         Self::open_for(options, None)
     }
 
-    /// Does the same, but converts no directory whose Atomix maps have another number of partitions than the given one.
-    pub(crate) fn open_for(options: EmbeddedOptions, partitions: Option<Partitions>) -> Result<Self, OpenError> {
+    /// Does the same for a server with so many partitions, if one is given. A copy then gets the new actor, and no
+    /// directory is converted whose Atomix maps have other partitions.
+    pub(crate) fn open_for(options: EmbeddedOptions, server: Option<Partitions>) -> Result<Self, OpenError> {
         let dir = options.dir.clone();
         let claim = directory::claim(&dir, &*options.log_disk)?;
         directory::refuse_half_repaired(&dir)?;
-        let is_migrated = bring_to_format(&options, claim.format, partitions)?;
+        let is_migrated = bring_to_format(&options, claim.format, server)?;
         let tables_dir = dir.join(TABLES_DIR);
         let Examined { actor: known_actor, held, recovered, .. } = examine(&options, &tables_dir, is_migrated)?;
         let damaged = |error| OpenError::Damaged { dir: dir.clone(), error };
@@ -57,14 +58,16 @@ impl EmbeddedStore {
         let first_id = tables.next_id();
         let tree = Tree::new(tables, options.recent_size_bytes_max, claim.lock);
         tree.garbage().add(metadata::garbage_bytes(&tree.view()));
-        let actor = known_actor.unwrap_or(options.new_actor);
+        let is_copy = server.is_some() && known_actor.is_some() && identity::is_copy(&dir);
+        let actor = known_actor.filter(|_| !is_copy).unwrap_or(options.new_actor);
         let replayed = replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max);
         let Replayed { last: position, left_out, disk_full } = replayed.map_err(log_error)?;
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);
         let new = NewMetadata {
-            actor: known_actor.is_none().then_some(actor),
+            actor: (known_actor != Some(actor)).then_some(actor),
             clock_bound: (granted_until > issued_before).then_some(granted_until),
+            is_copy,
         };
         let log = disk_full.map_or_else(|| begin_log(&options, &tree, position, position > held, new), Err);
         if log.is_err() {
@@ -76,6 +79,14 @@ impl EmbeddedStore {
             Ok(log) => {
                 // As long as fjall's directory exists, a start assumes that the tables do not have the name of the log.
                 migrate::remove_engine(&dir).map_err(io)?;
+                if known_actor != Some(actor) {
+                    identity::adopt(&dir);
+                } else {
+                    identity::renew(&dir);
+                }
+                if is_copy {
+                    tracing::info!("the data directory is a copy, and has an identity of its own from now on");
+                }
                 unsecured::update(&dir, &commits.tree.view());
                 Some(start_threads(&commits, log, &options).map_err(thread_error)?)
             }

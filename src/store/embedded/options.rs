@@ -19,7 +19,7 @@ pub struct EmbeddedOptions {
     pub recent_size_bytes_max: usize,
     /// Memory for everything else, in bytes. This number is only shown to people, and is not a limit.
     pub rest_size_bytes: u64,
-    /// The actor for a new directory.
+    /// The actor for a new directory. A server also gives it to a copy of one.
     pub new_actor: ActorId,
     /// The limits for packed objects and for deletes.
     pub rows: RowLimits,

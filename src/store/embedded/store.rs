@@ -22,7 +22,7 @@ use super::tree::counts::RowCounts;
 use super::tree::layers::TreeView;
 use super::tree::tables::TableCounts;
 use super::tree::view::{Range, View};
-use super::{maps, metadata, unsecured};
+use super::{identity, maps, metadata, unsecured};
 use crate::domain::atomix::{Change, KeyPage, MapEntry, MapKey, PageLimits, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::delta::Delta;
@@ -300,6 +300,7 @@ impl StoreBase for EmbeddedStore {
                 if let Err(error) = log.remove() {
                     tracing::warn!(%error, "the commit log could not be removed");
                 }
+                identity::renew(&self.dir);
             }
             // The failure itself is already in the log of the server.
             _ => tracing::error!("the store closes after a failure: the next start replays its log"),
@@ -336,6 +337,15 @@ impl Store for EmbeddedStore {
             self.commits.merge_signal.order(order);
             done.await.unwrap_or_else(|_| Err(self.failure().unwrap_or(StoreError::Closed)))?;
             Ok(Some((before, self.tree().stored().size_bytes())))
+        })
+    }
+
+    fn pin_tables(&self) -> StoreFuture<'_, Option<Box<dyn Send>>> {
+        Box::pin(async move {
+            // After a start on a full disk, the replayed writes count as flushed, but only the log has them.
+            self.failure().map_or(Ok(()), Err)?;
+            self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed))?;
+            Ok(Some(Box::new(self.tree().stored()) as Box<dyn Send>))
         })
     }
 

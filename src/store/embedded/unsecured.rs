@@ -27,6 +27,14 @@ pub(super) fn update(dir: &Path, rows: &dyn View) {
     }
 }
 
+/// Marks a copy like its original. The rows must have been copied before.
+///
+/// # Errors
+/// When the system reports one.
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    if is_marked(from) { File::create(to.join(NAME)).map(drop) } else { Ok(()) }
+}
+
 /// Removes the file durably. This must come before the record is written.
 ///
 /// # Errors

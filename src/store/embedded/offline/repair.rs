@@ -168,7 +168,7 @@ fn rebuild(
     // Lost writes have used times, which clients may still have in their contexts.
     let clock_bound = Some(later_bound(metadata::clock_bound(&tree.view()).unwrap_or_default()));
     let actor = Some(metadata::actor(&tree.view()).ok().flatten().unwrap_or(store.new_actor));
-    Ok(metadata::name_log(&tree, NO_LOG, NewMetadata { actor, clock_bound })?)
+    Ok(metadata::name_log(&tree, NO_LOG, NewMetadata { actor, clock_bound, is_copy: false })?)
 }
 
 /// Copies the rows that can be read. Returns the keys of those metadata, records and numbers of partitions that are

@@ -12,6 +12,7 @@ mod disk_waits;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;
 pub(crate) mod layers;
+pub(crate) mod links;
 pub(crate) mod memtable;
 pub(crate) mod merge_control;
 pub(crate) mod merges;
