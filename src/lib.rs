@@ -25,6 +25,7 @@
 //! - [`server`]: starts and stops all rooms
 //! - `admin`: carries out what administrators ask for
 //! - [`control`]: serves the control socket for the commands of administrators
+//! - `export`, `import`: write objects as JSON Lines, and bring objects in
 //! - [`client`]: sends requests of Riak's protocol
 //! - [`cli`]: has a file for each command
 //! - [`config`]: reads the configuration from a file, from the environment, and from flags
@@ -50,9 +51,11 @@ pub mod door;
 pub mod dump;
 pub mod engine;
 pub mod erlang;
+mod export;
 pub mod frame;
 pub mod grpc;
 pub mod http;
+mod import;
 mod json;
 pub mod maintenance;
 pub mod mapreduce;

@@ -2,15 +2,19 @@
 
 use std::io::IsTerminal;
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
+use bytes::Bytes;
 use clap::Args;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome, output};
-use crate::client::{RpbContent, RpbGetReq, RpbPair};
+use crate::client::{RpbContent, RpbGetReq, RpbLink, RpbPair};
 use crate::config::Config;
+use crate::domain::content::{Content, Link};
 use crate::domain::printable;
+use crate::json::content;
 use crate::json::value::{base64, bytes};
 
 #[derive(Debug, Args)]
@@ -83,52 +87,38 @@ pub(super) enum Values {
     LeftOut,
 }
 
-/// The JSON that `get` and `put` print. Pairs are printed as lists, because their names may repeat and their order
-/// counts.
+/// The JSON that `get` and `put` print.
 pub(super) fn object(siblings: &[RpbContent], vclock: Option<&[u8]>, values: Values) -> Json {
     let siblings: Vec<_> = siblings.iter().map(|content| sibling(content, values)).collect();
     json!({ "siblings": siblings, "vclock": vclock.map(base64) })
 }
 
-fn sibling(content: &RpbContent, values: Values) -> Json {
-    let mut json = Map::new();
-    let mut add = |name: &str, value: Json| json.insert(name.to_owned(), value);
-    if values == Values::Shown {
-        add("value", bytes(&content.value));
+fn sibling(sibling: &RpbContent, values: Values) -> Json {
+    let given = |part: &Option<Bytes>| part.clone().unwrap_or_default();
+    let pairs = |pairs: &[RpbPair]| pairs.iter().map(|pair| (given(&pair.key), given(&pair.value))).collect();
+    let link = |link: &RpbLink| Link {
+        bucket: Some(given(&link.bucket)),
+        key: Some(given(&link.key)),
+        tag: Some(given(&link.tag)),
+    };
+    let mut json = content::write(&Content {
+        value: sibling.value.clone(),
+        content_type: sibling.content_type.clone(),
+        charset: sibling.charset.clone(),
+        content_encoding: sibling.content_encoding.clone(),
+        links: sibling.links.iter().map(link).collect(),
+        user_metadata: pairs(&sibling.usermeta),
+        indexes: pairs(&sibling.indexes),
+        modified: Duration::from_secs(sibling.last_mod().into())
+            + Duration::from_micros(sibling.last_mod_usecs().into()),
+        deleted: sibling.deleted(),
+        ..Content::default()
+    });
+    if values == Values::LeftOut {
+        json.remove("value");
     }
-    for (name, value) in [
-        ("content_type", &content.content_type),
-        ("charset", &content.charset),
-        ("content_encoding", &content.content_encoding),
-        ("vtag", &content.vtag),
-    ] {
-        if let Some(value) = value {
-            add(name, bytes(value));
-        }
-    }
-    if let Some(seconds) = content.last_mod {
-        let microseconds = u64::from(seconds) * 1_000_000 + u64::from(content.last_mod_usecs());
-        add("last_modified_us", json!(microseconds));
-    }
-    if !content.usermeta.is_empty() {
-        add("meta", pairs(&content.usermeta));
-    }
-    if !content.indexes.is_empty() {
-        add("indexes", pairs(&content.indexes));
-    }
-    if !content.links.is_empty() {
-        let links =
-            content.links.iter().map(|link| json!([bytes(link.bucket()), bytes(link.key()), bytes(link.tag())]));
-        add("links", links.collect());
-    }
-    if content.deleted() {
-        add("deleted", json!(true));
-    }
+    json.extend(sibling.vtag.as_deref().map(|vtag| ("vtag".to_owned(), bytes(vtag))));
     Json::Object(json)
-}
-
-fn pairs(pairs: &[RpbPair]) -> Json {
-    pairs.iter().map(|pair| json!([bytes(pair.key()), bytes(pair.value())])).collect()
 }
 
 #[cfg(test)]

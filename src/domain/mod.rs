@@ -25,6 +25,7 @@ pub(crate) mod precondition;
 pub(crate) mod printable;
 pub mod props;
 pub mod quorum;
+pub(crate) mod replacement;
 pub mod replica;
 pub(crate) mod riak_clock;
 #[doc(hidden)]

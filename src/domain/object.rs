@@ -62,6 +62,19 @@ pub struct ObjectLimits {
     pub object_size_bytes_max: usize,
 }
 
+impl ObjectLimits {
+    /// Checks an object's size. Buckets that are written once have no limits.
+    pub(crate) fn check(self, siblings: usize, size_bytes: usize, props: &BucketProps) -> Result<(), ObjectError> {
+        if siblings > self.siblings_max && !props.is_write_once() {
+            return Err(ObjectError::TooManySiblings(siblings));
+        }
+        if size_bytes > self.object_size_bytes_max && !props.is_write_once() {
+            return Err(ObjectError::TooLarge(size_bytes));
+        }
+        Ok(())
+    }
+}
+
 /// Why a put or delete was refused. Nothing was written.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ObjectError {
@@ -180,13 +193,8 @@ impl Put {
         let kept: Vec<&Content> = seen.siblings().filter(|(dot, _)| !covered.covers(*dot)).map(|(_, c)| c).collect();
 
         let siblings = kept.len() + 1 + usize::from(!data_type.is_empty() && !replaces_data_type);
-        if siblings > limits.siblings_max && !props.is_write_once() {
-            return Err(ObjectError::TooManySiblings(siblings));
-        }
         let size_bytes = object_size::object_bytes(kept.iter().copied().chain([&self.content]), props.dvv_enabled);
-        if size_bytes > limits.object_size_bytes_max && !props.is_write_once() {
-            return Err(ObjectError::TooLarge(size_bytes));
-        }
+        limits.check(siblings, size_bytes, props)?;
 
         let before: HashSet<_> = seen.siblings().flat_map(|(_, content)| &content.indexes).collect();
         let after: HashSet<_> =

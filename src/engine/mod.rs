@@ -19,7 +19,9 @@ mod object_locks;
 mod objects;
 mod options;
 mod reaper;
+mod replace;
 mod replicas;
+mod scan;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -58,7 +60,9 @@ pub(crate) use self::load::Loader;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
 pub(crate) use self::objects::{Guarantees, name_to_write};
 pub use self::options::{DeleteMode, EngineOptions};
+pub(crate) use self::replace::CheckedReplacement;
 pub use self::replicas::{ReadOptions, WriteOptions};
+pub(crate) use self::scan::Scanned;
 
 #[doc(hidden)]
 pub use crate::compat::engine::*;
@@ -129,6 +133,11 @@ impl Engine {
     /// How many writes were made durable since the store was opened.
     pub fn durable_counts(&self) -> DurableCounts {
         self.inner.store.durable_counts()
+    }
+
+    /// See [`Store::pin_tables`].
+    pub(crate) async fn pin_tables(&self) -> Result<Option<Box<dyn Send>>, StoreError> {
+        self.inner.store.pin_tables().await
     }
 
     /// Compacts the store: see [`Store::compact`].

@@ -266,7 +266,7 @@ impl Engine {
 
     /// Makes the checks of a put that need no look at the object. Puts the index entries in order, and returns the
     /// context.
-    fn check_put(
+    pub(super) fn check_put(
         &self,
         name: &ObjectName,
         props: &BucketProps,
@@ -418,7 +418,7 @@ impl Engine {
     /// # Errors
     /// [`EngineError::NoSuchType`]. [`EngineError::ConsistentUnavailable`], because strong consistency needs a
     /// consensus group, which one node of Riak is not either (`riak-behaviour.md#special-buckets`).
-    fn plain_props(&self, bucket: &BucketName) -> Result<Arc<BucketProps>, EngineError> {
+    pub(super) fn plain_props(&self, bucket: &BucketName) -> Result<Arc<BucketProps>, EngineError> {
         let props = self.inner.buckets.props(bucket).ok_or(EngineError::NoSuchType)?;
         if props.consistent == Some(true) { Err(EngineError::ConsistentUnavailable) } else { Ok(props) }
     }
@@ -463,7 +463,13 @@ impl Engine {
         Ok(view)
     }
 
-    fn view_of(&self, name: &ObjectName, props: &BucketProps, cells: &LiveCells, context: CausalContext) -> ObjectView {
+    pub(super) fn view_of(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        cells: &LiveCells,
+        context: CausalContext,
+    ) -> ObjectView {
         let clock = cells.data_type_clock();
         let last_update = clock.entries().iter().map(|&(actor, time)| Dot { actor, time }).max_by_key(|dot| dot.time);
         let typed = last_update

@@ -1,10 +1,13 @@
-//! Job: the JSON form of the operations and values of data types, for all front ends and commands.
+//! Job: the JSON form of objects, and of the operations and values of data types, for all front ends and commands.
 //! Knows: the domain's operations and values, and JSON as Riak reads it.
 //! Must not know: connections, messages, the engine, Riak's error texts.
 
+pub(crate) mod content;
 pub(crate) mod error;
 pub(crate) mod field;
+pub(crate) mod line;
 pub(crate) mod operation;
+pub(crate) mod shape;
 pub(crate) mod value;
 
 /// The spellings that are read and written.

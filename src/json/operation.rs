@@ -161,7 +161,7 @@ impl Parser {
         Ok(FieldUpdate { name, operation })
     }
 
-    fn bytes(&self, term: &Term) -> Result<Bytes, String> {
+    pub(super) fn bytes(&self, term: &Term) -> Result<Bytes, String> {
         match (term, Object::of(term).and_then(Object::only)) {
             (Term::Binary(text), _) => Ok(text.clone()),
             (_, Some((b"base64", Term::Binary(text)))) if self.is_extended() => BASE64

@@ -73,6 +73,10 @@ impl JsonValue {
         }
     }
 
+    pub(super) fn size_bytes(&self) -> usize {
+        self.written.len()
+    }
+
     /// The JSON text of an object with the type, the whole value, and the context if there is one.
     pub(crate) fn finish_typed(self, data_type: DataType, context: Option<&[u8]>) -> Vec<u8> {
         let head = format!("{{\"type\":\"{}\",\"value\":", data_type.name());

@@ -120,6 +120,10 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         Self { sink, open: path.fields().to_vec(), depth: path.fields().len(), shown, absent: None }
     }
 
+    pub(crate) fn sink(&mut self) -> &mut S {
+        self.sink
+    }
+
     /// Takes the next cell.
     ///
     /// # Errors

@@ -1,0 +1,74 @@
+//! The whole new value of an object, as an import brings it.
+
+use super::content::Content;
+use super::datatype::limits::{LimitError, UpdateLimits};
+use super::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
+use super::hll::Registers;
+use super::key::ObjectName;
+
+/// A larger operation is split, so that every store takes it, and other requests get their turn.
+const PIECE_BYTES_MAX: usize = 512 * 1024;
+
+/// What an object is to hold, whatever it holds now.
+#[derive(Debug)]
+pub(crate) struct Replacement {
+    pub(crate) name: ObjectName,
+    /// The plain values. One whose `modified` is zero gets the time of its write.
+    pub(crate) siblings: Vec<Content>,
+    /// The operation that makes the value of the data type of an empty one. It removes nothing.
+    pub(crate) operation: Option<Operation>,
+    /// The content of a HyperLogLog.
+    pub(crate) registers: Option<Registers>,
+    /// Whether this adds to the replacement before it.
+    pub(crate) is_continued: bool,
+}
+
+/// Splits the operation of a replacement into small ones with the same effect.
+///
+/// # Errors
+/// When a single member or field exceeds a limit.
+pub(crate) fn pieces(operation: Operation, limits: UpdateLimits) -> Result<Vec<Operation>, LimitError> {
+    let (mut left, mut pieces) = (vec![operation], Vec::new());
+    while let Some(mut piece) = left.pop() {
+        let measured = limits.measure(&piece);
+        let fits = measured.is_ok_and(|(_, names_bytes)| piece.size_bytes() + names_bytes <= PIECE_BYTES_MAX);
+        match if fits { None } else { halve(&mut piece) } {
+            Some(half) => left.extend([half, piece]),
+            None => pieces.push(measured.map(|_| piece)?),
+        }
+    }
+    Ok(pieces)
+}
+
+/// Takes the second half out of an operation, if it has two.
+fn halve(operation: &mut Operation) -> Option<Operation> {
+    match operation {
+        Operation::Set(set) => halve_set(set).map(Operation::Set),
+        Operation::GSet(members) => halve_list(members).map(Operation::GSet),
+        Operation::Map(map) => halve_map(map).map(Operation::Map),
+        Operation::Counter(_) | Operation::Hll(_) => None,
+    }
+}
+
+fn halve_set(set: &mut SetOperation) -> Option<SetOperation> {
+    Some(SetOperation { adds: halve_list(&mut set.adds)?, removes: Vec::new() })
+}
+
+fn halve_map(map: &mut MapOperation) -> Option<MapOperation> {
+    let updates = halve_list(&mut map.updates).or_else(|| {
+        let only = map.updates.first_mut()?;
+        let operation = match &mut only.operation {
+            FieldOperation::Set(set) => FieldOperation::Set(halve_set(set)?),
+            FieldOperation::Map(map) => FieldOperation::Map(halve_map(map)?),
+            _ => return None,
+        };
+        Some(vec![FieldUpdate { name: only.name.clone(), operation }])
+    })?;
+    Some(MapOperation { updates, ..MapOperation::default() })
+}
+
+fn halve_list<T>(list: &mut Vec<T>) -> Option<Vec<T>> {
+    let half = (list.len() > 1).then(|| list.split_off(list.len() / 2));
+    list.shrink_to_fit();
+    half
+}

@@ -1,0 +1,155 @@
+//! Replaces whole objects. All checks come before the first write, which also removes what the object held.
+
+use std::mem;
+use std::sync::Arc;
+
+use super::clock::wall_clock;
+use super::large::LARGE_BYTES_MIN;
+use super::{Engine, EngineError, WriteOptions, check_hooks};
+use crate::domain::cell::{Path, Payload};
+use crate::domain::content::Content;
+use crate::domain::context::CausalContext;
+use crate::domain::datatype::Operation;
+use crate::domain::datatype::update::{self, Request};
+use crate::domain::delta::Delta;
+use crate::domain::floor::{Floor, FloorTarget};
+use crate::domain::hll::{Registers, Sketch};
+use crate::domain::key::ObjectName;
+use crate::domain::metadata::MetadataSize;
+use crate::domain::object::{self, Put, PutCondition};
+use crate::domain::object_size;
+use crate::domain::props::BucketProps;
+use crate::domain::quorum::Level;
+use crate::domain::replacement::{self, Replacement};
+use crate::domain::selection::{LiveCells, Selection};
+use crate::receipt::{Receipt, StoreError};
+
+/// A replacement that its bucket and the limits allow.
+pub(crate) struct CheckedReplacement {
+    pub(crate) name: ObjectName,
+    props: Arc<BucketProps>,
+    writes: Vec<Write>,
+    is_continued: bool,
+}
+
+enum Write {
+    Update(Operation, Option<Registers>),
+    Put(Box<Content>),
+}
+
+impl Engine {
+    /// Checks a replacement as the puts and updates of clients are checked. A data type may have any size.
+    ///
+    /// # Errors
+    /// When it is refused. [`EngineError::MustAllowMult`] also means that the bucket would drop siblings.
+    pub(crate) fn check_replacement(&self, replacement: Replacement) -> Result<CheckedReplacement, EngineError> {
+        let Replacement { name, mut siblings, operation, registers, is_continued } = replacement;
+        let (props, options) = (self.plain_props(&name.bucket)?, &self.inner.options);
+        self.inner.check_name(&name)?;
+        check_hooks(&props)?;
+        let count = siblings.len() + usize::from(operation.is_some());
+        if count > 1 && !props.keeps_siblings() {
+            return Err(EngineError::MustAllowMult);
+        }
+        for content in &mut siblings {
+            let indexes = mem::take(&mut content.indexes).into_iter().map(|(name, term)| (name, Some(term))).collect();
+            self.check_put(&name, &props, content, indexes, &[], WriteOptions::default())?;
+        }
+        let metadata = siblings.iter().map(|content| MetadataSize::of(&name, content, &content.indexes));
+        metadata.reduce(|sum, size| sum + size).map_or(Ok(()), |sum| self.metadata_limits().check(sum))?;
+        if !siblings.is_empty() {
+            options.object_limits.check(
+                count,
+                object_size::object_bytes(siblings.iter(), props.dvv_enabled),
+                &props,
+            )?;
+        }
+        let mut writes = Vec::new();
+        if let Some(operation) = operation {
+            let bucket = self.data_type_bucket(&name.bucket)?;
+            let (given, data_type) = (operation.data_type(), bucket.data_type()?);
+            if given != data_type {
+                return Err(EngineError::DataTypeMismatch { operation: given, bucket: data_type });
+            }
+            bucket.check_siblings()?;
+            let pieces = replacement::pieces(operation, options.update_limits)?;
+            writes.extend(pieces.into_iter().map(|piece| Write::Update(piece, registers.clone())));
+        }
+        writes.extend(siblings.into_iter().map(|content| Write::Put(Box::new(content))));
+        Ok(CheckedReplacement { name, props, writes, is_continued })
+    }
+
+    /// Replaces an object. Each sibling, and each piece of a large data type, is a write of its own.
+    ///
+    /// # Errors
+    /// When the store fails. The object may have a part of its new value then.
+    pub(crate) async fn replace(&self, checked: CheckedReplacement, receipt: &mut Receipt) -> Result<(), EngineError> {
+        let CheckedReplacement { name, props, writes, is_continued } = checked;
+        let inner = &self.inner;
+        let demand = inner.demand(Level::majority(props.n_val), None);
+        for (index, write) in writes.into_iter().enumerate() {
+            let is_first = index == 0 && !is_continued;
+            let (size_bytes, selections) = match &write {
+                Write::Update(operation, _) if !is_first => (operation.size_bytes(), operation.plan(false)),
+                Write::Update(operation, _) => (operation.size_bytes(), Selection::values()),
+                Write::Put(content) => {
+                    let names_bytes = MetadataSize::of(&name, content, &content.indexes).names_bytes;
+                    (object_size::content_bytes(content).saturating_add(names_bytes), Selection::values())
+                }
+            };
+            let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
+            let permit = inner.permit(&name, size_bytes, demand.timeout).await?;
+            let resolve = |seen| self.resolve_write(write, is_first, &props, seen).map(Some);
+            large.run(inner.update(&name, selections, demand, receipt, resolve)).await?;
+            drop(permit);
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    fn resolve_write(
+        &self,
+        write: Write,
+        is_first: bool,
+        props: &BucketProps,
+        seen: LiveCells,
+    ) -> Result<Delta, EngineError> {
+        let dot = self.inner.clock.draw()?;
+        let (operation, registers) = match write {
+            Write::Update(operation, registers) => (operation, registers),
+            Write::Put(mut content) => {
+                if content.modified.is_zero() {
+                    content.modified = wall_clock();
+                }
+                let context = if is_first { object::context_of(&seen) } else { CausalContext::new() };
+                let put = Put { content: *content, context, condition: PutCondition::default() };
+                return Ok(put.resolve(&seen, dot, props, self.inner.options.object_limits)?.delta);
+            }
+        };
+        let assigned = dot.time.max(seen.after_assignments());
+        let request = Request { dot, assigned, context: None, hll_precision: props.hll_precision() };
+        if !is_first {
+            return Ok(update::resolve(operation, request, seen)?);
+        }
+        let mut delta = update::resolve(operation, request, LiveCells::default())?;
+        let floors = [
+            Floor { target: FloorTarget::Subtree(Path::root()), context: seen.data_type_clock() },
+            Floor { target: FloorTarget::Siblings, context: seen.siblings().map(|(dot, _)| dot).collect() },
+        ];
+        delta.floors = floors.into_iter().filter(|floor| !floor.context.is_empty()).collect();
+        for cell in &mut delta.puts {
+            if let (Payload::Hll(empty), Some(registers)) = (&mut cell.payload, &registers) {
+                let mut sketch = Sketch::new(request.hll_precision);
+                sketch.take_in(registers);
+                *empty = sketch.pack();
+            }
+        }
+        Ok(delta)
+    }
+
+    /// Waits for a receipt that [waits for the disk](Receipt::until_synced), and has the store sync at once.
+    pub(crate) async fn sync(&self, receipt: Receipt) -> Result<(), StoreError> {
+        self.inner.store.hasten_sync();
+        receipt.await
+    }
+}

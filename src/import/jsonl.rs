@@ -1,0 +1,130 @@
+//! Imports JSON Lines, as an export writes them. Each line replaces its object, and the first bad line ends the import.
+
+use futures_util::future::join_all;
+
+use crate::domain::key::{BucketName, ObjectName, quoted};
+use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
+use crate::json::line;
+use crate::receipt::{Receipt, StoreError};
+
+// So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
+const BATCH_LINES_MAX: usize = 32;
+const BATCH_BYTES_MAX: usize = 1024 * 1024;
+
+/// Why an import has ended early.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportError {
+    #[error("line {number}: {reason}. {}", imported_before(*objects))]
+    Line { number: u64, reason: String, objects: u64 },
+    #[error("the lines may not be on disk: {0}")]
+    NotDurable(#[from] StoreError),
+}
+
+/// Says what became of the lines before a bad one.
+pub(crate) fn imported_before(objects: u64) -> &'static str {
+    if objects == 0 { "Nothing was imported before it" } else { "The lines before it are imported" }
+}
+
+/// An import in progress.
+pub(crate) struct Importer<'a> {
+    engine: &'a Engine,
+    lines: u64,
+    objects: u64,
+    last: Option<ObjectName>,
+    /// The lines that wait to be written: their numbers, whether they are continued, and their different objects.
+    batch: Vec<(u64, bool, CheckedReplacement)>,
+    batch_bytes: usize,
+    receipt: Receipt,
+}
+
+impl<'a> Importer<'a> {
+    pub(crate) fn new(engine: &'a Engine) -> Self {
+        let receipt = Receipt::until_synced();
+        Self { engine, lines: 0, objects: 0, last: None, batch: Vec::new(), batch_bytes: 0, receipt }
+    }
+
+    /// Takes the next line, which may be blank.
+    ///
+    /// # Errors
+    /// When it is bad, or a write fails. The lines before the named one are on disk.
+    pub(crate) async fn push(&mut self, line: &[u8]) -> Result<(), ImportError> {
+        self.lines += 1;
+        if line.trim_ascii().is_empty() {
+            return Ok(());
+        }
+        let (is_continued, checked) = match decode_aside(line.len(), || self.check(line)) {
+            Ok(checked) => checked,
+            Err(reason) => return Err(ImportError::Line { number: self.lines, reason, objects: self.finish().await? }),
+        };
+        if self.batch.iter().any(|(.., waiting)| waiting.name == checked.name) {
+            self.write_batch().await?;
+        }
+        self.batch.push((self.lines, is_continued, checked));
+        self.batch_bytes += line.len();
+        if self.batch.len() >= BATCH_LINES_MAX || self.batch_bytes >= BATCH_BYTES_MAX {
+            self.write_batch().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all lines are on disk, and returns the number of objects.
+    ///
+    /// # Errors
+    /// When a write fails.
+    pub(crate) async fn finish(&mut self) -> Result<u64, ImportError> {
+        self.write_batch().await?;
+        self.engine.sync(self.receipt.clone()).await?;
+        Ok(self.objects)
+    }
+
+    fn check(&mut self, line: &[u8]) -> Result<(bool, CheckedReplacement), String> {
+        let replacement = line::parse(line).map_err(|mismatch| mismatch.to_string())?;
+        let (is_continued, name) = (replacement.is_continued, replacement.name.clone());
+        if is_continued && self.last.as_ref() != Some(&name) {
+            return Err("it is `continued`, but does not follow a line of its object".to_owned());
+        }
+        let checked = self.engine.check_replacement(replacement).map_err(|error| refusal(&error, &name.bucket))?;
+        self.last = Some(name);
+        Ok((is_continued, checked))
+    }
+
+    async fn write_batch(&mut self) -> Result<(), ImportError> {
+        let engine = self.engine;
+        self.batch_bytes = 0;
+        let writes = self.batch.drain(..).map(|(number, is_continued, checked)| async move {
+            let mut receipt = Receipt::until_synced();
+            (number, is_continued, engine.replace(checked, &mut receipt).await, receipt)
+        });
+        for (number, is_continued, written, receipt) in join_all(writes).await {
+            self.receipt.absorb(receipt);
+            if let Err(error) = written {
+                engine.sync(self.receipt.clone()).await?;
+                return Err(ImportError::Line { number, reason: error.to_string(), objects: self.objects });
+            }
+            self.objects += u64::from(!is_continued);
+        }
+        Ok(())
+    }
+}
+
+/// The reason for a refusal, with what to do about it.
+fn refusal(error: &EngineError, bucket: &BucketName) -> String {
+    let (bucket_type, bucket) = (quoted(&bucket.bucket_type), quoted(&bucket.bucket));
+    match error {
+        EngineError::NoSuchType => {
+            format!("there is no active bucket type `{bucket_type}`: see `ombak bucket-type create --help`")
+        }
+        EngineError::MustAllowMult => format!(
+            "the bucket `{bucket_type}/{bucket}` must keep siblings for this object: set allow_mult to true, and \
+             last_write_wins to false"
+        ),
+        EngineError::Index(_) => {
+            "the name of an index must end in _bin, or in _int if its value is an integer".to_owned()
+        }
+        EngineError::NoDataType => format!("the bucket type `{bucket_type}` has no data type"),
+        EngineError::DataTypeMismatch { operation, bucket } => {
+            format!("it has a {}, but the bucket type `{bucket_type}` is for a {}", operation.name(), bucket.name())
+        }
+        error => error.to_string(),
+    }
+}

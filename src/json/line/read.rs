@@ -1,0 +1,134 @@
+//! Reads the line of an object.
+
+use bytes::Bytes;
+use serde::de::IgnoredAny;
+
+use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
+use crate::domain::hll::{Form, Registers};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::replacement::Replacement;
+use crate::erlang::{Term, json};
+use crate::json::shape::{self, Mismatch};
+use crate::json::{Dialect, content, field};
+
+/// The longest line, in bytes. JSON takes up to six for one byte of a value.
+pub(crate) const LINE_BYTES_MAX: usize = 512 * 1024 * 1024;
+/// The greatest number of parsed terms in a line. A member in base64 takes six.
+const TERMS_MAX: usize = 10 * super::write::LINE_ELEMENTS_MAX;
+/// The greatest `map_depth_max`, which the exporting server may have had.
+const MAP_DEPTH_MAX: usize = 48;
+
+const NAMES: &str = "bucket_type, bucket, key, siblings, type, value, registers and continued";
+
+/// Reads a line.
+///
+/// # Errors
+/// When it is no JSON, or no object of an export.
+pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
+    if line.trim_ascii_start().starts_with(b"[") {
+        return Err("begins a list, but each line must be a JSON object: `jq -c '.[]'` converts the file".into());
+    }
+    // Riak's reader overlooks some mistakes, such as unknown escapes.
+    serde_json::from_slice::<IgnoredAny>(line).map_err(|error| match error.is_eof() {
+        true => "ends too early: the file is cut off, or the object is not on one line".to_owned(),
+        false => format!("is not JSON: {}", error.to_string().replace("line 1 ", "")),
+    })?;
+    let term = json::parse_counting_all(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
+    let (mut bucket_type, mut bucket, mut key, mut siblings) = (None, None, None, Vec::new());
+    let (mut data_type, mut value, mut registers, mut is_continued) = (None, None, None, false);
+    shape::members(&term, |member, term| {
+        match member {
+            // Tools that treat the lines as a table give each of them all members.
+            _ if term.is_atom("null") => {}
+            b"bucket_type" => bucket_type = Some(shape::bytes(term)?),
+            b"bucket" => bucket = Some(shape::bytes(term)?),
+            b"key" => key = Some(shape::bytes(term)?),
+            b"siblings" => siblings = shape::list(term, content::read)?,
+            b"type" => {
+                let named = term.as_binary().and_then(|name| DataType::from_name(name));
+                data_type =
+                    Some(named.ok_or("must be counter, set, gset, hll or map; a bucket type is `bucket_type`")?);
+            }
+            b"value" => value = Some(term),
+            b"registers" => registers = Some(hll_registers(term)?),
+            b"continued" => is_continued = shape::boolean(term)?,
+            // `ombak get` and `ombak fetch` print these.
+            b"vclock" | b"context" => {}
+            _ => return Err(format!("is unknown; a line has {NAMES}").into()),
+        }
+        Ok(())
+    })?;
+    let bucket = BucketName::new(bucket_type, bucket.ok_or("has no `bucket`")?);
+    let name = ObjectName { bucket, key: key.ok_or("has no `key`")? };
+    let operation = match (data_type, value) {
+        (Some(data_type), Some(value)) => {
+            Some(operation(data_type, value).map_err(|mismatch| mismatch.within(b"value"))?)
+        }
+        (Some(_), None) => return Err("has a `type`, but no `value`".into()),
+        (None, Some(_)) => return Err(r#"has no `type`; a plain value goes into "siblings": [{"value": ...}]"#.into()),
+        (None, None) if siblings.iter().all(|sibling| sibling.deleted) => {
+            return Err("has neither a value in `siblings`, nor a `type` with a `value`".into());
+        }
+        (None, None) => None,
+    };
+    if registers.is_some() != (data_type == Some(DataType::Hll)) {
+        return Err("must have `registers` exactly if its type is hll".into());
+    }
+    if is_continued
+        && !(siblings.is_empty() && matches!(data_type, Some(DataType::Set | DataType::GSet | DataType::Map)))
+    {
+        return Err("is `continued`, so it must have a set or a map, and no siblings".into());
+    }
+    Ok(Replacement { name, siblings, operation, registers, is_continued })
+}
+
+/// The operation that makes this value of an empty one.
+fn operation(data_type: DataType, value: &Term) -> Result<Operation, Mismatch> {
+    Ok(match data_type {
+        DataType::Counter => Operation::Counter(shape::integer(value)?),
+        DataType::Set => Operation::Set(set(value)?),
+        DataType::GSet => Operation::GSet(set(value)?.adds),
+        // The estimate follows from the registers.
+        DataType::Hll => shape::integer(value).map(|_| Operation::Hll(Vec::new()))?,
+        DataType::Map => Operation::Map(map(value, MAP_DEPTH_MAX)?),
+    })
+}
+
+fn set(value: &Term) -> Result<SetOperation, Mismatch> {
+    Ok(SetOperation { adds: shape::list(value, shape::bytes)?, removes: Vec::new() })
+}
+
+fn map(value: &Term, depth_left: usize) -> Result<MapOperation, Mismatch> {
+    let depth_left = depth_left.checked_sub(1).ok_or("is nested deeper than any map may be")?;
+    let mut updates = Vec::new();
+    shape::members(value, |name, value| {
+        let field = field::parse(name, Dialect::Extended).map_err(|error| format!("is no field: {}", error.fault));
+        let FieldName { name, kind } = field?;
+        let operation = match kind {
+            FieldKind::Counter => FieldOperation::Counter(shape::integer(value)?),
+            FieldKind::Set => FieldOperation::Set(set(value)?),
+            FieldKind::Register => FieldOperation::Register(shape::bytes_or_null(value)?),
+            FieldKind::Flag => FieldOperation::Flag(shape::boolean(value)?),
+            FieldKind::Map => FieldOperation::Map(map(value, depth_left)?),
+        };
+        updates.push(FieldUpdate { name, operation });
+        Ok(())
+    })?;
+    Ok(MapOperation { updates, ..MapOperation::default() })
+}
+
+fn hll_registers(term: &Term) -> Result<Registers, Mismatch> {
+    let (mut precision, mut packed) = (None, None::<(Form, Bytes)>);
+    shape::members(term, |name, term| {
+        match name {
+            b"precision" => precision = u8::try_from(shape::integer(term)?).ok(),
+            b"sparse" if packed.is_none() => packed = Some((Form::Sparse, shape::bytes(term)?)),
+            b"dense" if packed.is_none() => packed = Some((Form::Dense, shape::bytes(term)?)),
+            _ => return Err("does not belong here; registers have precision, and either sparse or dense".into()),
+        }
+        Ok(())
+    })?;
+    let registers = precision.zip(packed).and_then(|(bits, (form, packed))| Registers::from_packed(bits, form, packed));
+    Ok(registers.ok_or("are not those of a HyperLogLog")?)
+}

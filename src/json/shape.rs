@@ -1,0 +1,71 @@
+//! Takes parsed JSON apart, and names the place where it has another shape than expected.
+
+use std::collections::HashSet;
+
+use bytes::Bytes;
+
+use super::operation::Parser;
+use crate::erlang::json::Object;
+use crate::erlang::{Term, print};
+
+/// JSON of the wrong shape. `place` is the path to it, as names and positions.
+#[derive(Debug, thiserror::Error)]
+#[error("{} {reason}", if place.is_empty() { "it".to_owned() } else { format!("`{}`", place.join(".")) })]
+pub(crate) struct Mismatch {
+    place: Vec<String>,
+    reason: String,
+}
+
+impl<T: Into<String>> From<T> for Mismatch {
+    fn from(reason: T) -> Self {
+        Self { place: Vec::new(), reason: reason.into() }
+    }
+}
+
+impl Mismatch {
+    pub(super) fn within(mut self, name: &[u8]) -> Self {
+        self.place.insert(0, print::text(name));
+        self
+    }
+}
+
+/// Reads each member of an object. No name may repeat.
+pub(super) fn members<'a>(
+    term: &'a Term,
+    mut read: impl FnMut(&'a [u8], &'a Term) -> Result<(), Mismatch>,
+) -> Result<(), Mismatch> {
+    let mut names = HashSet::new();
+    Object::of(term).ok_or("must be a JSON object")?.members().try_for_each(|(name, value)| {
+        let read = if names.insert(name) { read(name, value) } else { Err("is there twice".into()) };
+        read.map_err(|mismatch| mismatch.within(name))
+    })
+}
+
+pub(super) fn list<T>(term: &Term, read: impl Fn(&Term) -> Result<T, Mismatch>) -> Result<Vec<T>, Mismatch> {
+    let Term::List(elements) = term else { return Err("must be a list".into()) };
+    let read = |(index, term): (usize, _)| read(term).map_err(|error| error.within(index.to_string().as_bytes()));
+    elements.iter().enumerate().map(read).collect()
+}
+
+pub(super) fn bytes(term: &Term) -> Result<Bytes, Mismatch> {
+    Ok(Parser::CLIENT.bytes(term)?)
+}
+
+pub(super) fn bytes_or_null(term: &Term) -> Result<Option<Bytes>, Mismatch> {
+    (!term.is_atom("null")).then(|| bytes(term)).transpose()
+}
+
+pub(super) fn boolean(term: &Term) -> Result<bool, Mismatch> {
+    let is_true = term.is_atom("true");
+    if is_true || term.is_atom("false") { Ok(is_true) } else { Err("must be true or false".into()) }
+}
+
+pub(super) fn integer(term: &Term) -> Result<i64, Mismatch> {
+    let number = match *term {
+        Term::Integer(number) => i64::try_from(number).ok(),
+        // Some tools write 5 as 5.0. A larger float may have been rounded.
+        Term::Float(number) if number.fract() == 0.0 && number.abs() < 2_f64.powi(53) => Some(number as i64),
+        _ => None,
+    };
+    Ok(number.ok_or("must be an integer of 64 bits, without quotes")?)
+}
