@@ -45,6 +45,7 @@ pub use self::error::CliError;
 pub use self::outcome::Outcome;
 pub use self::output::{escaped, print, warn};
 pub use self::riak_names::translate_arguments;
+pub(crate) use self::target::parse_bucket;
 pub use self::tools::ToolCommand;
 pub use crate::json::error::OperationError;
 

@@ -51,18 +51,19 @@ pub(super) struct ObjectName {
 }
 
 impl BucketArgs {
-    /// Parses the name. The first slash separates the type from the bucket.
     pub(super) fn name(&self) -> Result<BucketName, CliError> {
-        let text = self.bucket.as_bytes();
-        let (bucket_type, bucket) = match text.iter().position(|byte| *byte == b'/') {
-            Some(slash) => (&text[..slash], &text[slash + 1..]),
-            None => (b"default".as_slice(), text),
-        };
-        Ok(BucketName {
-            bucket_type: name_part("TYPE/BUCKET", bucket_type)?,
-            bucket: name_part("TYPE/BUCKET", bucket)?,
-        })
+        parse_bucket(&self.bucket)
     }
+}
+
+/// Parses the name of a bucket. The first slash separates the type from the bucket.
+pub(crate) fn parse_bucket(text: &OsStr) -> Result<BucketName, CliError> {
+    let text = text.as_bytes();
+    let (bucket_type, bucket) = match text.iter().position(|byte| *byte == b'/') {
+        Some(slash) => (&text[..slash], &text[slash + 1..]),
+        None => (b"default".as_slice(), text),
+    };
+    Ok(BucketName { bucket_type: name_part("TYPE/BUCKET", bucket_type)?, bucket: name_part("TYPE/BUCKET", bucket)? })
 }
 
 impl ObjectArgs {

@@ -47,7 +47,7 @@ pub(super) async fn send(data_dir: &Path, request: &impl Serialize) -> Result<Re
 /// The replies to a request. Dropping this closes the connection.
 #[derive(Debug)]
 pub struct Replies {
-    reader: BufReader<UnixStream>,
+    pub(super) reader: BufReader<UnixStream>,
     data_dir: PathBuf,
 }
 

@@ -4,10 +4,8 @@ use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use serde::Serialize;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Interest};
+use tokio::io::{AsyncBufReadExt, BufReader, Interest};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, watch};
@@ -15,17 +13,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::answer::answer;
 use super::error::ControlError;
-use super::message::{ControlReply, ControlRequest, decode, encode};
+use super::message::{ControlReply, ControlRequest, decode};
 use super::security::{Printed, administer};
-use super::socket::{Line, SOCKET_NAME, bind, connect, exists, read_request};
-use super::{backup, calls, compact, stop};
+use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
+use super::{backup, calls, checkpoint, compact, jsonl, stop};
 use crate::admin::Admin;
 use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 use crate::engine::atomix::MapError;
-
-/// How long a client may take to send a line or to read a reply.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The server of the control socket, which is bound already.
 #[derive(Debug)]
@@ -135,6 +130,14 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
                     let answering = while_there(&mut reader, backup::answer(&admin.engine, request, &mut writer));
                     return shutdown.run_until_cancelled(answering).await.flatten().unwrap_or(Ok(()));
                 }
+                Err(_) if let Ok(request) = decode(&line) => {
+                    let serving = jsonl::serve(request, &admin.engine, &mut reader, &mut writer);
+                    return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
+                }
+                Err(_) if checkpoint::is_request(&line) => {
+                    let serving = checkpoint::serve(&admin.engine, &mut reader, &mut writer);
+                    return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
+                }
                 Err(_) if compact::is_request(&line) => {
                     let compacting = while_there(&mut reader, compact::answer(&admin.engine));
                     let Some(Some(reply)) = shutdown.run_until_cancelled(compacting).await else {
@@ -190,12 +193,6 @@ async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: impl Future
     }
 }
 
-async fn write_reply(writer: &mut OwnedWriteHalf, reply: &impl Serialize) -> io::Result<()> {
-    let mut line = encode(reply)?;
-    line.push(b'\n');
-    tokio::time::timeout(IDLE_TIMEOUT, writer.write_all(&line)).await?
-}
-
 /// Copies the Atomix maps to a standby, and sends the progress to the client. This ends when the client closes the
 /// connection or sends anything, when the copying fails, or when the server stops.
 async fn feed(
@@ -233,8 +230,9 @@ async fn feed(
 mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::pin::Pin;
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
+    use tokio::io::AsyncWriteExt;
     use tokio::task::JoinHandle;
 
     use super::*;
@@ -242,7 +240,7 @@ mod tests {
     use crate::admin::types::map::StandbyProgress;
     use crate::admin::{MapAdmin, StandbyFeeder};
     use crate::config::Config;
-    use crate::control::message::LINE_SIZE_BYTES_MAX;
+    use crate::control::message::{LINE_SIZE_BYTES_MAX, encode};
     use crate::control::socket::read_reply;
     use crate::control::{request, request_stream};
     use crate::domain::dot::ActorId;

@@ -6,15 +6,21 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
+use serde::Serialize;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
 
 use super::error::ControlError;
-use super::message::{LINE_SIZE_BYTES_MAX, is_map_change};
+use super::message::{LINE_SIZE_BYTES_MAX, encode, is_map_change};
 
 /// The name of the socket in the data directory.
 pub const SOCKET_NAME: &str = "control.sock";
+
+/// How long a client may take to send a line or to read a reply.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Binds the socket of a directory. This replaces the socket of a crashed server: the lock on the directory guarantees
 /// that nobody uses it any more.
@@ -71,6 +77,12 @@ pub(super) enum Line {
     ValueTooLong,
 }
 
+pub(super) async fn write_reply(writer: &mut OwnedWriteHalf, reply: &impl Serialize) -> io::Result<()> {
+    let mut line = encode(reply)?;
+    line.push(b'\n');
+    tokio::time::timeout(IDLE_TIMEOUT, writer.write_all(&line)).await?
+}
+
 /// Reads a reply; `None` if the connection was closed. It is not cancellation safe: bytes that were read are lost.
 pub(super) async fn read_reply(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
@@ -96,7 +108,11 @@ pub(super) async fn read_request(reader: &mut (impl AsyncBufRead + Unpin), value
 }
 
 /// Appends at most so many bytes of a line. Returns whether its end was among them, and leaves that out.
-async fn read_on(reader: &mut (impl AsyncBufRead + Unpin), line: &mut Vec<u8>, bytes_max: usize) -> io::Result<bool> {
+pub(super) async fn read_on(
+    reader: &mut (impl AsyncBufRead + Unpin),
+    line: &mut Vec<u8>,
+    bytes_max: usize,
+) -> io::Result<bool> {
     reader.take(bytes_max as u64).read_until(b'\n', line).await?;
     Ok(line.pop_if(|last| *last == b'\n').is_some())
 }

@@ -4,14 +4,13 @@ use std::io::{self, ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use indicatif::HumanBytes;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 
 use super::directory::{embedded_options, failed, not_opened};
-use super::output::Output;
-use super::terminal;
+use super::output::{Output, interrupted};
+use super::{checkpoint, terminal};
 use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind, parse_size};
 use crate::control::{ControlError, RemoteBackup};
@@ -23,10 +22,14 @@ use crate::telemetry::task::spawn_blocking;
 
 /// The arguments of `ombak backup`.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("target").required(true))]
 pub struct BackupArgs {
     /// File for the dump, or - for standard output. A file that exists is replaced once the dump is complete
-    #[arg(long, value_name = "FILE")]
-    to: PathBuf,
+    #[arg(long, value_name = "FILE", group = "target")]
+    to: Option<PathBuf>,
+    /// Make a data directory of hard links instead of a dump. It must be new or empty
+    #[arg(long, value_name = "DIR", group = "target", conflicts_with_all = ["without_security", "rate_limit"])]
+    checkpoint: Option<PathBuf>,
     /// Leave out users, groups, sources and grants
     #[arg(long)]
     without_security: bool,
@@ -51,11 +54,15 @@ impl Source {
 
 impl BackupArgs {
     pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
-        let text = self.dump(&self.to, config).await?;
+        let outcome = match (&self.to, &self.checkpoint) {
+            (Some(to), _) => Outcome::done(self.dump(to, config).await?),
+            (None, Some(dir)) => checkpoint::run(dir, config).await?,
+            (None, None) => return Err(failed("give --to or --checkpoint")),
+        };
         // With Cassandra, there need not be a data directory.
         let unnoted = note_backup(&config.data_dir).err().filter(|error| error.kind() != ErrorKind::NotFound);
         let warning = unnoted.map(|error| format!("the backup is complete, but metrics will not show it: {error}"));
-        Ok(Outcome { warning, ..Outcome::done(text) })
+        Ok(Outcome { warning: warning.or(outcome.warning), ..outcome })
     }
 
     /// Returns the text for standard output.
@@ -120,12 +127,4 @@ impl BackupArgs {
 
 fn unwritten(to: &Path, error: io::Error) -> CliError {
     failed(format!("cannot write the dump to {}: {error}", to.display()))
-}
-
-async fn interrupted() -> io::Result<()> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    tokio::select! {
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
-    }
 }

@@ -8,7 +8,7 @@ use crate::cli::CliError;
 use crate::config::{Config, StoreKind};
 use crate::domain::dot::ActorId;
 use crate::server::options::store_options;
-use crate::store::embedded::{EmbeddedOptions, Idleness, OpenError};
+use crate::store::embedded::{EmbeddedOptions, Idleness, OpenError, offline};
 
 /// These commands read most blocks only once.
 const CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -22,6 +22,15 @@ pub(super) fn embedded_options(config: &Config) -> Result<EmbeddedOptions, CliEr
     let actor = ActorId(getrandom::u64().map_err(failed)?);
     let store = store_options(config, actor, Arc::new(Idleness::new(0)));
     Ok(EmbeddedOptions { cache_size_bytes: store.cache_size_bytes.min(CACHE_BYTES_MAX), ..store })
+}
+
+/// Checks that a command may open the store. Only a server makes or converts a data directory.
+pub(super) fn check_stopped(config: &Config) -> Result<(), CliError> {
+    if config.store != StoreKind::Embedded {
+        return Ok(());
+    }
+    offline::current_format(&config.data_dir).map_err(not_opened)?;
+    check_owner(&config.data_dir)
 }
 
 /// Refuses to make files that the server's user could not change.

@@ -1,9 +1,12 @@
-//! Job: the commands that work on a whole store: `check`, `repair`, `compact`, `backup` and `restore`.
+//! Job: the commands that work on a whole store: `check`, `repair`, `compact`, `backup`, `restore`, `export` and `import`.
 //! Knows: the stores, dumps, the configuration, and the control socket of a server that runs on the directory.
 //! Must not know: the engine, front ends, what requests mean.
 
 mod backup;
+mod checkpoint;
 mod directory;
+mod export;
+mod import;
 mod output;
 mod restore;
 mod terminal;
@@ -11,7 +14,7 @@ mod terminal;
 use clap::Subcommand;
 use indicatif::HumanBytes;
 
-use self::directory::{NOT_EMBEDDED, check_owner, embedded_options, failed, not_opened};
+use self::directory::{NOT_EMBEDDED, check_owner, check_stopped, embedded_options, failed, not_opened};
 use self::terminal::Terminal;
 use crate::cli::{CliError, Outcome};
 use crate::config::Config;
@@ -23,6 +26,8 @@ use crate::store::embedded::offline::{self, RepairOptions, Repaired};
 use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
 
 pub use self::backup::BackupArgs;
+pub use self::export::ExportArgs;
+pub use self::import::ImportCommand;
 pub use self::restore::RestoreArgs;
 
 /// The exit code of `check` for a directory that is not sound.
@@ -44,7 +49,7 @@ pub enum MaintenanceCommand {
     Repair,
     /// Give back the disk space of deleted and replaced data now, whether the server runs or not
     Compact,
-    /// Write all data to one dump, whether the server runs or not
+    /// Write all data to one dump or checkpoint, whether the server runs or not
     ///
     /// The dump has objects with their causal state, bucket types and properties, users and grants, and Atomix maps. From
     /// the embedded store it shows one moment. From Cassandra it shows each object at a moment of its own.
@@ -54,6 +59,13 @@ pub enum MaintenanceCommand {
     /// The store may be embedded or Cassandra, whichever the dump came from. No server may run on it, and none starts
     /// until the restore is complete. If a restore was cut off, run it again.
     Restore(RestoreArgs),
+    /// Write objects and data types as JSON Lines, whether the server runs or not
+    ///
+    /// The lines have values and metadata. Only a backup has causal state, bucket types, users and Atomix maps.
+    Export(ExportArgs),
+    /// Bring objects into the store, whether the server runs or not
+    #[command(subcommand)]
+    Import(ImportCommand),
 }
 
 impl MaintenanceCommand {
@@ -65,8 +77,10 @@ impl MaintenanceCommand {
         match self {
             Self::Check => check(&embedded_options(config)?, config),
             Self::Repair => repair(&embedded_options(config)?, config),
-            Self::Compact => compact(embedded_options(config)?).await,
+            Self::Compact => compact(config).await,
             Self::Backup(args) => args.run(config).await,
+            Self::Export(args) => args.run(config).await,
+            Self::Import(command) => command.run(config).await,
             Self::Restore(args) => args.run(config).await,
         }
     }
@@ -95,15 +109,14 @@ fn repair(store: &EmbeddedOptions, config: &Config) -> Result<Outcome, CliError>
     }))
 }
 
-async fn compact(store: EmbeddedOptions) -> Result<Outcome, CliError> {
+async fn compact(config: &Config) -> Result<Outcome, CliError> {
+    let store = embedded_options(config)?;
     let _spinner = terminal::spinner("merging tables");
     let sizes = match control::request_compaction(&store.dir).await {
         Ok(CompactReply::Compacted { sizes }) => sizes,
         Ok(CompactReply::Failed { reason }) => return Err(failed(reason)),
         Err(ControlError::NoServer { .. }) => {
-            // Only a server makes or converts a directory.
-            offline::current_format(&store.dir).map_err(not_opened)?;
-            check_owner(&store.dir)?;
+            check_stopped(config)?;
             EmbeddedStore::open(store).map_err(failed)?.compact().await.map_err(failed)?
         }
         Err(error) => return Err(error.into()),

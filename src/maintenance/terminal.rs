@@ -65,6 +65,10 @@ pub(super) fn bytes_bar(size_bytes: Option<u64>) -> ProgressBar {
     }
 }
 
+pub(super) fn objects_text(count: u64) -> String {
+    format!("{count} object{}", if count == 1 { "" } else { "s" })
+}
+
 fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
 }

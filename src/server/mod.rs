@@ -9,6 +9,7 @@ mod doors;
 mod error;
 mod guard;
 mod machine;
+mod offline;
 pub mod options;
 mod preflight;
 mod report;
@@ -37,6 +38,7 @@ use crate::store::maps::MapStore;
 
 pub use self::cassandra::{check_cluster, create_schema, retire_slot, schema_script, slots};
 pub use self::error::{ServerError, StartError};
+pub(crate) use self::offline::with_engine;
 pub use self::preflight::check_config;
 pub use crate::store::cassandra::schema::Release;
 pub use crate::store::embedded::Idleness;

@@ -1,0 +1,66 @@
+//! The server's part of a checkpoint: it flushes, and keeps its tables until the client leaves. The command makes the
+//! links, since a service often may not write outside of its data directory.
+
+use std::io;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt};
+use tokio::net::unix::OwnedWriteHalf;
+
+use super::client::{Replies, send};
+use super::error::ControlError;
+use super::message::decode;
+use super::socket::write_reply;
+use crate::engine::Engine;
+use crate::telemetry::task::spawn_blocking;
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "request", rename_all = "snake_case")]
+enum PinRequest {
+    PinTables,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "reply", rename_all = "snake_case")]
+pub(crate) enum PinReply {
+    /// A store that is read-only has not flushed.
+    Pinned {
+        is_flushed: bool,
+    },
+    Failed {
+        reason: String,
+    },
+}
+
+/// Has the server of a data directory flush, and keep its tables until the connection in the result is dropped.
+///
+/// # Errors
+/// When no server runs there, or the connection fails.
+pub(crate) async fn pin_tables(data_dir: &Path) -> Result<(PinReply, Replies), ControlError> {
+    let mut replies = send(data_dir, &PinRequest::PinTables).await?;
+    Ok((replies.next_of_kind().await?, replies))
+}
+
+pub(super) fn is_request(line: &[u8]) -> bool {
+    decode::<PinRequest>(line).is_ok()
+}
+
+pub(super) async fn serve(
+    engine: &Engine,
+    reader: &mut (impl AsyncBufRead + Unpin),
+    writer: &mut OwnedWriteHalf,
+) -> io::Result<()> {
+    let pinned = engine.pin_tables().await;
+    let reply = match &pinned {
+        Ok(Some(_)) => PinReply::Pinned { is_flushed: true },
+        Ok(None) => PinReply::Failed { reason: "the server does not use the embedded store".to_owned() },
+        Err(_) if engine.failure().is_some() => PinReply::Pinned { is_flushed: false },
+        Err(error) => PinReply::Failed { reason: error.to_string() },
+    };
+    write_reply(writer, &reply).await?;
+    let left = reader.fill_buf().await.map(drop);
+    // The last holder of a merged table deletes its file.
+    spawn_blocking("the release of tables", move || drop(pinned));
+    left
+}

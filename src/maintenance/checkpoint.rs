@@ -1,0 +1,44 @@
+//! `ombak backup --checkpoint`: makes a data directory of hard links.
+
+use std::path::Path;
+
+use indicatif::HumanBytes;
+
+use super::directory::{embedded_options, failed, not_opened};
+use super::terminal;
+use crate::cli::{CliError, Outcome};
+use crate::config::{Config, StoreKind};
+use crate::control::{self, ControlError, PinReply};
+use crate::store::embedded::checkpoint::{self, CheckpointError, Source};
+
+/// An attempt fails if a merge replaces a table that is newer than the pinned ones. That is rare.
+const ATTEMPTS_MAX: usize = 10;
+
+pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError> {
+    if config.store != StoreKind::Embedded {
+        return Err(failed("a checkpoint is for the embedded store; over Cassandra use `ombak backup --to`"));
+    }
+    let (store, _spinner) = (embedded_options(config)?, terminal::spinner("making a checkpoint"));
+    let mut attempts = 1;
+    let linked = loop {
+        let (source, _pin) = match control::pin_tables(&store.dir).await {
+            Ok((PinReply::Pinned { is_flushed: true }, pin)) => (Source::Flushed, Some(pin)),
+            Ok((PinReply::Pinned { is_flushed: false }, _)) => (Source::ReadOnly, None),
+            Ok((PinReply::Failed { reason }, _)) => return Err(failed(reason)),
+            Err(ControlError::NoServer { .. }) => (Source::Stopped, None),
+            Err(error) => return Err(error.into()),
+        };
+        match checkpoint::make(&store, source, to) {
+            Ok(linked) => break linked,
+            Err(CheckpointError::Changed(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
+            Err(CheckpointError::Open(error)) => return Err(not_opened(error)),
+            Err(error) => return Err(failed(format!("cannot make the checkpoint {}: {error}", to.display()))),
+        }
+    };
+    let warning = (linked.copied_bytes > 0).then(|| {
+        let copied = HumanBytes(linked.copied_bytes);
+        format!("{copied} were copied: hard links need a place on the same mount as the data directory")
+    });
+    let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));
+    Ok(Outcome { warning, ..Outcome::done(text) })
+}

@@ -1,0 +1,84 @@
+//! `ombak export`: writes objects as JSON Lines, whether the server runs or not.
+
+use std::ffi::OsString;
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
+use std::path::PathBuf;
+
+use clap::Args;
+use indicatif::ProgressBar;
+
+use super::directory::{check_stopped, failed};
+use super::output::{Output, interrupted};
+use super::terminal::{self, objects_text};
+use crate::cli::{CliError, Outcome, parse_bucket};
+use crate::config::Config;
+use crate::control::{self, ControlError};
+use crate::domain::key::BucketName;
+use crate::domain::printable;
+use crate::export::{LineSink, export};
+use crate::server::with_engine;
+
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// The arguments of `ombak export`.
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// Bucket type and bucket, or a bucket of the type `default` [default: all buckets]
+    #[arg(value_name = "TYPE/BUCKET")]
+    bucket: Option<OsString>,
+    /// File for the lines, or - for standard output. A file that exists is replaced once the export is complete
+    #[arg(long, value_name = "FILE", default_value = "-")]
+    to: PathBuf,
+}
+
+struct Sink<W> {
+    writer: W,
+    is_terminal: bool,
+    error: Option<io::Error>,
+}
+
+impl<W: Write> LineSink for Sink<W> {
+    async fn write_lines(&mut self, lines: &[u8]) -> io::Result<()> {
+        let escaped = self.is_terminal.then(|| printable::lines(lines));
+        let written = self.writer.write_all(escaped.as_ref().map_or(lines, String::as_bytes));
+        written.map_err(|error| self.error.insert(error).kind().into())
+    }
+}
+
+impl ExportArgs {
+    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+        let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
+        let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
+        let output = Output::create(&self.to).map_err(unwritten)?;
+        let is_file = output.is_partial_file();
+        // Other output may reach the terminal, also through a pipe.
+        let bar = if is_file { terminal::bytes_bar(None) } else { ProgressBar::hidden() };
+        let writer = BufWriter::with_capacity(BUFFER_BYTES, bar.wrap_write(output.writer().map_err(unwritten)?));
+        let mut sink = Sink { writer, is_terminal: !is_file && io::stdout().is_terminal(), error: None };
+        let ended = tokio::select! {
+            biased;
+            Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted, and left no file")),
+            ended = write_all(bucket, &mut sink, config) => ended,
+        };
+        match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
+            // The reader has all that it wants.
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Outcome::default()),
+            written => written.map_err(unwritten)?,
+        }
+        let objects = objects_text(ended?);
+        output.commit().map_err(unwritten)?;
+        Ok(Outcome::done(if is_file { format!("Exported {objects} to {to}\n") } else { String::new() }))
+    }
+}
+
+async fn write_all(bucket: Option<BucketName>, sink: &mut impl LineSink, config: &Config) -> Result<u64, CliError> {
+    let ended = match control::request_export(&config.data_dir, bucket.clone(), sink).await {
+        Err(ControlError::NoServer { .. }) => {
+            check_stopped(config)?;
+            let exported = with_engine(config, async |engine| export(engine, bucket, sink).await);
+            exported.await.map_err(failed)?.map_err(|error| error.to_string())
+        }
+        ended => ended?,
+    };
+    ended.map_err(|reason| failed(format!("the export has failed: {reason}")))
+}

@@ -1,0 +1,75 @@
+//! `ombak import`: brings objects into the store, whether its server runs or not.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+
+use super::directory::{check_stopped, failed};
+use super::terminal::{self, objects_text};
+use crate::cli::{CliError, Outcome};
+use crate::config::Config;
+use crate::control::{self, ControlError};
+use crate::domain::printable;
+use crate::import::jsonl::{Importer, imported_before};
+use crate::json::line::LINE_BYTES_MAX;
+use crate::server::with_engine;
+use crate::text_file::Lines;
+
+/// The source of an import.
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum ImportCommand {
+    /// Read JSON Lines, as `ombak export` writes them
+    ///
+    /// Each line replaces the object of its key, so an import can be repeated. Other objects stay. Bucket types must
+    /// exist. The first bad line ends the import, and the lines before it are imported.
+    #[non_exhaustive]
+    Jsonl {
+        /// The file, or - for standard input
+        file: PathBuf,
+    },
+}
+
+impl ImportCommand {
+    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+        let objects = match self {
+            Self::Jsonl { file } => jsonl(file, config).await?,
+        };
+        Ok(Outcome::done(format!("Imported {}\n", objects_text(objects))))
+    }
+}
+
+async fn jsonl(path: &Path, config: &Config) -> Result<u64, CliError> {
+    let is_stdin = path == Path::new("-");
+    let name = if is_stdin { "standard input".into() } else { path.to_string_lossy() };
+    let unreadable = |error| failed(format!("cannot read {name}: {error}"));
+    let input: Box<dyn Read + Send> =
+        if is_stdin { Box::new(io::stdin()) } else { Box::new(File::open(path).map_err(unreadable)?) };
+    let size_bytes = path.metadata().ok().filter(|file| !is_stdin && file.is_file()).map(|file| file.len());
+    let input = BufReader::new(terminal::bytes_bar(size_bytes).wrap_read(input));
+    let mut read_error = None;
+    let lines = Lines::new(input, LINE_BYTES_MAX).map_err(unreadable)?;
+    let mut lines = lines.map_while(|line| line.map_err(|error| read_error = Some(error)).ok());
+    let ended = match control::request_import(&config.data_dir, &mut lines).await {
+        Err(ControlError::NoServer { .. }) => {
+            check_stopped(config)?;
+            let imported = with_engine(config, async |engine| {
+                let mut importer = Importer::new(engine);
+                for line in &mut lines {
+                    importer.push(line.as_bytes()).await?;
+                }
+                importer.finish().await
+            });
+            imported.await.map_err(failed)?.map_err(|error| error.to_string())
+        }
+        ended => ended?,
+    };
+    drop(lines);
+    match (ended, read_error) {
+        (Err(reason), _) => Err(failed(format!("{name}: {}", printable::line(reason)))),
+        (Ok(objects), Some(error)) => Err(failed(format!("{name}: {error}. {}", imported_before(objects)))),
+        (Ok(objects), None) => Ok(objects),
+    }
+}
