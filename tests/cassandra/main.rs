@@ -9,6 +9,8 @@ mod disasters;
 mod dumps;
 #[path = "../support/examples.rs"]
 mod examples;
+#[path = "../server/export/any_store.rs"]
+mod export;
 #[path = "../support/requests.rs"]
 mod requests;
 mod setup;

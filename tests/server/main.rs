@@ -1,9 +1,11 @@
 //! Tests of a running server, through its sockets, commands and signals.
 
 mod backup;
+mod checkpoints;
 mod commands;
 mod crash;
 mod doors;
+mod export;
 mod files;
 mod grpc;
 mod http;

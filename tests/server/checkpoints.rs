@@ -1,0 +1,290 @@
+//! Checkpoints, and the identity of data directories that are copied, moved and restarted.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+
+use ombak::domain::context::{CausalContext, ObjectIdentity};
+use ombak::domain::dot::ActorId;
+use ombak::domain::key::{BucketName, ObjectName};
+use ombak::message::Reply;
+use serde_json::Value as Json;
+use tempfile::TempDir;
+
+use crate::grpc_client;
+use crate::requests::{counter, fetch, get, put, update};
+use crate::support::{Connection, Server, after_shell, ombak, serve, text};
+
+/// A directory, and the places of a data directory and of its copy in it.
+fn places() -> (TempDir, PathBuf, PathBuf) {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, copy) = (dir.path().join("data"), dir.path().join("copy"));
+    (dir, data, copy)
+}
+
+fn command(data: &Path, to: &Path) -> Command {
+    let mut command = ombak();
+    command.arg("--data-dir").arg(data).args(["backup", "--checkpoint"]).arg(to);
+    command
+}
+
+#[track_caller]
+fn checkpoint(data: &Path, to: &Path) -> Output {
+    let output = command(data, to).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let checked = ombak().arg("--data-dir").arg(to).arg("check").output().unwrap();
+    assert!(checked.status.success(), "{checked:?}");
+    output
+}
+
+fn stop(mut server: Server) {
+    server.signal("TERM");
+    assert!(server.wait().success());
+}
+
+fn shell(dir: &TempDir, script: &str) -> String {
+    let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    text(&output.stdout)
+}
+
+fn value(connection: &mut Connection, key: &str) -> Option<String> {
+    let Reply::Get(reply) = connection.ask(&get("default", "b", key)) else { panic!("no reply for {key}") };
+    reply.content.first().map(|content| text(&content.value))
+}
+
+/// The actor as which a server writes.
+fn actor(server: &Server) -> ActorId {
+    let mut connection = server.connect();
+    connection.ask(&put("default", "b", "actor", ""));
+    let Reply::Get(reply) = connection.ask(&get("default", "b", "actor")) else { panic!("no reply") };
+    let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "actor".into() };
+    CausalContext::decode(&reply.vclock.unwrap(), || ObjectIdentity::of(&name)).unwrap().entries()[0].0
+}
+
+fn actor_of_start(data: &Path) -> ActorId {
+    let server = Server::start_on(data, &[]);
+    let actor = actor(&server);
+    stop(server);
+    actor
+}
+
+#[test]
+fn checkpoints_under_writes_and_merges_are_one_moment_with_all_that_was_acknowledged() {
+    let (dir, data, _) = places();
+    let server = Server::start_on(&data, &[]);
+    let (runtime, acknowledged) = (tokio::runtime::Runtime::new().unwrap(), AtomicU64::new(0));
+    let made = thread::scope(|scope| {
+        let making = scope.spawn(|| {
+            [10, 20, 30, 40].map(|rounds| {
+                let to = dir.path().join(rounds.to_string());
+                while acknowledged.load(Ordering::SeqCst) < rounds {
+                    server.printed(&["compact"]);
+                }
+                let merging = scope.spawn(|| server.printed(&["compact"]));
+                let before = acknowledged.load(Ordering::SeqCst);
+                checkpoint(&data, &to);
+                merging.join().unwrap();
+                (to, before)
+            })
+        });
+        let (mut connection, mut maps) =
+            (server.connect(), runtime.block_on(grpc_client::connect(server.grpc.unwrap())));
+        for round in (1..).take_while(|_| !making.is_finished()) {
+            connection.ask(&put("default", "b", &round.to_string(), "v"));
+            let _ = runtime.block_on(grpc_client::put(&mut maps, "round", round.to_string(), 0));
+            connection.ask(&update("counters", "rounds", counter(1)));
+            acknowledged.store(round, Ordering::SeqCst);
+        }
+        making.join().unwrap()
+    });
+    drop(server);
+    fs::remove_dir_all(&data).unwrap();
+    for (to, before) in made {
+        let server = Server::start_on(&to, &[]);
+        let (mut connection, mut maps) =
+            (server.connect(), runtime.block_on(grpc_client::connect(server.grpc.unwrap())));
+        let keys = (1..).take_while(|round: &u64| value(&mut connection, &round.to_string()).is_some()).count() as u64;
+        let (mapped, _) = runtime.block_on(grpc_client::get(&mut maps, "round")).unwrap().unwrap();
+        let mapped: u64 = text(&mapped).parse().unwrap();
+        let Reply::DtFetch(reply) = connection.ask(&fetch("counters", "rounds")) else { panic!("no counter") };
+        let counted = reply.value.unwrap().counter_value.unwrap() as u64;
+        let order = [before, counted, mapped, keys, counted + 1];
+        assert!(order.is_sorted(), "{order:?}");
+    }
+}
+
+#[test]
+fn a_checkpoint_of_a_stopped_or_killed_server_is_linked_complete_and_independent() {
+    for end in [stop, drop] {
+        let (dir, data, copy) = places();
+        let server = Server::start_on(&data, &[]);
+        server.printed(&["put", "b", "k", "v"]);
+        let original = actor(&server);
+        end(server);
+        let files = || shell(&dir, "find data/rows data/log data/IDENTITY -type f | sort | xargs cksum");
+        let before = files();
+        assert_eq!(text(&checkpoint(&data, &copy).stderr), "");
+        assert_eq!(copy.metadata().unwrap().mode() & 0o777, 0o700);
+        assert_eq!(shell(&dir, "find copy -type f -links 2"), shell(&dir, "find copy/rows/tables -type f"));
+        assert!(ombak().arg("--data-dir").arg(&copy).arg("compact").output().unwrap().status.success());
+        let server = Server::start_on(&copy, &[]);
+        assert_eq!(value(&mut server.connect(), "k").unwrap(), "v");
+        assert_ne!(actor(&server), original);
+        server.printed(&["compact"]);
+        assert_eq!(files(), before);
+        assert_eq!(actor_of_start(&data), original);
+    }
+}
+
+#[test]
+fn a_checkpoint_of_a_read_only_store_has_the_writes_of_its_log() {
+    let (_dir, data, copy) = places();
+    let server = Server::start_on_small_disk(&data, 9 * 1024 * 1024);
+    let mut connection = server.connect();
+    let large = "v".repeat(1024 * 1024);
+    (0..10).for_each(|key| drop(connection.ask(&put("default", "b", &key.to_string(), &large))));
+    // The flush for this checkpoint is the write that fails.
+    checkpoint(&data, &copy);
+    assert!(connection.refused(&put("default", "b", "k", "v")).contains("read-only"));
+    assert!(value(&mut Server::start_on(&copy, &[]).connect(), "9") == Some(large));
+}
+
+#[test]
+fn a_checkpoint_that_fails_or_is_killed_is_never_served_and_can_be_made_again() {
+    let (dir, data, copy) = places();
+    Server::start_on(&data, &[]).printed(&["put", "b", "k", "v"]);
+    let partial = dir.path().join("copy.ombak-partial");
+    // The copy of the log exceeds the limit. This is an error at first, and then it kills the command.
+    for (script, code) in [("trap '' XFSZ; ulimit -f 100", Some(1)), ("ulimit -c 0; ulimit -f 100", None)] {
+        assert_eq!(after_shell(script, &command(&data, &copy)).output().unwrap().status.code(), code);
+        assert_eq!((copy.exists(), partial.exists()), (false, code.is_none()));
+    }
+    let refusal = Server::try_spawn(serve(&partial), &partial, &dir.path().join("log")).err().unwrap();
+    assert!(refusal.contains("not a data directory"), "{refusal}");
+    fs::create_dir(&copy).unwrap();
+    checkpoint(&data, &copy);
+    assert!(!partial.exists());
+    for (from, to, reason) in [
+        (&data, &copy, "not an empty directory"),
+        (&data, &data, "not an empty directory"),
+        (&data, &data.join("FORMAT"), "not an empty directory"),
+        (&data, &data.join("rows/tables/a/b"), "the store's own files"),
+        (&dir.path().join("none"), &dir.path().join("new"), "there is no data directory"),
+    ] {
+        let output = command(from, to).output().unwrap();
+        assert!(output.status.code() == Some(1) && text(&output.stderr).contains(reason), "{output:?}");
+    }
+    checkpoint(&data, &data.join("checkpoints/nightly"));
+    assert_eq!(value(&mut Server::start_on(&data, &[]).connect(), "k").unwrap(), "v");
+}
+
+#[test]
+fn a_checkpoint_on_another_file_system_is_copied_with_a_warning() {
+    let server = Server::start();
+    let is_other = |dir: &TempDir| dir.path().metadata().unwrap().dev() != server.data_dir.metadata().unwrap().dev();
+    let Some(other) = tempfile::tempdir_in("/dev/shm").ok().filter(is_other) else {
+        return println!("skipped: a checkpoint on another file system, which needs /dev/shm");
+    };
+    server.printed(&["put", "b", "k", "v"]);
+    let copy = other.path().join("copy");
+    assert!(text(&checkpoint(&server.data_dir, &copy).stderr).contains("were copied"));
+    assert_eq!(value(&mut Server::start_on(&copy, &[]).connect(), "k").unwrap(), "v");
+}
+
+#[test]
+fn restarts_keep_the_actor_also_under_another_path_and_with_other_permissions() {
+    let (dir, data, moved) = places();
+    let first = actor(&Server::start_on(&data, &[]));
+    assert_eq!(actor_of_start(&data), first);
+    shell(
+        &dir,
+        "mv data copy; chown -R \"$(id -u)\" copy; chmod -R g+w copy; find copy -exec touch {} +; rm copy/LOCK",
+    );
+    assert_eq!(actor_of_start(&moved), first);
+}
+
+#[test]
+fn a_copy_that_comes_back_to_the_old_place_gets_one_new_actor() {
+    let (dir, data, _) = places();
+    let mut actors = vec![actor_of_start(&data)];
+    for back in [
+        "rm -r data; cp -Rp copy data",
+        "rm -r data; mv copy data",
+        "rm -r data/*; tar -C copy -cf - . | tar -C data -xf -",
+        // The files at the top are overwritten, and keep their inodes.
+        "rm -r data/rows data/log; cp -Rp copy/. data",
+        "echo copy > data/IDENTITY",
+    ] {
+        shell(&dir, "rm -rf copy; cp -Rp data copy");
+        assert_eq!(actors.last(), Some(&actor(&Server::start_on(&data, &[]))));
+        shell(&dir, back);
+        let new = actor_of_start(&data);
+        assert!(!actors.contains(&new), "{back}");
+        actors.push(new);
+    }
+}
+
+fn feed(primary: &Server, standby: &Server) -> Output {
+    primary.ombak(&["map", "backup", "--once", "--to", &standby.grpc.unwrap().to_string()])
+}
+
+fn json(server: &Server, arguments: &[&str]) -> Json {
+    serde_json::from_str(&server.printed(arguments)).unwrap()
+}
+
+#[test]
+fn a_plain_copy_can_be_a_standby_and_keeps_values_that_the_original_has_not_seen() {
+    let (dir, data, copy) = places();
+    let server = Server::start_on(&data, &[]);
+    server.create_type("kept", "{}");
+    server.printed(&["map", "put", "m", "k", "old"]);
+    server.printed(&["update", "counters/b", "k", "5"]);
+    server.printed(&["update", "sets/b", "k", r#"{"add": ["a", "b"]}"#]);
+    stop(server);
+    shell(&dir, "cp -Rp data copy");
+    let (copy, original) = (Server::start_on(&copy, &[]), Server::start_on(&data, &[]));
+    original.printed(&["map", "put", "m", "k", "new"]);
+    let fed = feed(&original, &copy);
+    assert!(fed.status.success(), "{fed:?}");
+    assert_eq!(copy.printed(&["map", "get", "m", "k"]), original.printed(&["map", "get", "m", "k"]));
+
+    copy.printed(&["put", "kept/b", "k", "unseen"]);
+    let seen = json(&original, &["put", "kept/b", "k", "seen", "--return-body"]);
+    let both = json(&copy, &["put", "kept/b", "k", "v", "--return-body", "--vclock", seen["vclock"].as_str().unwrap()]);
+    assert_eq!(both["siblings"].as_array().unwrap().len(), 2, "{both}");
+
+    copy.printed(&["update", "counters/b", "k", "2"]);
+    copy.printed(&["update", "sets/b", "k", r#"{"remove": "a", "add": "c"}"#]);
+    assert_eq!(json(&copy, &["fetch", "counters/b", "k"])["value"], 7);
+    assert_eq!(json(&copy, &["fetch", "sets/b", "k"])["value"].to_string(), r#"["b","c"]"#);
+}
+
+#[test]
+fn a_started_checkpoint_repeats_no_version_and_refuses_a_standby_that_is_ahead() {
+    let (_dir, data, copy) = places();
+    let (original, standby) = (Server::start_on(&data, &[]), Server::start());
+    let write = |server: &Server, key, value| {
+        server.printed(&["map", "put", "m", key, value]);
+        json(server, &["map", "get", "m", key])["version"].as_u64().unwrap()
+    };
+    write(&original, "k", "early");
+    assert!(feed(&original, &standby).status.success());
+    checkpoint(&data, &copy);
+    write(&original, "k", "late");
+    let lost_version = write(&original, "other", "late");
+    assert!(feed(&original, &standby).status.success());
+
+    // The copy still knows what it is after a restart.
+    drop(Server::start_on(&copy, &[]));
+    let copy = Server::start_on(&copy, &[]);
+    assert!(write(&copy, "other", "own") > lost_version);
+    let refused = feed(&copy, &standby);
+    assert!(!refused.status.success() && text(&refused.stderr).contains("ahead"), "{refused:?}");
+    assert_eq!(json(&standby, &["map", "get", "m", "other"])["value"], "late");
+    assert!(feed(&standby, &copy).status.success() && feed(&copy, &standby).status.success());
+    assert_eq!(json(&copy, &["map", "get", "m", "k"])["value"], "late");
+}

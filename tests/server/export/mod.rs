@@ -1,0 +1,89 @@
+//! `ombak export` and `ombak import jsonl`. `tests/cassandra` runs the tests of `any_store` too.
+
+mod any_store;
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use self::any_store::{exported, import, imported};
+use crate::support::{Server, broken_pipe, ombak, text};
+
+const GOOD: &str = r#"{"bucket":"b","key":"ké","siblings":[{"value":"v","last_modified_us":1.0}]}"#;
+
+#[test]
+fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() {
+    let server = Server::start_with(&[("OMBAK_SIBLINGS_MAX", "2"), ("OMBAK_SIBLINGS_WARN", "2")]);
+    let line = |bucket_type, rest: &str| format!(r#"{{"bucket_type":"{bucket_type}","bucket":"b","key":"ké",{rest}}}"#);
+    let sibling = |rest| line("default", &format!(r#""siblings":[{{"value":"x",{rest}}}]"#));
+    let deep = format!(r#""type":"map","value":{}{{}}{}"#, r#"{"m_map":"#.repeat(48), "}".repeat(48));
+    let long = format!(r#""type":"set","value":["a","{}"]"#, "x".repeat(1_100_000));
+    for (bad, reason) in [
+        (GOOD[..20].to_owned(), "ends too early"),
+        (format!("{GOOD},"), "is not JSON"),
+        (format!("[{GOOD}]"), "must be a JSON object"),
+        ("\0".to_owned(), "zero byte"),
+        (r#"{"bucket":"b"}"#.to_owned(), "has no `key`"),
+        (line("default", r#""key":"other""#), "`key` is there twice"),
+        (line("default", r#""\u001b[2J":1"#), "is unknown"),
+        (line("default", r#""value":"v""#), "goes into \"siblings\""),
+        (line("default", r#""siblings":[]"#), "has neither"),
+        (line("default", r#""siblings":[{"value":"a"},{"value":"b"}]"#), "set allow_mult"),
+        (line("sets", r#""siblings":[{"value":"a"},{"value":"b"},{"value":"c"}]"#), "3 siblings"),
+        (line("none", r#""siblings":[{"value":"a"}]"#), "no active bucket type `none`"),
+        (sibling(r#""charset":{"base64":"?"}"#), "`siblings.0.charset` `?` is not base64"),
+        (sibling(r#""indexes":[["n_int","x"]]"#), "in _int if"),
+        (sibling(r#""last_modified_us":9000000000000000000"#), "before the year 2106"),
+        (line("sets", r#""type":"counter","value":1"#), "is for a set"),
+        (line("sets", r#""type":"set","value":[],"continued":true"#), "does not follow"),
+        (line("sets", &long), "a member may have"),
+        (line("counters", r#""type":"counter","value":9223372036854775808"#), "integer of 64 bits"),
+        (line("maps", r#""type":"map","value":{"m_map":{"f_flag":1}}"#), "`value.m_map.f_flag` must be true"),
+        (line("counters", r#""type":"counter","value":1.5"#), "integer of 64 bits"),
+        (line("counters", r#""type":"counter","value":9007199254740993.0"#), "integer of 64 bits"),
+        (line("maps", &deep), "nested deeper"),
+        (line("hlls", r#""type":"hll","value":3"#), "`registers`"),
+        (line("hlls", r#""type":"hll","value":3,"registers":{"precision":99,"dense":""}"#), "not those of"),
+    ] {
+        // The server stops reading while the command still writes.
+        let after = (GOOD.replace("ké", "after") + "\n").repeat(10_000);
+        let output = import(&server, format!("{GOOD}\n\n{bad}\n{after}"));
+        let error = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{reason}: {error}");
+        assert!(error.contains(": line 3") && error.contains(reason) && !error.contains('\x1b'), "{reason}: {error}");
+        let left = exported(&server, &[]);
+        assert!(left.len() == 1 && left[0]["siblings"][0]["value"] == "v", "{reason}: {left:?}");
+    }
+}
+
+#[test]
+fn lines_are_read_as_windows_saves_them_and_the_last_one_of_a_key_counts() {
+    let server = Server::start();
+    for (value, is_utf16) in [("8", false), ("16", true)] {
+        let lines = format!("\u{feff}{GOOD}\r\n \r\n{}", GOOD.replace("\"v\"", &format!("\"{value}\"")));
+        let bytes =
+            if is_utf16 { lines.encode_utf16().flat_map(u16::to_le_bytes).collect() } else { lines.into_bytes() };
+        assert_eq!(imported(&server, bytes), "Imported 2 objects\n");
+        let found = &exported(&server, &[])[0];
+        assert!(found["key"] == "ké" && found["siblings"][0]["value"] == value, "{found}");
+    }
+}
+
+#[test]
+fn an_import_survives_a_kill_and_both_commands_work_without_a_server() {
+    let mut server = Server::start();
+    let lines =
+        |keys: std::ops::Range<u32>| keys.map(|key| GOOD.replace("ké", &key.to_string()) + "\n").collect::<String>();
+    imported(&server, lines(0..1500));
+    let unread = ombak().arg("--data-dir").arg(&server.data_dir).arg("export").stdout(broken_pipe()).output().unwrap();
+    assert!(unread.status.success() && unread.stderr.is_empty(), "{unread:?}");
+    server.kill();
+    imported(&server, lines(1500..2000));
+    let file = server.data_dir.with_extension("out");
+    let to = file.to_str().unwrap();
+    assert!(!server.ombak(&["export", "none/b", "--to", to]).status.success() && !file.exists());
+    assert!(server.printed(&["export", "b", "--to", to]).starts_with("Exported 2000 objects"));
+    assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
+    assert!(fs::read_to_string(&file).unwrap() == Server::start_on(&server.data_dir, &[]).printed(&["export"]));
+    let none = server.data_dir.with_extension("none");
+    assert!(!ombak().arg("--data-dir").arg(&none).arg("export").output().unwrap().status.success() && !none.exists());
+}
