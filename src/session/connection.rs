@@ -1,4 +1,7 @@
 //! Reads the requests of a connection, and has the service answer them one after the other.
+//!
+//! A connection works on any stream. When a client asks for a handshake in the middle of one, as for TLS, the connection
+//! ends and hands the stream back. Another connection then goes on with what the handshake makes of the stream.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
