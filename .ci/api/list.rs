@@ -22,8 +22,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             lines.extend(closed_list(raw, index));
         }
     }
-    // These traits are unstable.
-    lines.retain(|line| !["Freeze for ", "UnsafeUnpin for "].iter().any(|name| line.contains(name)));
+    // Nobody can rely on a missing trait, or on an unstable one.
+    lines.retain(|line| !["impl !", "> !", "Freeze for ", "UnsafeUnpin for "].iter().any(|name| line.contains(name)));
     for line in lines {
         println!("{line}");
     }
