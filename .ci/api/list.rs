@@ -18,12 +18,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         let raw = &index[item.id().0.to_string()];
         // The line of an implementation stands for the methods of its trait.
         if parent["inner"]["impl"]["trait"].is_null() || raw["inner"]["function"].is_null() {
-            lines.insert(signature(item));
+            let signature = signature(item);
+            // A constant function is a function too.
+            lines.insert(signature.replacen("const fn ", "fn ", 1));
+            lines.insert(signature);
             lines.extend(closed_list(raw, index));
         }
     }
     // Nobody can rely on a missing trait, or on an unstable one.
-    lines.retain(|line| !["impl !", "> !", "Freeze for ", "UnsafeUnpin for "].iter().any(|name| line.contains(name)));
+    lines.retain(|line| {
+        !["impl !", "> !", "Freeze for ", "TrivialClone for ", "UnsafeUnpin for "]
+            .iter()
+            .any(|name| line.contains(name))
+    });
     for line in lines {
         println!("{line}");
     }

@@ -27,7 +27,7 @@ impl Admin {
         let Inspection { bucket_type, bucket, key, path, question } = inspection;
         let bucket = BucketName { bucket_type: bucket_type.0, bucket: bucket.0 };
         let name = ObjectName { bucket, key: key.0 };
-        let field = |field: InspectedField| FieldName { name: field.name.0, kind: field.kind };
+        let field = |field: InspectedField| FieldName { name: field.name.0, kind: field.kind.into() };
         let path = Path::from(path.into_iter().map(field).collect::<Vec<_>>());
         Ok(match question {
             Question::Value => {
@@ -80,7 +80,7 @@ impl ValueSink for Parts {
             Part::Hll(estimate) => InspectedPart::Hll(estimate),
             Part::FieldStart(field) => {
                 let name = WireBytes(field.name.clone());
-                InspectedPart::FieldStart(InspectedField { name, kind: field.kind })
+                InspectedPart::FieldStart(InspectedField { name, kind: field.kind.into() })
             }
             Part::FieldEnd => InspectedPart::FieldEnd,
         });

@@ -110,7 +110,7 @@ fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {
     };
     let field = |text: &String| {
         let FieldName { name, kind } = field::parse(text.as_bytes(), Dialect::Extended)?;
-        Ok(InspectedField { name: WireBytes(name), kind })
+        Ok(InspectedField { name: WireBytes(name), kind: kind.into() })
     };
     Ok(Inspection {
         bucket_type: WireBytes(name.bucket_type),
@@ -137,7 +137,9 @@ fn value(is_map: bool, parts: Vec<InspectedPart>) -> Result<Json, CliError> {
         InspectedPart::Register(value) => json.take(Part::Register(value.as_ref().map(|value| &value.0))),
         InspectedPart::Flag(enabled) => json.take(Part::Flag(enabled)),
         InspectedPart::Hll(estimate) => json.take(Part::Hll(estimate)),
-        InspectedPart::FieldStart(at) => json.take(Part::FieldStart(&FieldName { name: at.name.0, kind: at.kind })),
+        InspectedPart::FieldStart(at) => {
+            json.take(Part::FieldStart(&FieldName { name: at.name.0, kind: at.kind.into() }))
+        }
         InspectedPart::FieldEnd => json.take(Part::FieldEnd),
     });
     serde_json::from_slice(&json.finish()).map_err(|_| CliError::UnexpectedReply)

@@ -34,15 +34,14 @@ pub use self::server::ControlServer;
 pub(crate) use self::stop::request_stop;
 pub use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
 pub use crate::admin::types::inspection::{
-    Inspected, InspectedDot, InspectedField, InspectedPart, InspectedSibling, InspectedState, Inspection, MEMBERS_MAX,
-    Question,
+    Inspected, InspectedDot, InspectedField, InspectedKind, InspectedPart, InspectedSibling, InspectedState,
+    Inspection, MEMBERS_MAX, Question,
 };
 pub use crate::admin::types::map::{
     MapChange, MapPlace, MapValue, StandbyLogin, StandbyPhase, StandbyProgress, StandbyRequest,
 };
 pub use crate::admin::types::wire_bytes::WireBytes;
 pub use crate::admin::{Admin, MapAdmin, StandbyFeeder};
-pub use crate::domain::cell::FieldKind as InspectedKind;
 pub use crate::riak::PropsProblem;
 
 #[doc(hidden)]

@@ -13,8 +13,7 @@ use super::object_size;
 pub use crate::compat::domain_cell::*;
 
 /// The kind of a map's field. Riak returns fields of one name in this order (`riak-behaviour.md#values`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FieldKind {
     /// A counter.
     Counter,

@@ -30,7 +30,47 @@ pub struct InspectedField {
     /// Its name.
     pub name: WireBytes,
     /// Its kind.
-    pub kind: FieldKind,
+    pub kind: InspectedKind,
+}
+
+/// The kind of a map field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum InspectedKind {
+    /// A counter.
+    Counter,
+    /// A register.
+    Register,
+    /// A map.
+    Map,
+    /// A flag.
+    Flag,
+    /// A set.
+    Set,
+}
+
+impl From<InspectedKind> for FieldKind {
+    fn from(kind: InspectedKind) -> Self {
+        match kind {
+            InspectedKind::Counter => Self::Counter,
+            InspectedKind::Register => Self::Register,
+            InspectedKind::Map => Self::Map,
+            InspectedKind::Flag => Self::Flag,
+            InspectedKind::Set => Self::Set,
+        }
+    }
+}
+
+impl From<FieldKind> for InspectedKind {
+    fn from(kind: FieldKind) -> Self {
+        match kind {
+            FieldKind::Counter => Self::Counter,
+            FieldKind::Register => Self::Register,
+            FieldKind::Map => Self::Map,
+            FieldKind::Flag => Self::Flag,
+            FieldKind::Set => Self::Set,
+        }
+    }
 }
 
 /// A question about an object or field.
