@@ -4,12 +4,12 @@ use crate::client::ClientError;
 use crate::domain::printable;
 
 /// Parts of error texts, each with its advice.
-const ADVICE: [(&[&str], &str); 8] = [
+const ADVICE: [(&[&str], &str); 9] = [
     (
         &["no_type", "No bucket-type named", "Error no bucket type"],
         "the bucket type is unknown or not active: see `ombak bucket-type list`. Write a bucket with a slash in its name as default/BUCKET",
     ),
-    (&["{unknown_field_type,"], "the name of an index ends in _bin or _int, as in --index age_int=30"),
+    (&["{unknown_field_type,"], "the name of an index ends in _bin or _int, as in age_int"),
     (&["{field_parsing_failed,"], "an index whose name ends in _int takes integers; _bin takes any text"),
     (
         &["Security is enabled, please"],
@@ -18,6 +18,10 @@ const ADVICE: [(&[&str], &str); 8] = [
     (&["Security not enabled"], "leave out --starttls and --user"),
     (&["Authentication failed"], "check --user and --password-file, and see `ombak security print-sources`"),
     (&["Permission denied: User"], "see `ombak security grant --help`"),
+    (
+        &["alert unknown ca", "alert bad certificate", "alert certificate", "alert unsupported certificate"],
+        "the server refuses the certificate in --tls-cert: it must be current, not revoked, and from an authority in the server's tls_ca_file",
+    ),
     (&["match_found"], "the object exists, and --if-none-match was given"),
 ];
 

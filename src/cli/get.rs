@@ -72,12 +72,17 @@ fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Ou
         CliError::failed(format!("choose one of the object's siblings with --sibling N, from 1 to {count}"))
     })?;
     if content.deleted() {
-        return Err(CliError::NotFound);
+        return Err(match count {
+            1 => CliError::NotFound,
+            _ => CliError::failed(format!("this sibling is a tombstone: choose another, from 1 to {count}")),
+        });
     }
+    let is_data_type = content.content_type.as_ref().is_some_and(|name| name.starts_with(b"application/riak_"));
+    let warning = is_data_type.then(|| "this is an encoded data type: `ombak fetch` prints its value".to_owned());
     if std::io::stdout().is_terminal() {
-        return Ok(Outcome::done(printable::lines(&content.value)));
+        return Ok(Outcome { warning, ..Outcome::done(printable::lines(&content.value)) });
     }
-    output::write(&content.value).map(|_| Outcome::default())
+    output::write(&content.value).map(|_| Outcome { warning, ..Outcome::default() })
 }
 
 /// Whether siblings are printed with their values. A reply with only the metadata has empty values.

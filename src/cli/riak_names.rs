@@ -46,6 +46,11 @@ pub fn translate_arguments(mut words: Vec<OsString>) -> Result<Vec<OsString>, Cl
         "version" => &["--version"],
         same => &[same],
     };
+    if command == "security"
+        && let Some(offset) = command_index(&words[index..])
+    {
+        words[index + offset] = words[index + offset].to_string_lossy().replace('_', "-").into();
+    }
     words.splice(index..=index, ours.iter().map(OsString::from));
     Ok(words)
 }

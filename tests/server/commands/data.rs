@@ -89,6 +89,15 @@ fn a_raw_value_is_exact_and_no_sibling_is_chosen_in_silence() {
     let both = [1, 2].map(|n| run(&server, &format!("get t/b k --raw --sibling {n}"), b"").stdout);
     assert!(both.contains(&value) && both.contains(&b"other".to_vec()));
     fails(&server, "get t/b none --raw", "not found");
+
+    printed(&server, "put t/b gone old");
+    let old = json_of(&server, "get t/b gone");
+    printed(&server, "put t/b gone new");
+    printed(&server, &format!("del t/b gone --vclock {}", old["vclock"].as_str().unwrap()));
+    let said = |line: &str| String::from_utf8(run(&server, line, b"").stderr).unwrap();
+    assert!([1, 2].map(|n| said(&format!("get t/b gone --raw --sibling {n}"))).concat().contains("is a tombstone"));
+    printed(&server, "update counters/b k 1");
+    assert!(said("get counters/b k --raw").contains("`ombak fetch`"));
 }
 
 #[test]
@@ -120,7 +129,7 @@ fn refusals_say_what_to_do() {
     }
     fails(&server, "put b k v --index a=1", r#"<<"a">>}]} (the name of an index ends in _bin or _int"#);
     fails(&server, "put b k v --index a_int=x", "takes integers");
-    fails(&server, "index b a 1", "ends in _bin or _int");
+    fails(&server, "index b a 1", "ends in _bin or _int, as in age_int");
     fails(&server, "index b a_int x", "takes integers");
     printed(&server, "security enable");
     fails(&server, "get b k", "STARTTLS first (log in with --user");

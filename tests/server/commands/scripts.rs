@@ -18,6 +18,8 @@ fn a_script_for_riak_waits_for_the_server_sets_it_up_and_stops_it() {
         riak ping
         riak admin bucket-type create maps '{"props":{"datatype":"map"}}'
         riak --data-dir "$OMBAK_DATA_DIR" admin bucket-type activate maps
+        riak-admin security add_user a_b >&2
+        riak-admin security del-user a_b >&2
         riak-admin security enable
         riak-admin test
         riak admin ringready

@@ -154,3 +154,13 @@ fn mistakes_are_named() {
         );
     }
 }
+
+#[test]
+fn a_client_learns_that_its_certificate_is_refused() {
+    let folder = pki();
+    shell(&folder, "new eve -x509 -out eve.pem");
+    let server = folder.serve(&config("chain.pem", "server.key", "both.pem"));
+    // The reset of the connection may overtake the server's alert.
+    let mut errors = (0..50).map(|_| put(&folder, &server, "root.pem", "eve").unwrap_err());
+    assert!(errors.any(|error| error.contains("the server refuses the certificate in --tls-cert")));
+}
