@@ -126,7 +126,7 @@ fn schema(args: &SchemaArgs, config: &Config) -> anyhow::Result<Outcome> {
 fn ask(command: &AskCommand, effective: &Settings) -> anyhow::Result<ExitCode> {
     if let AskCommand::Config(command) = command {
         if matches!(command, ConfigCommand::Check) {
-            small_runtime()?.block_on(ombak::server::check_config(effective))?;
+            small_runtime()?.block_on(ombak::server::check_config(effective))?.iter().for_each(ombak::cli::warn);
         }
         return finish(&command.outcome(effective));
     }

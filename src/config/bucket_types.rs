@@ -1,6 +1,6 @@
 //! Reads the declarations of bucket types: the key `bucket_types`, and the files in `bucket_types_dir`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -8,7 +8,23 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value as Json, json};
 
+use super::units::parse_switch;
 use crate::text_file;
+
+/// The properties that are on or off.
+const SWITCHES: [&str; 9] = [
+    "allow_mult",
+    "basic_quorum",
+    "consistent",
+    "dvv_enabled",
+    "last_write_wins",
+    "notfound_ok",
+    "search",
+    "stat_tracked",
+    "write_once",
+];
+
+const FORMS: &str = "must be a table, a list of texts, or a text such as \"carts=set,users=map\"";
 
 /// The properties of each type, as a JSON object.
 pub(super) type BucketTypes = BTreeMap<String, Json>;
@@ -23,37 +39,70 @@ pub(crate) struct Declaration {
     pub(crate) source: String,
 }
 
-/// Takes a table, the same as a text in JSON, or `NAME=DATATYPE` with commas.
+/// Takes a table or a list of `NAME=DATATYPE`, either also as a text in JSON, or a text with commas.
 pub(super) fn deserialize_bucket_types<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BucketTypes, D::Error> {
-    let table: toml::Table = match toml::Value::deserialize(deserializer)? {
-        toml::Value::Table(table) => table,
-        toml::Value::String(text) if text.trim_start().starts_with('{') => {
-            serde_json::from_str(&text).map_err(D::Error::custom)?
-        }
-        toml::Value::String(text) => {
-            let entry = |item: &str| match item.split_once('=') {
-                Some((name, data_type)) => (name.trim().to_owned(), data_type.trim().into()),
-                None => (item.to_owned(), toml::Table::new().into()),
-            };
-            text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(entry).collect()
-        }
-        _ => return Err(D::Error::custom("must be a table, or a text such as \"carts=set,users=map\"")),
-    };
-    let entry = |(name, value): (String, toml::Value)| match value {
-        _ if name.is_empty() => Err(D::Error::custom("a type has no name")),
-        toml::Value::String(data_type) => Ok((name, json!({ "datatype": data_type }))),
-        // This is the form that `bucket-type create` takes.
-        toml::Value::Table(table) if table.len() == 1 && table.contains_key("props") => {
-            Ok((name, json!(table["props"])))
-        }
-        toml::Value::Table(props) => Ok((name, json!(props))),
-        _ => Err(D::Error::custom(format!("{name:?} needs a data type or a table of properties"))),
-    };
-    table.into_iter().map(entry).collect()
+    of_value(toml::Value::deserialize(deserializer)?).map_err(D::Error::custom)
 }
 
-/// All declarations. An empty `dir` means none. The error is one line, which names its file.
-pub(crate) fn declarations(types: &BucketTypes, dir: &Path) -> Result<Vec<Declaration>, String> {
+fn of_value(value: toml::Value) -> Result<BucketTypes, String> {
+    match value {
+        toml::Value::Table(table) => table.into_iter().map(of_entry).collect(),
+        toml::Value::String(text) if text.trim_start().starts_with(['{', '[']) => {
+            of_value(serde_json::from_str(&text).map_err(|error| format!("invalid JSON: {error}"))?)
+        }
+        toml::Value::String(text) => of_list(&text),
+        toml::Value::Array(items) => {
+            let items: Option<Vec<_>> = items.iter().map(toml::Value::as_str).collect();
+            of_list(&items.ok_or(FORMS)?.join(","))
+        }
+        _ => Err(FORMS.to_owned()),
+    }
+}
+
+fn of_list(text: &str) -> Result<BucketTypes, String> {
+    let mut types = BucketTypes::new();
+    for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+        let (name, props) = match item.split_once('=') {
+            Some((name, data_type)) => (name.trim(), json!({ "datatype": data_type.trim() })),
+            None => (item, json!({})),
+        };
+        // Any other character is more likely a wrong separator, and a type cannot be removed.
+        if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c)) {
+            return Err(format!(
+                "{item:?} is neither NAME nor NAME=DATATYPE. Put commas between types. \
+                 A name with more than letters, digits and _-. needs a table"
+            ));
+        }
+        if types.insert(name.to_owned(), props).is_some() {
+            return Err(format!("bucket type {name:?} is declared twice"));
+        }
+    }
+    Ok(types)
+}
+
+fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), String> {
+    let mut props = match value {
+        _ if name.is_empty() => return Err("a type has no name".to_owned()),
+        toml::Value::String(data_type) => json!({ "datatype": data_type }),
+        // This is the form that `bucket-type create` takes.
+        toml::Value::Table(table) if table.len() == 1 && table.contains_key("props") => json!(table["props"]),
+        toml::Value::Table(props) => json!(props),
+        _ => return Err(format!("{name:?} needs a data type or a table of properties")),
+    };
+    for switch in SWITCHES {
+        if let Some(text) = props[switch].as_str() {
+            props[switch] = parse_switch(text).map_err(|reason| format!("{switch} of {name:?}: {reason}"))?.into();
+        }
+    }
+    Ok((name, props))
+}
+
+/// All declarations. An empty `dir` means none. The error and each warning are one line, which names its file.
+pub(crate) fn declarations(
+    types: &BucketTypes,
+    dir: &Path,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Declaration>, String> {
     let of_key = |(name, props): (&String, &Json)| Declaration {
         name: name.clone(),
         props_json: json!({ "props": props }).to_string(),
@@ -63,7 +112,15 @@ pub(crate) fn declarations(types: &BucketTypes, dir: &Path) -> Result<Vec<Declar
     if dir.as_os_str().is_empty() {
         return Ok(all);
     }
-    for path in files(dir).map_err(|cause| format!("cannot read bucket_types_dir {}: {cause}", dir.display()))? {
+    let paths = files(dir, &mut HashSet::new());
+    for path in paths.map_err(|cause| format!("cannot read bucket_types_dir {}: {cause}", dir.display()))? {
+        if !is_dt(&path) {
+            // Some editors add `.txt`.
+            if is_dt(&path.with_extension("")) {
+                warnings.push(format!("{} is skipped: its name does not end in .dt", path.display()));
+            }
+            continue;
+        }
         let found =
             read(&path).map_err(|cause| format!("cannot read the bucket type in {}: {cause}", path.display()))?;
         if let Some(Declaration { name, source, .. }) = all.iter().find(|other| other.name == found.name) {
@@ -71,12 +128,22 @@ pub(crate) fn declarations(types: &BucketTypes, dir: &Path) -> Result<Vec<Declar
         }
         all.push(found);
     }
+    if all.len() == types.len() {
+        warnings.push(format!("bucket_types_dir {} has no file NAME.dt", dir.display()));
+    }
     Ok(all)
 }
 
-/// The files `NAME.dt` in a directory and below it.
-fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
+fn is_dt(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("dt"))
+}
+
+/// The files in a directory and below it. Links are followed, but no directory is read twice.
+fn files(dir: &Path, visited: &mut HashSet<PathBuf>) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
+    if !visited.insert(dir.canonicalize()?) {
+        return Ok(found);
+    }
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         // Kubernetes keeps a second copy of each mounted file in a hidden directory.
@@ -84,9 +151,9 @@ fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
             continue;
         }
         let path = entry.path();
-        if entry.file_type()?.is_dir() {
-            found.extend(files(&path)?);
-        } else if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("dt")) {
+        if path.is_dir() {
+            found.extend(files(&path, visited)?);
+        } else {
             found.push(path);
         }
     }

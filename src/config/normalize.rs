@@ -1,6 +1,6 @@
 //! Turns a value as people write it into the form of its key. The key's default and its name tell which that is.
 
-use figment::value::Value;
+use figment::value::{Num, Value};
 use tracing::level_filters::LevelFilter;
 
 use super::layers::Sources;
@@ -35,6 +35,11 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
         (Value::String(_, text), _) => text.clone(),
         (Value::Bool(_, false), Value::String(..)) if has("listen") => OFF.to_owned(),
         (_, Value::Bool(..)) if let Some(number) = value.to_i128() => number.to_string(),
+        _ if has("listen")
+            && let Some(number) = value.to_i128() =>
+        {
+            number.to_string()
+        }
         _ => return Ok(value),
     };
     if key.ends_with("_file") || key.ends_with("_dir") {
@@ -47,6 +52,10 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
         _ if key == "log" => log_filter(text)?.into(),
         Value::Bool(..) => parse_switch(text)?.into(),
         Value::Num(..) if has("bytes") => parse_size(text)?.into(),
+        Value::Num(_, Num::U32(_)) if has("ms") => {
+            let ms = parse_duration_in(text, "ms")?;
+            u32::try_from(ms).map_err(|_| format!("{ms} ms is more than {} ms, about 49 days", u32::MAX))?.into()
+        }
         Value::Num(..) if has("ms") => parse_duration_in(text, "ms")?.into(),
         Value::Num(..) => text.replace('_', "").parse::<u64>().map_or(value, Value::from),
         Value::String(..) if has("listen") && text != "0" && parse_switch(text) == Ok(false) => OFF.into(),

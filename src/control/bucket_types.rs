@@ -4,8 +4,9 @@ use super::message::ControlReply;
 use crate::admin::bucket_types::change_of;
 use crate::admin::types::bucket_type::BucketTypeState;
 use crate::admin::{Admin, AdminError};
+use crate::domain::datatype::DataType;
 use crate::domain::key::DEFAULT_TYPE;
-use crate::domain::props::{BucketProps, Property, PropertyError, PropsError, Reason};
+use crate::domain::props::{BucketProps, Property, PropertyError, PropsChange, PropsError, Reason};
 use crate::engine::{CreateError, DeclaredType, TypeError};
 use crate::erlang::print;
 
@@ -46,8 +47,23 @@ pub(super) async fn activate(admin: &Admin, name: &str) -> ControlReply {
 
 /// Checks a declaration with the properties in `{"props":{…}}`. The error is one line.
 pub(crate) fn declared_type(name: &str, props: &str, n_val_default: u32) -> Result<DeclaredType, String> {
-    let change = change_of(props).map_err(|problem| problem.to_string())?;
-    DeclaredType::new(name.to_owned().into(), change, n_val_default).map_err(creation_refusal)
+    let change = change_of(props).map_err(|problem| match serde_json::from_str::<serde_json::Value>(props) {
+        Ok(_) => problem.to_string(),
+        Err(cause) => format!("{problem}: {cause}"),
+    })?;
+    // The type is activated at once, so a warning would come too late.
+    if let Some(names) = unknown_names(&change) {
+        return Err(format!(
+            "unknown properties: {names}. Check the spelling. In TOML, the server's keys belong above [bucket_types], \
+             and a name with a dot needs quotes. `ombak bucket-type update` sets custom properties"
+        ));
+    }
+    let known = DataType::ALL.map(DataType::name);
+    let is_unknown =
+        |property: &Property| matches!(property, Property::Datatype(given) if known.iter().all(|name| given != name));
+    let advice = change.properties.iter().any(is_unknown).then(|| format!(": use one of {}", known.join(", ")));
+    DeclaredType::new(name.to_owned().into(), change, n_val_default)
+        .map_err(|error| creation_refusal(error) + advice.as_deref().unwrap_or_default())
 }
 
 /// Why a type cannot be created, in one line.
@@ -60,10 +76,14 @@ pub(crate) fn creation_refusal(error: CreateError) -> String {
 
 /// A warning if `{"props":{…}}` has unknown properties. Riak takes them in silence, but most are misspelt.
 pub(crate) fn unknown_properties(props: &str) -> Option<String> {
-    let properties = change_of(props).ok()?.properties;
-    let unknown = properties.iter().filter(|property| matches!(property, Property::Other(..)));
+    let names = unknown_names(&change_of(props).ok()?)?;
+    Some(format!("unknown properties are stored, but have no effect: {names}"))
+}
+
+fn unknown_names(change: &PropsChange) -> Option<String> {
+    let unknown = change.properties.iter().filter(|property| matches!(property, Property::Other(..)));
     let names: Vec<_> = unknown.map(|property| format!("{:?}", property.name())).collect();
-    (!names.is_empty()).then(|| format!("unknown properties are stored, but have no effect: {}", names.join(", ")))
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Whether no type was active before this command. Riak then prints a warning.

@@ -2,16 +2,16 @@
 
 use super::error::{ServerError, StartError};
 use crate::config::{Config, Declaration, Settings, declarations};
-use crate::control::{creation_refusal, declared_type, unknown_properties};
-use crate::engine::{Buckets, DeclaredType};
+use crate::control::{creation_refusal, declared_type};
+use crate::engine::{Buckets, CreateError, DeclaredType};
 
 /// Declarations that are valid by themselves.
 pub(super) struct DeclaredTypes(Vec<(Declaration, DeclaredType)>);
 
 impl DeclaredTypes {
     /// Reads and checks them. This needs no store.
-    pub(super) fn read(settings: &Settings) -> Result<Self, StartError> {
-        let all = declarations(&settings.extra.bucket_types, &settings.extra.bucket_types_dir);
+    pub(super) fn read(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, StartError> {
+        let all = declarations(&settings.extra.bucket_types, &settings.extra.bucket_types_dir, warnings);
         let check =
             |given: Declaration| match declared_type(&given.name, &given.props_json, settings.config.n_val_default) {
                 Ok(checked) => Ok((given, checked)),
@@ -20,20 +20,21 @@ impl DeclaredTypes {
         all.and_then(|all| all.into_iter().map(check).collect()).map(Self).map_err(StartError::BucketType)
     }
 
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.0.iter().filter_map(|(given, _)| Some(about(given, &unknown_properties(&given.props_json)?)))
-    }
-
     /// Creates the ready-made types if they are wanted, and then the declared ones.
     pub(super) async fn create(&self, buckets: &Buckets, config: &Config) -> Result<(), StartError> {
+        let refused =
+            |given: &Declaration, error: CreateError| StartError::BucketType(about(given, &creation_refusal(error)));
+        // A type cannot be removed, so none is written unless all fit the stored ones.
+        for (given, checked) in &self.0 {
+            buckets.check_declaration(checked).await.map_err(|error| refused(given, error))?;
+        }
         if config.create_default_types {
             let declared: Vec<_> = self.0.iter().map(|(_, checked)| checked).collect();
             let created = buckets.create_default_types(&declared).await;
             created.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
         }
         for (given, checked) in &self.0 {
-            let refused = |error| StartError::BucketType(about(given, &creation_refusal(error)));
-            buckets.declare_type(checked).await.map_err(refused)?;
+            buckets.declare_type(checked).await.map_err(|error| refused(given, error))?;
         }
         Ok(())
     }

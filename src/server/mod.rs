@@ -66,11 +66,11 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     let config = &effective.config;
     let mut signals = Signals::listen().map_err(ServerError::Signals)?;
     guard::hide_memory();
-    if let Some(warning) = effective.deprecation_warning() {
+    let mut warnings = Vec::from_iter(effective.deprecation_warning());
+    let types = DeclaredTypes::read(effective, &mut warnings)?;
+    for warning in warnings {
         tracing::warn!("{warning}");
     }
-    let types = DeclaredTypes::read(effective)?;
-    types.warnings().for_each(|warning| tracing::warn!("{warning}"));
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
     let store = OpenStore::open(config, idleness).await?;

@@ -39,14 +39,17 @@ impl Preflight {
     }
 }
 
-/// Reads the files that a configuration names. It binds nothing, connects to nothing and writes nothing.
+/// Reads the files that a configuration names. It binds nothing, connects to nothing and writes nothing. Returns
+/// the warnings about bucket types.
 ///
 /// # Errors
 /// The first fault.
-pub async fn check_config(settings: &Settings) -> Result<(), StartError> {
+pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError> {
     let config = &settings.config;
     check_default_props(config)?;
-    DeclaredTypes::read(settings)?;
+    let mut warnings = Vec::new();
+    DeclaredTypes::read(settings, &mut warnings)?;
+    Sockets::check(settings)?;
     GuardFiles::check(config).await?;
     // Standbys and collectors need it even without a certificate.
     if let authorities @ Some(_) = named(&config.tls_ca_file) {
@@ -59,7 +62,7 @@ pub async fn check_config(settings: &Settings) -> Result<(), StartError> {
         Err(cause) if cause.kind() != ErrorKind::NotFound => {
             Err(ServerError::DataDir { data_dir: config.data_dir.clone(), cause }.into())
         }
-        _ => Ok(()),
+        _ => Ok(warnings),
     }
 }
 

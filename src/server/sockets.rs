@@ -1,5 +1,6 @@
 //! Binds the addresses of the configuration, before the store is opened.
 
+use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
@@ -45,6 +46,27 @@ impl Sockets {
             }
         }
         Ok(sockets)
+    }
+
+    /// Refuses an address that is written for two listeners. This binds nothing.
+    pub(super) fn check(effective: &Settings) -> Result<(), ServerError> {
+        let config = &effective.config;
+        let others = [
+            ("http_listen", if config.tls_required { OFF } else { config.http_listen.as_str() }),
+            ("https_listen", config.https_listen.as_str()),
+            ("metrics_listen", config.metrics_listen.as_str()),
+            ("grpc_listen", config.grpc_listen.as_str()),
+        ];
+        let set = others.into_iter().filter(|(key, _)| effective.origin(key) != Origin::Default);
+        let needed = config.pbc_listen.iter().map(|address| ("pbc_listen", address.as_str())).chain(set);
+        let mut taken = HashMap::new();
+        for (key, address) in needed.filter(|(_, address)| *address != OFF && !address.ends_with(":0")) {
+            if let Some(first) = taken.insert(address, key) {
+                let cause = io::Error::other(format!("it is in `{first}` and again in `{key}`"));
+                return Err(ServerError::Listen { address: address.to_owned(), cause });
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn count(&self) -> usize {

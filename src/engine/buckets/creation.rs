@@ -79,13 +79,15 @@ impl Buckets {
             if existing.as_ref().is_some_and(|existing| !existing.ready_made) {
                 return Err(CreateError::AlreadyActive);
             }
-            let props = BucketProps::created(self.n_val_default, change.clone())?;
             let record = match existing {
                 Some(existing) => {
-                    self.check_replacement(&name, &existing.props, &props, has_objects)?;
+                    let props = self.replacement(&name, &existing.props, &change, has_objects)?;
                     TypeRecord { pending: Some(props.into()), ..existing }
                 }
-                None => TypeRecord { active: false, ..TypeRecord::active(props) },
+                None => TypeRecord {
+                    active: false,
+                    ..TypeRecord::active(BucketProps::created(self.n_val_default, change.clone())?)
+                },
             };
             Ok(Some(Change::Type(name.clone(), record)))
         })
@@ -130,34 +132,58 @@ impl Buckets {
     /// # Errors
     /// When the active type cannot have these properties, or the change cannot be written.
     pub(crate) async fn declare_type(&self, declared: &DeclaredType) -> Result<(), CreateError> {
-        let DeclaredType { name, change, props } = declared;
-        let has_objects = self.is_ready_made_with_objects(name).await?;
-        let decide = || {
-            let existing = self.record(name).filter(|existing| existing.active);
-            let record = TypeRecord::active(match &existing {
-                None => props.clone(),
-                Some(existing) if existing.ready_made && other_meaning(&existing.props, props).is_some() => {
-                    self.check_replacement(name, &existing.props, props, has_objects)?;
-                    props.clone()
-                }
-                Some(existing) => match other_kind(&existing.props, props) {
-                    Some(property) => {
-                        return Err(
-                            refusal(property, format!("the type is active, so its {property} cannot change")).into()
-                        );
-                    }
-                    None => existing.props.changed(change.clone(), false)?,
-                },
-            });
-            Ok((existing.as_ref() != Some(&record)).then(|| Change::Type(name.clone(), record)))
-        };
+        let has_objects = self.is_ready_made_with_objects(&declared.name).await?;
         loop {
-            match self.change(&decide).await {
+            match self.change(|| self.declared_change(declared, has_objects)).await {
                 // Other servers declare their types at the same time.
                 Err(CreateError::Store(StoreError::Overtaken)) => {}
                 declared => return declared,
             }
         }
+    }
+
+    /// Refuses the properties that [`Self::declare_type`] refuses, and writes nothing.
+    pub(crate) async fn check_declaration(&self, declared: &DeclaredType) -> Result<(), CreateError> {
+        let has_objects = self.is_ready_made_with_objects(&declared.name).await?;
+        self.declared_change(declared, has_objects).map(drop)
+    }
+
+    fn declared_change(&self, declared: &DeclaredType, has_objects: bool) -> Result<Option<Change>, CreateError> {
+        let DeclaredType { name, change, props } = declared;
+        let existing = self.record(name).filter(|existing| existing.active);
+        let record = TypeRecord::active(match &existing {
+            None => props.clone(),
+            Some(existing) if existing.ready_made => self.replacement(name, &existing.props, change, has_objects)?,
+            Some(existing) => match other_kind(&existing.props, props) {
+                Some(property) => {
+                    return Err(
+                        refusal(property, format!("the type is active, so its {property} cannot change")).into()
+                    );
+                }
+                None => existing.props.changed(change.clone(), false)?,
+            },
+        });
+        Ok((existing.as_ref() != Some(&record)).then(|| Change::Type(name.clone(), record)))
+    }
+
+    /// The new properties of a ready-made type. If its kind stays, so do the properties that `change` does not name:
+    /// an operator may have updated them.
+    fn replacement(
+        &self,
+        name: &[u8],
+        old: &BucketProps,
+        change: &PropsChange,
+        has_objects: bool,
+    ) -> Result<BucketProps, PropsError> {
+        let mut new = BucketProps::created(self.n_val_default, change.clone())?;
+        if other_kind(old, &new).is_none() {
+            let mut properties = old.properties();
+            properties.retain(|kept| change.properties.iter().all(|given| given.name() != kept.name()));
+            properties.extend_from_slice(&change.properties);
+            new = BucketProps::created(self.n_val_default, PropsChange { properties })?;
+        }
+        self.check_replacement(name, old, &new, has_objects)?;
+        Ok(new)
     }
 
     async fn is_ready_made_with_objects(&self, name: &Bytes) -> Result<bool, StoreError> {

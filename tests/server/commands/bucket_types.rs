@@ -1,6 +1,7 @@
 //! Ready-made and declared bucket types.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 
 use serde_json::{Value as Json, json};
 
@@ -66,7 +67,7 @@ fn declared_types_are_created_and_follow_their_declarations() {
     let (data, schemas, config) = (dir.path().join("data"), dir.path().join("schemas"), dir.path().join("config"));
     for (name, content) in [
         ("visits.dt", "\u{feff}counter \r\n\r\n"),
-        ("more/notes.dt", r#"{"props": {"allow_mult": false}}"#),
+        ("..data/more/notes.dt", r#"{"props": {"allow_mult": false}}"#),
         ("..data/visits.dt", "counter"),
         ("maps.dt", "map"),
         ("table.sql", "CREATE TABLE"),
@@ -74,6 +75,8 @@ fn declared_types_are_created_and_follow_their_declarations() {
         fs::create_dir_all(schemas.join(name).parent().unwrap()).unwrap();
         fs::write(schemas.join(name), content).unwrap();
     }
+    symlink("..data/more", schemas.join("more")).unwrap();
+    symlink(".", schemas.join("loop")).unwrap();
     let types = "[bucket_types]\ncarts = 'set'\n[bucket_types.users]\ndatatype = 'map'\nr = 1";
     fs::write(&config, format!("bucket_types_dir = {schemas:?}\n{types}")).unwrap();
     // What is shown must declare the same.
@@ -90,27 +93,30 @@ fn declared_types_are_created_and_follow_their_declarations() {
     }
     assert_eq!((&props(&server, "notes")["allow_mult"], &props(&server, "users")["r"]), (&json!(false), &json!(1)));
     printed(&server, r#"bucket-type update users {"props":{"w":1}}"#);
+    printed(&server, r#"bucket-type update hlls {"props":{"hll_precision":10}}"#);
     printed(&server, "update counters/b k 1");
     drop(server);
 
-    for types in ["carts=map", "counters=map"] {
+    for types in ["aa=set,carts=map", "aa=set,counters=map"] {
         fs::remove_file(dir.path().join("log")).unwrap();
         let log = start(Some(types)).err().unwrap();
         assert!(log.contains("(key `bucket_types`)") && log.contains("datatype cannot change"), "{log}");
     }
-    let mut server = start(Some(r#"{"users": {"datatype": "map", "r": 2, "colour": 1}, "sets": "gset"}"#)).unwrap();
+    let server = start(Some(r#"{"users": {"datatype": "map", "r": 2}, "sets": "gset", "hlls": "hll"}"#)).unwrap();
     let users = props(&server, "users");
     assert_eq!([&users["r"], &users["w"]], [2, 1]);
     assert_eq!([&props(&server, "sets")["datatype"], &props(&server, "carts")["datatype"]], ["gset", "set"]);
-    assert!(server.warnings().concat().contains("no effect: \"colour\""));
+    fails(&server, "bucket-type status aa --json", "no such bucket type");
+    assert_eq!(props(&server, "hlls")["hll_precision"], 10);
 }
 
 #[test]
 fn a_bad_declaration_is_named_before_the_store_is_opened() {
     for (name, content, cause) in [
         ("a.dt", "", "it is empty"),
-        ("a.dt", "list", "list not supported"),
-        ("a.dt", "{", "invalid json"),
+        ("a.dt", "list", "list not supported for bucket datatype property: use one of counter, set"),
+        ("a.dt", "{", "invalid json: EOF while parsing an object at line 1"),
+        ("a.dt", r#"{"props":{"data_type":"set"}}"#, "unknown properties: \"data_type\""),
         ("default.dt", "map", "the name may not be used"),
         ("plain.dt", "map", "declared twice"),
     ] {
@@ -140,4 +146,23 @@ fn unknown_properties_get_a_warning_and_types_are_shown_as_json() {
         printed(&server, "bucket-type activate t");
     }
     fails(&server, "bucket-type status u --json", "no such bucket type");
+}
+
+#[test]
+fn creating_a_ready_made_type_keeps_its_updates() {
+    let server = Server::start();
+    printed(&server, r#"bucket-type update hlls {"props":{"n_val":5,"r":2,"hll_precision":10}}"#);
+    let mut expected = props(&server, "hlls");
+    expected["r"] = json!(1);
+    server.create_type("hlls", r#"{"datatype":"hll","r":1}"#);
+    assert_eq!(props(&server, "hlls"), expected);
+}
+
+#[test]
+fn the_check_warns_of_files_that_declare_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("a.dt.txt"), "set").unwrap();
+    let checked = ombak().env("OMBAK_BUCKET_TYPES_DIR", dir.path()).args(["config", "check"]).output().unwrap();
+    let said = text(&checked.stderr);
+    assert!(checked.status.success() && said.contains("a.dt.txt is skipped") && said.contains("has no file"), "{said}");
 }

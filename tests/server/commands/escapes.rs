@@ -34,10 +34,11 @@ fn names_forge_no_lines_in_the_log() {
 #[test]
 fn messages_in_the_log_are_escaped_too() {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join(format!("{NAME}.dt")), r#"{"props":{"colour":1}}"#).unwrap();
+    std::fs::write(dir.path().join(format!("{NAME}.dt.txt")), "set").unwrap();
+    std::fs::write(dir.path().join("a.dt"), "set").unwrap();
     let mut server = Server::start_with(&[("OMBAK_BUCKET_TYPES_DIR", dir.path().to_str().unwrap())]);
     let warning = server.warnings().concat();
-    assert!(warning.ends_with("no effect: \"colour\""), "{warning}");
+    assert!(warning.ends_with("does not end in .dt"), "{warning}");
     assert_escaped(&warning);
 }
 

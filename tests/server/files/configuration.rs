@@ -119,7 +119,8 @@ fn mistakes_are_named() {
         ("idle_timeout_ms = '1MB'", "is no duration"),
         ("idle_timeout_ms = '30.000'", "a fraction but no unit"),
         ("idle_timeout_ms = '500us'", "no multiple of 1ms"),
-        ("idle_timeout_ms = '50d'", "4320000000"),
+        ("idle_timeout_ms = '50d'", "4320000000 ms is more than"),
+        ("metrics_listen = 9180", "HOST:PORT"),
         ("access_log = 2", "neither on"),
         ("data_dir = '~bob/d'", "write the whole path"),
         ("data_dir = '$HOME/d'", "write the whole path"),
@@ -185,4 +186,37 @@ fn config_check_reads_the_files_and_disturbs_no_server() {
     expect_cause(folder.check(&format!("{cluster}\nsecurity_file = 'commands'")), "line 1");
     expect_cause(folder.check("data_dir = 'commands'"), "Not a directory");
     expect_cause(folder.check("ring_size = 7"), "ring_size");
+}
+
+#[test]
+fn every_form_of_bucket_types_gives_the_same_table() {
+    let clean = show("bucket_types = { a = 'set', b = {} }", &[]).unwrap();
+    for form in ["'a = set, b,'", "['a=set', 'b']", r#"'["a=set", "b"]'"#, r#"'{"a": "set", "b": {}}'"#] {
+        assert!(show(format!("bucket_types = {form}"), &[]).unwrap() == clean, "{form}");
+    }
+    expect_line(show("bucket_types.a.allow_mult = 'off'", &[]), "bucket_types = { a = { allow_mult = false } }");
+}
+
+#[test]
+fn the_check_refuses_mistaken_types_and_shared_addresses() {
+    let check = |file: &str| {
+        let folder = Folder::new();
+        folder.write("a.toml", file);
+        folder.run("--config a.toml config check", &[])
+    };
+    for (file, cause) in [
+        ("bucket_types = 'a=set,a=map'", "declared twice"),
+        (r#"bucket_types = '{"a": "set", "a": "map"}'"#, "duplicate key"),
+        ("bucket_types = 'a:set'", "neither NAME nor"),
+        ("bucket_types = 'a b'", "neither NAME nor"),
+        ("bucket_types = '[a, b]'", "invalid JSON"),
+        ("bucket_types = [1]", "a list of texts"),
+        ("[bucket_types]\na = { data_type = 'set' }", "unknown properties: \"data_type\""),
+        ("[bucket_types]\nmy.type = 'set'", "unknown properties: \"type\""),
+        ("[bucket_types.a]\ntls_required = true", "unknown properties: \"tls_required\""),
+        ("pbc_listen = '127.0.0.1:1'\nhttp_listen = '127.0.0.1:1'", "again in `http_listen`"),
+    ] {
+        expect_cause(check(file), cause);
+    }
+    check("pbc_listen = '127.0.0.1:0, 127.0.0.1:0, 127.0.0.1:8098'").unwrap();
 }
