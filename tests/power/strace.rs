@@ -15,7 +15,7 @@ use crate::support::serve;
 
 /// Calls that need no place in the journal: they change no file, or only its times or permissions.
 const HARMLESS: &str = "access chmod close connect epoll_ctl epoll_pwait2 epoll_wait execve faccessat faccessat2 fadvise64 fchmod \
-    fchmodat fcntl flock fstat fstatfs getcwd getdents64 ioctl lseek lstat newfstatat poll pread64 preadv \
+    fchmodat fcntl flock fstat fstatfs getcwd getdents64 ioctl lseek lstat newfstatat poll prctl pread64 preadv \
     read readahead readlink readlinkat readv stat statfs statx utimensat";
 
 /// How often each call that changes a file was made. A key has the call's name in the journal, its paths and its
@@ -217,7 +217,9 @@ fn trace(dir: &Path, run: &Run, library: &Path) -> String {
             "16",
             "-A",
             "-e",
-            "trace=%file,%desc,bind",
+            "trace=%file,%desc,bind,prctl",
+            // Otherwise the server hides its memory, and only root can read the paths.
+            "--inject=prctl:retval=0",
             "-e",
             "signal=none",
             "-o",
