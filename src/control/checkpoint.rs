@@ -13,6 +13,7 @@ use super::error::ControlError;
 use super::message::decode;
 use super::socket::write_reply;
 use crate::engine::Engine;
+use crate::receipt::StoreError;
 use crate::telemetry::task::spawn_blocking;
 
 #[derive(Serialize, Deserialize)]
@@ -55,7 +56,9 @@ pub(super) async fn serve(
     let reply = match &pinned {
         Ok(Some(_)) => PinReply::Pinned { is_flushed: true },
         Ok(None) => PinReply::Failed { reason: "the server does not use the embedded store".to_owned() },
-        Err(_) if engine.failure().is_some() => PinReply::Pinned { is_flushed: false },
+        Err(error) if engine.failure().is_some() && !matches!(error, StoreError::Damaged { .. }) => {
+            PinReply::Pinned { is_flushed: false }
+        }
         Err(error) => PinReply::Failed { reason: error.to_string() },
     };
     write_reply(writer, &reply).await?;

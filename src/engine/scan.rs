@@ -12,7 +12,7 @@ use crate::store::{CellPages, Demand, OpenObject, Snapshot};
 
 const KEYS_PER_PAGE: usize = 1000;
 
-/// The objects that are still to come. All that they show is durable.
+/// The objects that are still to come. All that they show is durable, unless the store has become read-only.
 pub(crate) struct Scan {
     engine: Engine,
     source: Source,
@@ -87,7 +87,8 @@ impl Scan {
                     let object = store.open_object(&name, Path::root(), None, *demand, &mut receipt).await?;
                     found = Some((name, object));
                 }
-                receipt.await?;
+                // Like its snapshot, a read-only store may show the last writes, whose outcome is unknown.
+                receipt.await.or_else(|error| store.failure().map(drop).ok_or(error))?;
                 Ok(found)
             }
         }

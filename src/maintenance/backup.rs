@@ -46,7 +46,12 @@ enum Source {
 impl Source {
     async fn next(&mut self) -> Result<Chunk, CliError> {
         match self {
-            Self::Server(backup) => backup.next().await?.map_err(failed),
+            Self::Server(backup) => match backup.next().await {
+                Err(ControlError::Io { cause, .. }) if cause.kind() == ErrorKind::UnexpectedEof => {
+                    Err(failed("the backup has failed: the server has stopped"))
+                }
+                chunk => chunk?.map_err(failed),
+            },
             Self::Store(backup) => backup.next().await.map_err(failed),
         }
     }
@@ -73,13 +78,15 @@ impl BackupArgs {
         }
         let of_store = |snapshot| Source::Store(Backup::start(snapshot, self.without_security));
         match (RemoteBackup::start(&config.data_dir, self.without_security).await, config.store) {
-            (Ok(backup), _) => self.save(Source::Server(backup), to).await,
+            (Ok(backup), _) => self.save(Source::Server(backup), to, config).await,
             (Err(ControlError::NoServer { .. }), StoreKind::Embedded) => {
-                self.save(of_store(offline::snapshot(&embedded_options(config)?).map_err(not_opened)?), to).await
+                self.save(of_store(offline::snapshot(&embedded_options(config)?).map_err(not_opened)?), to, config)
+                    .await
             }
             (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {
                 let store = connect_to_complete(config).await.map_err(failed)?;
-                let saved = async { self.save(of_store(store.snapshot().await.map_err(failed)?), to).await }.await;
+                let saved =
+                    async { self.save(of_store(store.snapshot().await.map_err(failed)?), to, config).await }.await;
                 // Otherwise the lease ends by itself.
                 let _ = store.leave().await;
                 saved
@@ -88,8 +95,8 @@ impl BackupArgs {
         }
     }
 
-    async fn save(&self, source: Source, to: &Path) -> Result<String, CliError> {
-        let output = Output::create(to).map_err(|error| unwritten(to, error))?;
+    async fn save(&self, source: Source, to: &Path, config: &Config) -> Result<String, CliError> {
+        let output = Output::create(to, &config.data_dir).map_err(|error| unwritten(to, error))?;
         let is_file = output.is_partial_file();
         let (Progress { objects, map_entries, .. }, size_bytes) = tokio::select! {
             biased;

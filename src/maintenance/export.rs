@@ -8,7 +8,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 
 use super::directory::{check_stopped, failed};
-use super::output::{Output, interrupted};
+use super::output::{Output, interrupted, is_stdout};
 use super::terminal::{self, objects_text};
 use crate::cli::{CliError, Outcome, parse_bucket};
 use crate::config::Config;
@@ -49,7 +49,7 @@ impl ExportArgs {
     pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
         let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
         let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
-        let output = Output::create(&self.to).map_err(unwritten)?;
+        let output = Output::create(&self.to, &config.data_dir).map_err(unwritten)?;
         let is_file = output.is_partial_file();
         // Other output may reach the terminal, also through a pipe.
         let bar = if is_file { terminal::bytes_bar(None) } else { ProgressBar::hidden() };
@@ -62,12 +62,15 @@ impl ExportArgs {
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
             // The reader has all that it wants.
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(Outcome::default()),
+            Err(error) if error.kind() == ErrorKind::BrokenPipe && is_stdout(&self.to) => return Ok(Outcome::default()),
             written => written.map_err(unwritten)?,
         }
-        let objects = objects_text(ended?);
+        let count = ended?;
+        let is_empty_bucket = count == 0 && self.bucket.is_some();
+        let warning = is_empty_bucket.then(|| "the bucket has no objects; a full name is TYPE/BUCKET".to_owned());
         output.commit().map_err(unwritten)?;
-        Ok(Outcome::done(if is_file { format!("Exported {objects} to {to}\n") } else { String::new() }))
+        let text = if is_file { format!("Exported {} to {to}\n", objects_text(count)) } else { String::new() };
+        Ok(Outcome { warning, ..Outcome::done(text) })
     }
 }
 

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::store::embedded::own_files;
+
 /// The disk gets a file in pieces of this size. Gigabytes at once would hold up the syncs of a server.
 const WRITEBACK_BYTES: usize = 8 * 1024 * 1024;
 
@@ -20,12 +22,16 @@ pub(super) struct Output {
 
 impl Output {
     /// `-` is standard output. A file that exists stays as it is until the commit.
-    pub(super) fn create(path: &Path) -> io::Result<Self> {
-        if path == "-" || path == "/dev/stdout" {
+    pub(super) fn create(path: &Path, data_dir: &Path) -> io::Result<Self> {
+        if is_stdout(path) {
             return Ok(Self { file: io::stdout().as_fd().try_clone_to_owned()?.into(), names: None });
         }
         if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return Ok(Self { file: File::options().write(true).open(path)?, names: None });
+        }
+        own_files::refuse(data_dir, path).map_err(io::Error::other)?;
+        if path.is_symlink() && !path.try_exists()? {
+            return Err(io::Error::other("it is a symbolic link to a file that does not exist"));
         }
         // A symbolic link stays, and leads to the new file.
         let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
@@ -88,7 +94,12 @@ impl Write for Writer {
     }
 }
 
-/// Waits for a signal that would end the process, so that the caller can drop its output.
+pub(super) fn is_stdout(path: &Path) -> bool {
+    path == "-" || path == "/dev/stdout"
+}
+
+/// Waits for a signal that would end the process, so that the caller can drop its output. A handler for SIGHUP
+/// would defeat `nohup`.
 pub(super) async fn interrupted() -> io::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {

@@ -54,14 +54,17 @@ impl RestoreArgs {
             let summary = dump::verify(input, block_bytes_max).map_err(failed)?;
             return Ok(Outcome::done(format!("The dump is sound\n{summary}")));
         }
-        let mut dump = Reader::open(input, block_bytes_max).map_err(failed)?;
         let mut warnings = Vec::new();
-        if self.without_atomix_maps || config.store == StoreKind::Cassandra {
-            warnings.extend(self.leave_out_maps(&mut dump)?);
-        }
+        let open = || {
+            let mut dump = Reader::open(input, block_bytes_max).map_err(failed)?;
+            if self.without_atomix_maps || config.store == StoreKind::Cassandra {
+                warnings.extend(self.leave_out_maps(&mut dump)?);
+            }
+            Ok(dump)
+        };
         let summary = match config.store {
-            StoreKind::Embedded => into_directory(dump, config).await?,
-            StoreKind::Cassandra => into_keyspace(dump, config).await?,
+            StoreKind::Embedded => into_directory(open, config).await?,
+            StoreKind::Cassandra => into_keyspace(open()?, config).await?,
         };
         if let (StoreKind::Cassandra, seconds @ 1..) = (config.store, ahead_of_clock(&summary).as_secs()) {
             warnings.push(format!("some writes are {seconds} s ahead of this clock, and cannot be replaced till then"));
@@ -97,17 +100,19 @@ impl RestoreArgs {
     }
 }
 
-async fn into_directory(dump: Dump, config: &Config) -> Result<Summary, CliError> {
-    if let Some(found) = dump.map_partitions().filter(|found| *found != map_options(config).partitions) {
-        let count = found.count();
-        return Err(failed(format!("the Atomix maps of the dump need map_partitions = {count}")));
-    }
+/// The directory is marked before the first read, since a dump may be cut off there too.
+async fn into_directory(open: impl FnOnce() -> Result<Dump, CliError>, config: &Config) -> Result<Summary, CliError> {
     check_owner(&config.data_dir)?;
     let staging = Staging::claim(embedded_options(config)?).map_err(not_opened)?;
     if let Some(present) = staging.present().map_err(not_opened)? {
         dump::check_empty(present).await.map_err(failed)?;
     }
     let store = Arc::new(staging.begin().map_err(not_opened)?);
+    let dump = open().map_err(unfinished)?;
+    if let Some(found) = dump.map_partitions().filter(|found| *found != map_options(config).partitions) {
+        let count = found.count();
+        return Err(unfinished(format!("the Atomix maps of the dump need map_partitions = {count}")));
+    }
     let target = Target { store: store.clone(), maps: Some(store.clone()), writes_max: 1, may_have_floors: false };
     let summary = dump::restore(dump, target).await.map_err(unfinished)?;
     staging.commit(&store).map_err(|error| unfinished(not_opened(error)))?;

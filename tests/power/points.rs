@@ -152,7 +152,7 @@ fn start_after(task: &Task, library: &Path, seed: u64) {
 fn keep_identity(root: &Path) {
     let file = data(root).join("IDENTITY");
     if let Ok(text) = fs::read_to_string(&file) {
-        assert!(text.lines().count() == 2 && text.ends_with('\n'), "IDENTITY is torn: {text:?}");
+        assert!(text.lines().count() == 3 && text.ends_with('\n'), "IDENTITY is torn: {text:?}");
         fs::remove_file(file).unwrap();
     }
 }

@@ -16,7 +16,7 @@ use super::options::EmbeddedOptions;
 use super::tree::Tree;
 use super::tree::links::{Linked, link_tables};
 use super::tree::tables::Tables;
-use super::{identity, unsecured};
+use super::{identity, own_files, unsecured};
 use crate::receipt::StoreError;
 
 /// An unfinished checkpoint has this after its name.
@@ -80,12 +80,9 @@ pub(crate) fn make(store: &EmbeddedOptions, source: Source, to: &Path) -> Result
 /// Checks the place of a checkpoint, makes its parents, and returns its path without links.
 fn place(store: &EmbeddedOptions, to: &Path) -> Result<PathBuf, CheckpointError> {
     let to = std::path::absolute(to)?;
-    let existing = to.ancestors().find_map(|path| path.canonicalize().ok()).unwrap_or_default();
-    let is_inside = |name: &&str| store.dir.join(name).canonicalize().is_ok_and(|own| existing.starts_with(own));
-    if [TABLES_DIR, LOG_DIR].iter().any(is_inside) {
-        return Err(CheckpointError::Place("that is among the store's own files"));
-    }
+    own_files::refuse(&store.dir, &to).map_err(CheckpointError::Place)?;
     if to.try_exists()? {
+        let existing = to.canonicalize()?;
         if !to.is_dir() || fs::read_dir(&to)?.next().is_some() {
             return Err(CheckpointError::Place("it exists, and is not an empty directory"));
         }

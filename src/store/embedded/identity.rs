@@ -1,16 +1,20 @@
 //! Tells a data directory from its copies. Two directories must never write as the same actor, and neither may a
 //! directory that is set back to an earlier state: a context from one history would cover unseen writes of the other.
 //!
-//! The file `IDENTITY` describes itself and its directory by what no copy keeps, and what does not depend on path,
-//! device, host or owner. Each start and stop replaces the file, so an old text does not fit when it is written back.
+//! The file `IDENTITY` describes itself, its directory and that of the tables by what no copy keeps, and what does not
+//! depend on path, device, host or owner. Each start and stop replaces the file, so an old text does not fit when it is
+//! written back.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-const NAME: &str = "IDENTITY";
+use super::directory::TABLES_DIR;
+use super::tree::table_list::FILES_DIR;
+
+pub(super) const NAME: &str = "IDENTITY";
 const NEW_NAME: &str = "IDENTITY.new";
 
 /// What the file system says of a file.
@@ -49,7 +53,7 @@ pub(super) fn is_copy(dir: &Path) -> bool {
         Err(error) => return error.kind() != ErrorKind::NotFound,
     };
     let mut noted = text.lines().map(Stamp::parse);
-    ![dir, &path].into_iter().all(|path| {
+    ![dir, &path, &tables_dir(dir)].into_iter().all(|path| {
         let stamps = noted.next().flatten().zip(path.metadata().ok());
         stamps.is_some_and(|(noted, found)| noted.is_same_file(Stamp::of(&found)))
     })
@@ -69,10 +73,14 @@ pub(super) fn adopt(dir: &Path) {
     }
 }
 
+fn tables_dir(dir: &Path) -> PathBuf {
+    dir.join(TABLES_DIR).join(FILES_DIR)
+}
+
 fn replace_file(dir: &Path) -> io::Result<()> {
     let (new, directory) = (dir.join(NEW_NAME), File::open(dir)?);
     let mut file = File::create(&new)?;
-    let stamps = [directory.metadata()?, file.metadata()?].map(|file| Stamp::of(&file));
+    let stamps = [directory.metadata()?, file.metadata()?, tables_dir(dir).metadata()?].map(|file| Stamp::of(&file));
     file.write_all(stamps.map(|Stamp { inode, born_ns }| format!("{inode} {born_ns}\n")).concat().as_bytes())?;
     file.sync_all()?;
     fs::rename(new, dir.join(NAME))?;

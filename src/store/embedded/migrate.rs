@@ -25,9 +25,9 @@ use super::tree::table_list::FILES_DIR;
 use crate::domain::atomix::Partitions;
 
 /// The directory of fjall in a data directory.
-const ENGINE_DIR: &str = "engine";
+pub(super) const ENGINE_DIR: &str = "engine";
 /// The copy of it on which a migration is tried.
-const TRIAL_DIR: &str = "engine.trial";
+pub(super) const TRIAL_DIR: &str = "engine.trial";
 // The file with fjall's format, and its size in bytes.
 const ENGINE_MARKER: &str = "version";
 const ENGINE_MARKER_BYTES: u64 = 4;

@@ -11,6 +11,7 @@
 mod memory;
 mod open_files;
 mod options;
+pub(crate) mod own_files;
 mod snapshot;
 mod store;
 

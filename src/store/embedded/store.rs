@@ -342,6 +342,9 @@ impl Store for EmbeddedStore {
 
     fn pin_tables(&self) -> StoreFuture<'_, Option<Box<dyn Send>>> {
         Box::pin(async move {
+            if !self.tree().stored().damaged_files().is_empty() {
+                return Err(StoreError::Damaged { what: "a table cannot be read; see `ombak repair --help`" });
+            }
             // After a start on a full disk, the replayed writes count as flushed, but only the log has them.
             self.failure().map_or(Ok(()), Err)?;
             self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed))?;

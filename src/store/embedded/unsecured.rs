@@ -9,7 +9,7 @@ use super::row_key;
 use super::tree::view::View;
 use crate::store::SECURITY_RECORD;
 
-const NAME: &str = "UNSECURED";
+pub(super) const NAME: &str = "UNSECURED";
 
 pub(super) fn is_marked(dir: &Path) -> bool {
     dir.join(NAME).is_file()

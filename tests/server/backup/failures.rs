@@ -1,12 +1,13 @@
 //! Backups and restores that are refused or cut off.
 
 use std::fs;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::format::fixture;
 use crate::dumps::*;
+use crate::requests::put;
 use crate::support::{PATIENCE, Server, after_shell, serve};
 
 #[track_caller]
@@ -60,6 +61,11 @@ fn a_restore_that_was_cut_off_is_never_served_and_can_be_repeated() {
             expect_refusal(embedded(&data).args(command).output().unwrap(), "run `ombak restore` again");
         }
     };
+    for length in [0, 30] {
+        expect_refusal(restore(embedded(&data), &most[..length], &[]), "No server starts");
+        expect_unusable();
+        fs::remove_dir_all(&data).unwrap();
+    }
     let mut killed = embedded(&data).args(["restore", "--from", "-"]).stdin(Stdio::piped()).spawn().unwrap();
     killed.stdin.as_mut().unwrap().write_all(most).unwrap();
     wait_until(|| data.join("restoring/log/FILES").exists());
@@ -101,7 +107,41 @@ fn a_backup_that_fails_leaves_the_older_file_and_nothing_else() {
     let mut server = Server::start_on(&data, &[]);
     expect_refusal(backup().output().unwrap(), "damaged");
     assert!(server.warnings().iter().any(|line| line.contains("a backup failed")));
+    expect_refusal(server.ombak(&["backup", "--checkpoint", backups.path().join("c").to_str().unwrap()]), "damaged");
 
     assert_eq!((sizes().count(), &fs::read(&file).unwrap()[..]), (1, &b"older"[..]));
     assert!(!data.join("LAST_BACKUP").exists());
+}
+
+#[test]
+fn no_output_replaces_a_file_of_the_store_or_a_dangling_link() {
+    let server = Server::start();
+    let [format, in_log, link] = ["FORMAT", "log/dump", "link"].map(|name| server.data_dir.join(name));
+    std::os::unix::fs::symlink("unmounted/dump", &link).unwrap();
+    for (to, reason) in [(format, "own files"), (in_log, "own files"), (link, "symbolic link")] {
+        for command in ["backup", "export"] {
+            expect_refusal(server.ombak(&[command, "--to", to.to_str().unwrap()]), reason);
+        }
+    }
+}
+
+#[test]
+fn a_pipe_whose_reader_leaves_and_a_server_that_stops_are_named_as_failures() {
+    let mut server = Server::start();
+    let value: String = std::iter::repeat_with(fastrand::alphanumeric).take(1 << 20).collect();
+    (0..8).for_each(|key| drop(server.connect().ask(&put("default", "b", &key.to_string(), &value))));
+    let (data, pipe) = (server.data_dir.clone(), server.data_dir.with_extension("pipe"));
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let begin = |command| {
+        let child = embedded(&data).args([command, "--to"]).arg(&pipe).stderr(Stdio::piped()).spawn().unwrap();
+        let mut reader = fs::File::open(&pipe).unwrap();
+        reader.read_exact(&mut [0; 1000]).unwrap();
+        (child, reader)
+    };
+    let (export, _) = begin("export");
+    expect_refusal(export.wait_with_output().unwrap(), "cannot write the export");
+    let (backup, mut reader) = begin("backup");
+    server.kill();
+    reader.read_to_end(&mut Vec::new()).unwrap();
+    expect_refusal(backup.wait_with_output().unwrap(), "the server has stopped");
 }

@@ -87,3 +87,27 @@ fn an_import_survives_a_kill_and_both_commands_work_without_a_server() {
     let none = server.data_dir.with_extension("none");
     assert!(!ombak().arg("--data-dir").arg(&none).arg("export").output().unwrap().status.success() && !none.exists());
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_bucket_is_exported_after_a_write_to_it_has_failed() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    use crate::requests::put;
+
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start_on_small_disk(&dir.path().join("data"), 9 * 1024 * 1024);
+    server.printed(&["put", "b", "k", "v"]);
+    // Now a write to the commit log fails.
+    let limit = Rlimit { current: Some(1 << 20), maximum: Some(1 << 20) };
+    prlimit(Pid::from_raw(server.pid().try_into().unwrap()), Resource::Fsize, limit).unwrap();
+    server.connect().refused(&put("default", "b", "large", &"v".repeat(2 * 1024 * 1024)));
+    assert!(server.connect().refused(&put("default", "b", "k", "w")).contains("read-only"));
+    assert_eq!(exported(&server, &["b"])[0]["siblings"][0]["value"], "v");
+}
+
+#[test]
+fn the_export_of_a_bucket_without_objects_warns() {
+    let output = Server::start().ombak(&["export", "sets"]);
+    assert!(output.status.success() && text(&output.stderr).contains("has no objects"), "{output:?}");
+}

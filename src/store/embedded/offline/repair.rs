@@ -34,7 +34,7 @@ use crate::store::embedded::tree::salvage::{Salvage, Salvaged};
 use crate::store::embedded::tree::table_files::TableFiles;
 use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::View;
-use crate::store::embedded::{maps, row_key, row_value, unsecured};
+use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
 
 /// The new tables and the report, while they are written.
 const UNFINISHED_DIR: &str = "repair.new";
@@ -102,7 +102,12 @@ pub(crate) fn repair(
     }
     report.close().and_then(|()| File::open(&unfinished)?.sync_all()).map_err(io)?;
     directory::write_format(dir, &*store.log_disk).map_err(io)?;
-    rename(&unfinished, &finished).and_then(|()| install(dir)).map(Repaired::Done).map_err(io)
+    let is_original = !identity::is_copy(dir);
+    let aside = rename(&unfinished, &finished).and_then(|()| install(dir)).map_err(io)?;
+    if is_original {
+        identity::adopt(dir);
+    }
+    Ok(Repaired::Done(aside))
 }
 
 /// Writes the new tables.
