@@ -16,6 +16,7 @@ use crate::domain::cell::Cell;
 use crate::domain::key::{DEFAULT_TYPE, ObjectName};
 use crate::engine::{Loader, is_initial_record};
 use crate::receipt::{Receipt, StoreError};
+use crate::store::map_copies::MapCopies;
 use crate::store::maps::{MapDelta, MapStore, PartitionEntry, PartitionState};
 use crate::store::{Snapshot, Store, records};
 
@@ -83,8 +84,8 @@ impl Restore {
             }
         }
         if self.target.maps.is_some() {
-            let (name, value) = records::map_copy();
-            self.put_record(name, Some(value)).await?;
+            let value = MapCopies::default().with_new(self.partitions.values())?;
+            self.put_record(records::MAP_COPY.into(), Some(value)).await?;
         }
         // A partition without keys has numbers too.
         for state in self.partitions.values() {

@@ -50,6 +50,7 @@ pub mod cassandra;
 pub mod embedded;
 mod encoding;
 mod grant;
+pub(crate) mod map_copies;
 pub mod maps;
 pub mod memory;
 mod partition;

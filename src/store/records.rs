@@ -1,7 +1,5 @@
 //! The names of all records, and which of them a dump has. A name that ends with `/` begins the names of several.
 
-use std::time::UNIX_EPOCH;
-
 use bytes::Bytes;
 
 // These belong to the data.
@@ -19,7 +17,7 @@ pub(crate) const MAP_PARTITIONS: &str = "map_partition/";
 pub(crate) const MAP_RETENTION: &str = "map_retention";
 /// The progress of each standby.
 pub(crate) const MAP_STANDBYS: &str = "map_standby/";
-/// When the maps were restored or copied, in microseconds since 1970.
+/// When the maps were restored or copied, and with which versions.
 pub(crate) const MAP_COPY: &str = "map_copy";
 /// The id of the dump whose restore into Cassandra has begun, and is not complete.
 pub(crate) const RESTORE: &str = "restore";
@@ -33,10 +31,4 @@ pub(crate) fn is_dumped(name: &[u8]) -> bool {
 /// The value of one among all records.
 pub(crate) fn find<'a>(records: &'a [(Bytes, Bytes)], name: &str) -> Option<&'a Bytes> {
     records.iter().find(|(found, _)| found == name).map(|(_, value)| value)
-}
-
-/// The name and value of the record which says that the maps are a copy from now on. Their original may have gone on.
-pub(crate) fn map_copy() -> (Bytes, Bytes) {
-    let now_us = u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or_default();
-    (MAP_COPY.into(), Bytes::copy_from_slice(&now_us.to_be_bytes()))
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use ombak::domain::context::{CausalContext, ObjectIdentity};
 use ombak::domain::dot::ActorId;
@@ -14,9 +15,11 @@ use ombak::message::Reply;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
+use crate::dumps::{backup, embedded, expect_refusal, restore, succeeded};
+use crate::grpc::standby::everything;
 use crate::grpc_client;
 use crate::requests::{counter, fetch, get, put, update};
-use crate::support::{Connection, Server, after_shell, ombak, serve, text};
+use crate::support::{Connection, PATIENCE, Server, after_shell, ombak, serve, text};
 
 /// A directory, and the places of a data directory and of its copy in it.
 fn places() -> (TempDir, PathBuf, PathBuf) {
@@ -171,7 +174,10 @@ fn a_checkpoint_that_fails_or_is_killed_is_never_served_and_can_be_made_again() 
     for (from, to, reason) in [
         (&data, &copy, "not an empty directory"),
         (&data, &data, "not an empty directory"),
-        (&data, &data.join("FORMAT"), "not an empty directory"),
+        (&data, &copy.join("FORMAT"), "not an empty directory"),
+        (&data, &data.join("FORMAT"), "the store's own files"),
+        (&data, &data.join("engine"), "the store's own files"),
+        (&data, &data.join("none/../repair.new/a"), "the store's own files"),
         (&data, &data.join("rows/tables/a/b"), "the store's own files"),
         (&dir.path().join("none"), &dir.path().join("new"), "there is no data directory"),
     ] {
@@ -217,6 +223,8 @@ fn a_copy_that_comes_back_to_the_old_place_gets_one_new_actor() {
         "rm -r data/*; tar -C copy -cf - . | tar -C data -xf -",
         // The files at the top are overwritten, and keep their inodes.
         "rm -r data/rows data/log; cp -Rp copy/. data",
+        "rm -r data/rows data/log; cp -Rp copy/rows data",
+        "rm -r data/rows/* data/log; mv copy/rows/* data/rows",
         "echo copy > data/IDENTITY",
     ] {
         shell(&dir, "rm -rf copy; cp -Rp data copy");
@@ -287,4 +295,86 @@ fn a_started_checkpoint_repeats_no_version_and_refuses_a_standby_that_is_ahead()
     assert_eq!(json(&standby, &["map", "get", "m", "other"])["value"], "late");
     assert!(feed(&standby, &copy).status.success() && feed(&copy, &standby).status.success());
     assert_eq!(json(&copy, &["map", "get", "m", "k"])["value"], "late");
+}
+
+#[tokio::test]
+async fn a_copy_feeds_a_standby_that_has_missed_a_forgotten_removal() {
+    let (dir, data, copy) = places();
+    let (original, standby) =
+        (Server::start_on(&data, &[("OMBAK_MAP_TOMBSTONE_RETENTION_MS", "100")]), Server::start());
+    original.printed(&["map", "put", "m", "k", "v"]);
+    succeeded(feed(&original, &standby));
+    original.printed(&["map", "remove", "m", "k"]);
+    let began = Instant::now();
+    while !everything(original.grpc.unwrap()).await.is_empty() {
+        assert!(began.elapsed() < PATIENCE, "the removal is not forgotten");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    checkpoint(&data, &copy);
+    let restored = dir.path().join("restored");
+    succeeded(restore(embedded(&restored), &backup(embedded(&data), &[]), &[]));
+    let second = Server::start();
+    succeeded(feed(&standby, &second));
+    for (primary, standby) in [(copy, standby), (restored, second)] {
+        succeeded(feed(&Server::start_on(&primary, &[]), &standby));
+        expect_refusal(standby.ombak(&["map", "get", "m", "k"]), "not found");
+    }
+}
+
+#[test]
+fn a_standby_that_a_later_copy_has_fed_is_ahead_also_of_copies_of_the_earlier_one() {
+    let (dir, data, _) = places();
+    let env = [("OMBAK_MAP_PARTITIONS", "1")];
+    let copy_of = |server: &Server, name| {
+        succeeded(command(&server.data_dir, &dir.path().join(name)).output().unwrap());
+        Server::start_on(&dir.path().join(name), &env)
+    };
+    let (original, standby) = (Server::start_on(&data, &env), Server::start_with(&env));
+    let (mut earlier, later) = (copy_of(&original, "earlier"), copy_of(&original, "later"));
+    later.printed(&["map", "put", "m", "new", "v"]);
+    succeeded(feed(&later, &standby));
+    for name in ["a", "b", "c"] {
+        earlier.printed(&["map", "put", "m", name, "v"]);
+        expect_refusal(feed(&earlier, &standby), "it is ahead");
+        earlier = copy_of(&earlier, name);
+    }
+}
+
+#[test]
+fn a_repair_changes_neither_an_original_nor_a_copy_into_the_other() {
+    let (dir, data, copy) = places();
+    let first = actor_of_start(&data);
+    shell(&dir, "rm data/rows/current; cp -Rp data copy");
+    for path in [&data, &copy] {
+        assert!(succeeded(embedded(path).arg("repair").output().unwrap()).contains("is repaired"));
+        assert_eq!(actor_of_start(path) == first, *path == data);
+    }
+}
+
+/// A server with the key `k`, and one on its checkpoint.
+fn original_and_copy() -> (TempDir, Server, Server) {
+    let (dir, data, copy) = places();
+    let original = Server::start_on(&data, &[]);
+    original.printed(&["map", "put", "m", "k", "v"]);
+    checkpoint(&data, &copy);
+    (dir, original, Server::start_on(&copy, &[]))
+}
+
+#[test]
+fn a_standby_that_began_as_a_copy_refuses_the_old_primary_after_it_took_over() {
+    let (_dir, original, mut standby) = original_and_copy();
+    assert!(succeeded(feed(&original, &standby)).contains(" 0 entries"));
+    standby.kill();
+    let standby = Server::start_on(&standby.data_dir, &[("OMBAK_GRPC_LISTEN", &standby.grpc.unwrap().to_string())]);
+    standby.printed(&["map", "put", "m", "k", "taken over"]);
+    original.printed(&["map", "remove", "m", "k"]);
+    expect_refusal(feed(&original, &standby), "stale term");
+}
+
+#[test]
+fn a_copy_that_was_written_to_is_refused_as_a_standby() {
+    let (_dir, original, copy) = original_and_copy();
+    copy.printed(&["map", "put", "m", "k", "drill"]);
+    original.printed(&["map", "put", "m", "k", "real"]);
+    expect_refusal(feed(&original, &copy), "use an empty standby");
 }

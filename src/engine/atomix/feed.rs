@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::partitions::Mutation;
 use super::{MapError, Maps};
-use crate::domain::atomix::{Change, Condition, Digest, KeyPage, MapEntry, MapKey, PageLimits, Partition};
+use crate::domain::atomix::{Change, Condition, Digest, KeyPage, MapEntry, MapKey, Numbers, PageLimits, Partition};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::records::{self, MAP_STANDBYS};
 
@@ -82,14 +82,36 @@ impl Maps {
     }
 
     /// Compares keys with the stored ones. Returns the indexes of keys that are missing here, or have a lower digest
-    /// here.
+    /// here. Maps that were restored or copied become a standby by this.
     ///
     /// # Errors
     /// When the store fails.
     pub async fn find_missing(&self, partition: Partition, keys: &[(MapKey, Digest)]) -> Result<Vec<usize>, MapError> {
         let mut receipt = Receipt::until_synced();
         let missing = self.read_missing(partition, keys, &mut receipt).await;
-        self.inner.when_synced(missing, receipt).await
+        let missing = self.inner.when_synced(missing, receipt).await?;
+        if self.inner.copies.latest_us().is_some() {
+            self.follow_shared(partition, keys).await?;
+        }
+        Ok(missing)
+    }
+
+    /// A copy has entries of its primary that were never sent. This applies one of them again, so that the next write
+    /// here takes over, as on any other standby.
+    async fn follow_shared(&self, partition: Partition, keys: &[(MapKey, Digest)]) -> Result<(), MapError> {
+        for (key, digest) in keys {
+            let numbers = self.numbers(partition).await;
+            if numbers.follows {
+                break;
+            }
+            let is_shared = |entry: &MapEntry| entry.digest == *digest && !numbers.is_stale(*digest);
+            if let Some(entry) = self.entry(partition, key).await?.filter(is_shared) {
+                let mut receipt = Receipt::until_synced();
+                self.apply(partition, vec![vec![(key.clone(), entry)]], &mut receipt).await?;
+                return Ok(receipt.await?);
+            }
+        }
+        Ok(())
     }
 
     async fn read_missing(
@@ -157,11 +179,27 @@ impl Maps {
         Ok(())
     }
 
-    /// If these maps are a copy that has not fed this standby yet, the highest version that their original can have
-    /// given it by the time of the copy.
-    pub(crate) async fn copy_bound_for(&self, address: &str, node: u64) -> Result<Option<u64>, MapError> {
+    /// Whether these maps are a copy that has not fed this standby yet.
+    pub(crate) async fn is_new_copy_for(&self, address: &str, node: u64) -> Result<bool, MapError> {
         let is_known = self.stored_mark(address).await?.is_some_and(|mark| mark.node == node);
-        Ok(self.inner.copied_at_us.filter(|_| !is_known))
+        Ok(self.inner.copies.latest_us().is_some() && !is_known)
+    }
+
+    /// Whether a change is part of the history of these maps. If its key is unknown here, it was removed since.
+    pub(crate) async fn has_seen(&self, partition: Partition, digest: Digest) -> bool {
+        let numbers = self.numbers(partition).await;
+        digest.term <= numbers.term
+            && digest.timestamp <= numbers.timestamp
+            && !self.inner.copies.have_skipped(partition, digest.timestamp)
+    }
+
+    /// Whether a change is of the term in which these maps write, and their next write would not replace it.
+    pub(crate) async fn is_outranked_by(&self, partition: Partition, digest: Digest) -> bool {
+        self.numbers(partition).await.draw().is_some_and(|next| next.term == digest.term && next <= digest)
+    }
+
+    async fn numbers(&self, partition: Partition) -> Numbers {
+        self.inner.cell(partition).ledger.lock().await.numbers
     }
 
     async fn stored_mark(&self, address: &str) -> Result<Option<StandbyMark>, MapError> {
@@ -172,7 +210,7 @@ impl Maps {
 
     /// The marks of the original do not count in a copy.
     fn record_name(&self, address: &str) -> String {
-        let copy = self.inner.copied_at_us.map(|at| format!(" {at}")).unwrap_or_default();
+        let copy = self.inner.copies.latest_us().map(|at| format!(" {at}")).unwrap_or_default();
         format!("{MAP_STANDBYS}{address}{copy}")
     }
 }

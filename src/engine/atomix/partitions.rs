@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
@@ -15,8 +15,8 @@ use super::options::MapOptions;
 use super::retention::RetentionClock;
 use crate::domain::atomix::{Condition, Digest, MapEntry, MapKey, Numbers, Partition};
 use crate::receipt::{Receipt, StoreError};
+use crate::store::map_copies::MapCopies;
 use crate::store::maps::{MapDelta, MapStore};
-use crate::store::records::{self, MAP_COPY};
 use crate::store::write_budget::WritePermit;
 
 /// The entries in one request of a stream.
@@ -57,8 +57,7 @@ pub(super) struct Inner {
     /// The terms of all partitions, by index.
     pub(super) terms: watch::Sender<Vec<u64>>,
     pub(super) retention_clock: RetentionClock,
-    /// When the maps were restored or copied, if they were, in microseconds since 1970.
-    pub(super) copied_at_us: Option<u64>,
+    pub(super) copies: MapCopies,
 }
 
 /// One partition.
@@ -114,11 +113,10 @@ impl Inner {
         }
         let (terms, _) = watch::channel(numbers.iter().map(|numbers| numbers.term).collect());
         let records = store.records().await?.records;
-        let copied_at_us = records::find(&records, MAP_COPY).map(|value| value.clone().try_get_u64()).transpose();
-        let copied_at_us = copied_at_us.map_err(|_| StoreError::Damaged { what: "time of the maps' copy" })?;
+        let copies = MapCopies::find(&records)?;
         let cell = |(partition, mut numbers): (Partition, Numbers)| {
             // Clients may hold later versions of the original. No partition draws one in every microsecond.
-            numbers.timestamp = numbers.timestamp.max(copied_at_us.unwrap_or_default());
+            numbers.timestamp = numbers.timestamp.max(copies.latest_us().unwrap_or_default());
             let marks = Marks::find(&records, partition)?;
             let (answered, _) = watch::channel((Receipt::default(), numbers));
             let (synced, _) = watch::channel(numbers.position);
@@ -128,7 +126,7 @@ impl Inner {
         };
         let partitions = options.partitions.all().zip(numbers).map(cell).collect::<Result<_, StoreError>>()?;
         let retention_clock = RetentionClock::start(&records, wall_ms)?;
-        Ok(Self { store, options, partitions, terms, retention_clock, copied_at_us })
+        Ok(Self { store, options, partitions, terms, retention_clock, copies })
     }
 
     /// Waits for room in the store, and then for the partition. Waiters get it in the order in which they asked.

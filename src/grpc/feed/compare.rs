@@ -52,6 +52,10 @@ impl Comparison<'_, '_> {
             let removed: Vec<bool> = page.keys.iter().map(|key| key.removed).collect();
             let mut removals = Vec::new();
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
+                if self.maps.is_outranked_by(partition, digest).await {
+                    let reason = "it has writes with later versions than this server can replace: use an empty standby";
+                    return Err(Status::failed_precondition(reason).into());
+                }
                 match self.maps.entry(partition, &key).await? {
                     None if !removed => self.maps.bury(partition, key).await?,
                     // The removal is sent now, because this server may forget it before `send_missing` reaches its key.
@@ -118,18 +122,21 @@ impl Comparison<'_, '_> {
 }
 
 /// Refuses a standby that has changes which these maps, a restored copy, lack. A comparison would remove its new keys
-/// and leave its new values. Versions above `bound` were drawn after the restore.
-pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby, bound: u64) -> Result<(), Lost> {
+/// and leave its new values.
+pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby) -> Result<(), Lost> {
     let mut standby = StandbyServiceClient::new(standby.clone());
     for partition in maps.partitions().all() {
         let mut after = Bytes::new();
         while let Some(page) = list_digests(&mut standby, partition, after).await? {
             let removed: Vec<bool> = page.keys.iter().map(|key| key.removed).collect();
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
-                let here = maps.entry(partition, &key).await?;
-                if here.map_or(!removed && digest.timestamp <= bound, |here| digest > here.digest) {
-                    let reason = "it is ahead of this server, which was restored or copied: feed this server from it \
-                                  first, or empty it";
+                let is_ahead = match maps.entry(partition, &key).await? {
+                    Some(here) => digest > here.digest,
+                    None => !removed && !maps.has_seen(partition, digest).await,
+                };
+                if is_ahead {
+                    let reason = "it is ahead of this server, which was restored or copied: empty it, or feed this \
+                                  server from it first, which may drop what clients have written here since";
                     return Err(Status::failed_precondition(reason).into());
                 }
             }

@@ -92,8 +92,8 @@ async fn attempt(
     if node == maps.node() {
         return Err(Lost::ForGood(FeedError::Itself));
     }
-    if let Some(bound) = maps.copy_bound_for(&options.to, node).await? {
-        compare::refuse_if_ahead(maps, &standby, bound).await?;
+    if maps.is_new_copy_for(&options.to, node).await? {
+        compare::refuse_if_ahead(maps, &standby).await?;
     }
     // These are read before the comparison, which finds the forgotten removals. Only a backup that is not an Ombak
     // server keeps such keys.

@@ -7,13 +7,14 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::row_key::{self, RowKey};
-use super::row_value;
 use super::tree::Tree;
 use super::tree::view::{Range, View};
+use super::{maps, row_value};
 use crate::domain::dot::{ActorId, Time};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
-use crate::store::records::map_copy;
+use crate::store::map_copies::MapCopies;
+use crate::store::records::MAP_COPY;
 
 /// This replaces the name of the log if there is no log.
 pub(super) const NO_LOG: u64 = 0;
@@ -70,11 +71,7 @@ pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
 pub(super) fn name_log(tree: &Tree, name: u64, new: NewMetadata) -> Result<(), StoreError> {
     let actor = new.actor.map(|actor| row(row_key::own_actor(), actor.0));
     let clock_bound = new.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
-    let copy = new.is_copy.then(map_copy).map(|(name, value)| {
-        let key = row_key::record(&name);
-        let value = row_value::encode_record(&key, &value);
-        (key.row, value)
-    });
+    let copy = new.is_copy.then(|| row_of_new_copy(&tree.view())).transpose()?;
     tree.put_in_tables(
         actor.into_iter().chain(copy).chain(clock_bound).chain([row(row_key::own_log(), name)]).collect(),
     )
@@ -111,6 +108,13 @@ pub(super) fn records(view: &dyn View) -> Result<Vec<(Bytes, Bytes)>, StoreError
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(records)
+}
+
+fn row_of_new_copy(view: &dyn View) -> Result<(Bytes, Bytes), StoreError> {
+    let copies = MapCopies::find(&records(view)?)?.with_new(&maps::read::partitions(view)?)?;
+    let key = row_key::record(MAP_COPY.as_bytes());
+    let value = row_value::encode_record(&key, &copies);
+    Ok((key.row, value))
 }
 
 fn row(key: RowKey, number: u64) -> (Bytes, Bytes) {
