@@ -99,9 +99,9 @@ fn a_bucket_is_exported_after_a_write_to_it_has_failed() {
     let server = Server::start_on_small_disk(&dir.path().join("data"), 9 * 1024 * 1024);
     server.printed(&["put", "b", "k", "v"]);
     // Now a write to the commit log fails.
-    let limit = Rlimit { current: Some(1 << 20), maximum: Some(1 << 20) };
+    let limit = Rlimit { current: Some(0), maximum: Some(0) };
     prlimit(Pid::from_raw(server.pid().try_into().unwrap()), Resource::Fsize, limit).unwrap();
-    server.connect().refused(&put("default", "b", "large", &"v".repeat(2 * 1024 * 1024)));
+    server.connect().refused(&put("default", "b", "later", "v"));
     assert!(server.connect().refused(&put("default", "b", "k", "w")).contains("read-only"));
     assert_eq!(exported(&server, &["b"])[0]["siblings"][0]["value"], "v");
 }
