@@ -4,7 +4,7 @@ use crate::client::ClientError;
 use crate::domain::printable;
 
 /// Parts of error texts, each with its advice.
-const ADVICE: [(&[&str], &str); 9] = [
+const ADVICE: [(&[&str], &str); 10] = [
     (
         &["no_type", "No bucket-type named", "Error no bucket type"],
         "the bucket type is unknown or not active: see `ombak bucket-type list`. Write a bucket with a slash in its name as default/BUCKET",
@@ -21,6 +21,10 @@ const ADVICE: [(&[&str], &str); 9] = [
     (
         &["alert unknown ca", "alert bad certificate", "alert certificate", "alert unsupported certificate"],
         "the server refuses the certificate in --tls-cert: it must be current, not revoked, and from an authority in the server's tls_ca_file",
+    ),
+    (
+        &["wrong version number", "packet length too long"],
+        "this port does not speak TLS: check the address, and the server's tls_certificate_file",
     ),
     (&["match_found"], "the object exists, and --if-none-match was given"),
 ];

@@ -4,11 +4,20 @@ use crate::security::{Directory, Holder, Names, Network, Permission, Resource, l
 
 /// For the options of a user or group.
 pub(super) fn options(options: &[(String, String)]) -> Option<String> {
-    options.iter().find_map(|(name, value)| match &name[..] {
-        "password" if value.is_empty() => Some("the password is empty: the user's name is enough to log in".to_owned()),
-        "pass" | "passwd" | "pw" | "pwd" => Some(format!("{name}= is only stored and shown: write password=")),
-        "group" => Some("group= is only stored and shown: write groups=".to_owned()),
-        _ => None,
+    let is_near = |name: &str, known: &str| strsim::damerau_levenshtein(name, known) <= 2;
+    options.iter().find_map(|(name, value)| {
+        let meant = match &name.to_lowercase()[..] {
+            _ if name == "password" => {
+                return value
+                    .is_empty()
+                    .then(|| "the password is empty: the user's name is enough to log in".to_owned());
+            }
+            "pass" | "pw" | "pwd" => "password",
+            lower if is_near(lower, "password") => "password",
+            lower if name != "groups" && is_near(lower, "groups") => "groups",
+            _ => return None,
+        };
+        Some(format!("{}= is only stored and shown: write {meant}=", name.escape_debug()))
     })
 }
 

@@ -66,6 +66,9 @@ fn commands_without_the_expected_effect_print_riaks_text_and_a_warning() {
         ("del-source all 10.0.0.0/8", "Deleted source\n", ""),
         ("alter-user a password=", "\n+-", "the password is empty"),
         ("alter-user a passwd=x", "\n+-", "write password="),
+        ("alter-user a pasword=x", "\n+-", "write password="),
+        ("alter-user a gruops=g", "\n+-", "write groups="),
+        ("alter-user a email=x", "\n+-", ""),
         ("add-user b group=g", "\n+-", "write groups="),
     ] {
         let (succeeds, output, error) = run(&server, command);
