@@ -66,7 +66,8 @@ case $1 in
     unit-tests) cargo_test --lib --test house ;;
     # The step `tests` plays only 1,000 of them.
     histories) OMBAK_SEEDS=0..20000 cargo_test --test core cassandra_sim::nothing_acknowledged ;;
-    first-start) tests/first_start.sh ;;
+    # Optimising would double the time of these two builds. tests/long.sh does it.
+    first-start) CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off tests/first_start.sh ;;
     fuzz) FUZZ_DEBUG=1 fuzz/run.sh 10 ;;
     # These three check only that the benches run. The speed does not matter.
     bench)

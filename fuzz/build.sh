@@ -9,6 +9,7 @@ if [ -n "${FUZZ_DEBUG:-}" ]; then
     echo "$target/debug/examples"
 else
     # With a named target, macros and build scripts get no counters.
-    RUSTFLAGS=$(fuzz/coverage.sh echo) cargo build --locked --package ombak-fuzz --examples --profile fuzz --target host-tuple
+    RUSTFLAGS=$(fuzz/coverage.sh echo -Cllvm-args=-sanitizer-coverage-trace-compares) \
+        cargo build --locked --package ombak-fuzz --examples --profile fuzz --target host-tuple
     echo "$target/$(rustc --print host-tuple)/fuzz/examples"
 fi

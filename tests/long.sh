@@ -12,10 +12,11 @@
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
+#   readme     the first steps of README.md in a new clone, with the optimised build
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(power mixed starts set grpc soak cassandra dump fuzz)
+parts=(readme power mixed starts set grpc soak cassandra dump fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -51,6 +52,7 @@ dump() {
     OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture backup::
 }
+readme() { tests/first_start.sh; }
 fuzz() { fuzz/run.sh 60; }
 
 for part in "$@"; do
