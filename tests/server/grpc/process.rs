@@ -220,16 +220,16 @@ async fn maps_are_served_over_tls_where_a_certificate_is_configured() {
     let env = [("OMBAK_TLS_CERTIFICATE_FILE", certificate.as_str()), ("OMBAK_TLS_KEY_FILE", key.as_str())];
     let mut server = Server::start_with(&env);
     let url = format!("https://localhost:{}", server.grpc.unwrap().port());
+    let primary = Server::start_with(&[("OMBAK_TLS_CA_FILE", ca.as_str())]);
+    primary.printed(&["map", "put", "other", "k", "v"]);
+    primary.printed(&["map", "backup", "--to", &url, "--once"]);
+    assert!(server.printed(&["map", "get", "other", "k"]).contains("\"v\""));
+
     let mut client = MapServiceClient::new(connect_tls(server.grpc.unwrap(), &dir.path().join("ca.pem")).await);
     assert_eq!(put(&mut client, "foo", "bar", 0).await.unwrap(), 1);
     // The same port also accepts clients without TLS, like that of Riak's protocol.
     let mut plain = connect(server.grpc.unwrap()).await;
     assert_eq!(get(&mut plain, "foo").await.unwrap(), Some((b"bar".to_vec(), 1)));
-
-    let primary = Server::start_with(&[("OMBAK_TLS_CA_FILE", ca.as_str())]);
-    primary.printed(&["map", "put", "other", "k", "v"]);
-    primary.printed(&["map", "backup", "--to", &url, "--once"]);
-    assert!(server.printed(&["map", "get", "other", "k"]).contains("\"v\""));
     let warnings = server.warnings();
     assert!(matches!(&warnings[..], [only] if only.contains("gRPC takes plain text")), "{warnings:?}");
 

@@ -195,6 +195,17 @@ async fn a_standby_that_was_written_to_refuses() {
 }
 
 #[tokio::test]
+async fn a_server_whose_keys_the_primary_cannot_remove_is_no_standby() {
+    let (primary, standby) = (Server::start(), Server::start());
+    let mut there = connect(standby.grpc.unwrap()).await;
+    put(&mut there, "foo", "its own", 0).await.unwrap();
+    let output = primary.ombak(&["map", "backup", "--to", &standby.grpc.unwrap().to_string(), "--once"]);
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && errors.contains("use an empty standby"), "{errors}");
+    assert_eq!(get(&mut there, "foo").await.unwrap(), Some((b"its own".to_vec(), 1)));
+}
+
+#[tokio::test]
 async fn maps_are_read_and_changed_on_the_command_line() {
     let server = Server::start();
     let mut client = connect(server.grpc.unwrap()).await;
