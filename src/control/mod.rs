@@ -30,6 +30,7 @@ pub(crate) use self::jsonl::{request_export, request_import};
 pub use self::message::security::SecurityWords;
 pub use self::message::{ControlReply, ControlRequest};
 pub use self::security::administer_all;
+pub(crate) use self::security::administer_script;
 pub use self::server::ControlServer;
 pub(crate) use self::stop::request_stop;
 pub use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};

@@ -53,7 +53,7 @@ pub(super) enum LoginError {
     User,
     #[error("no source with a known method matches {0}")]
     Source(IpAddr),
-    #[error("the client has no certificate with the user's name")]
+    #[error("the client has no certificate with the user's name, or uses HTTPS, where none counts")]
     Certificate,
     #[error("the user has no password")]
     NoPassword,

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerError;
 use crate::config::{Config, Effective, Origin, PasswordHash, Settings, StoreKind};
-use crate::control::administer_all;
+use crate::control::administer_script;
 use crate::domain::dot::ActorId;
 use crate::door::ProxyProtocol;
 use crate::http::MetricsToken;
@@ -42,22 +42,32 @@ impl GuardFiles {
         let metrics_token = named(&config.metrics_token_file)
             .map(|path| MetricsToken::new(path.clone()).map_err(|cause| ServerError::MetricsToken { path, cause }))
             .transpose()?;
-        let commands = if may_have_users(config) { None } else { try_security_file(config).await? };
+        let commands = if may_have_users(config) { None } else { try_security_file(config, None).await?.0 };
         Ok(Self { tls, hangup, metrics_token, commands })
     }
 
-    /// Does the same, but tries `security_file` whenever it exists.
-    pub(super) async fn check(config: &Config) -> Result<(), ServerError> {
-        if Self::read(config).await?.commands.is_none() && config.security_file.exists() {
-            try_security_file(config).await?;
+    /// Does the same, but tries `security_file` whenever it exists. Returns the warnings.
+    pub(super) async fn check(config: &Config) -> Result<Vec<String>, ServerError> {
+        let Self { tls, commands, .. } = Self::read(config).await?;
+        let mut warnings = Vec::from_iter(expiry_warning(tls.as_ref()));
+        if commands.is_some() || config.security_file.exists() {
+            warnings.extend(try_security_file(config, commands).await?.1);
         }
-        Ok(())
+        Ok(warnings)
     }
 }
 
-async fn try_security_file(config: &Config) -> Result<Option<String>, ServerError> {
+fn expiry_warning(tls: Option<&TlsServer>) -> Option<String> {
+    let has_expired = tls?.expires_at()? < UNIX_EPOCH.elapsed().ok()?.as_secs();
+    has_expired.then(|| "the certificate in tls_certificate_file has expired, so clients refuse it".to_owned())
+}
+
+async fn try_security_file(
+    config: &Config,
+    commands: Option<String>,
+) -> Result<(Option<String>, Vec<String>), ServerError> {
     let empty = load_security(config, Arc::new(MemoryStore::new(ActorId(0)))).await?;
-    run_security_file(config, &empty.draft(), None).await
+    run_security_file(config, &empty.draft(), commands).await
 }
 
 /// The protection that all front ends share.
@@ -80,8 +90,9 @@ impl Guard {
         let config = &settings.config;
         let GuardFiles { tls, hangup, metrics_token, commands } = files;
         let security = load_security(config, store).await?;
-        if run_security_file(config, &security, commands).await?.is_some_and(|commands| commands.trim().is_empty()) {
-            tracing::warn!(path = ?config.security_file, "security_file is empty, so clients need no login");
+        let (_, warnings) = run_security_file(config, &security, commands).await?;
+        for warning in warnings.into_iter().chain(expiry_warning(tls.as_ref())) {
+            tracing::warn!("{warning}");
         }
         let limits = LoginLimits {
             checks_max: match config.password_checks_max {
@@ -200,18 +211,19 @@ fn may_have_users(config: &Config) -> bool {
             .is_ok_and(|format| !FORMATS_WITHOUT_USERS.contains(&&*format))
 }
 
-/// Carries out `security_file` if the store has no users yet, and returns its commands. They are read unless given.
+/// Carries out `security_file` if the store has no users yet, and returns its commands and their warnings. The commands
+/// are read unless given.
 async fn run_security_file(
     config: &Config,
     security: &Security,
     commands: Option<String>,
-) -> Result<Option<String>, ServerError> {
-    let Some(path) = named(&config.security_file).filter(|_| security.is_new()) else { return Ok(None) };
+) -> Result<(Option<String>, Vec<String>), ServerError> {
+    let Some(path) = named(&config.security_file).filter(|_| security.is_new()) else { return Ok((None, Vec::new())) };
     let refused = |reason| ServerError::SecurityFile { path: path.clone(), reason };
     let commands = commands.map_or_else(|| text_file::read(&path), Ok);
     let commands = commands.map_err(|error| refused(error.to_string()))?;
-    administer_all(security, &commands, "security_file").await.map_err(refused)?;
-    Ok(Some(commands))
+    let warnings = administer_script(security, &commands, "security_file").await.map_err(refused)?;
+    Ok((Some(commands), warnings.iter().map(|warning| format!("security_file: {warning}")).collect()))
 }
 
 fn tls_files(config: &Config) -> Option<TlsFiles> {

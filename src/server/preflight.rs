@@ -40,7 +40,7 @@ impl Preflight {
 }
 
 /// Reads the files that a configuration names. It binds nothing, connects to nothing and writes nothing. Returns
-/// the warnings about bucket types.
+/// the warnings that a first start would log.
 ///
 /// # Errors
 /// The first fault.
@@ -50,7 +50,7 @@ pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError
     let mut warnings = Vec::new();
     DeclaredTypes::read(settings, &mut warnings)?;
     Sockets::check(settings)?;
-    GuardFiles::check(config).await?;
+    warnings.extend(GuardFiles::check(config).await?);
     // Standbys and collectors need it even without a certificate.
     if let authorities @ Some(_) = named(&config.tls_ca_file) {
         TlsClient::new(&TlsClientFiles { authorities, certificate: None })?;

@@ -201,6 +201,13 @@ impl Server {
         warnings.filter(|line| !line.contains(SMALL_CLUSTER)).map(str::to_owned).collect()
     }
 
+    /// Checks that the log has one warning, with this text.
+    #[track_caller]
+    pub fn expect_warning(&mut self, text: &str) {
+        let warnings = self.warnings();
+        assert!(matches!(&warnings[..], [only] if only.contains(text)), "{warnings:?}");
+    }
+
     pub fn wait(&mut self) -> ExitStatus {
         self.child.wait().unwrap()
     }

@@ -8,6 +8,12 @@ use zeroize::Zeroize;
 /// The option whose value is secret.
 pub(in crate::control) const PASSWORD: &str = "password";
 
+/// Whether the name of an option is that, or probably meant as that.
+pub(in crate::control) fn resembles_password(name: &str) -> bool {
+    let name = name.to_lowercase();
+    ["pass", "pw", "pwd"].contains(&&*name) || strsim::damerau_levenshtein(&name, PASSWORD) <= 2
+}
+
 /// The words of a command, as in `riak admin security`. A password among them is never logged, and is wiped from
 /// memory.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +40,7 @@ impl Drop for SecurityWords {
 impl fmt::Debug for SecurityWords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = |word: &String| match word.split_once('=') {
-            Some((name, _)) if name.eq_ignore_ascii_case(PASSWORD) => format!("{name}=…"),
+            Some((name, _)) if resembles_password(name) => format!("{name}=…"),
             _ => word.clone(),
         };
         f.debug_list().entries(self.0.iter().map(shown)).finish()
@@ -47,8 +53,11 @@ mod tests {
 
     #[test]
     fn passwords_are_not_shown() {
-        let words = ["add-user", "bob", "password=secret", "Password=secret=", "k=v", "secret"];
+        let words = ["add-user", "bob", "password=secret", "Password=secret=", "pasword=secret", "k=v", "secret"];
         let words = SecurityWords::new(words.map(str::to_owned).into());
-        assert_eq!(format!("{words:?}"), r#"["add-user", "bob", "password=…", "Password=…", "k=v", "secret"]"#);
+        assert_eq!(
+            format!("{words:?}"),
+            r#"["add-user", "bob", "password=…", "Password=…", "pasword=…", "k=v", "secret"]"#
+        );
     }
 }

@@ -106,8 +106,13 @@ pub(super) async fn administer(security: &Security, words: &SecurityWords, by: &
 /// # Errors
 /// When a line is malformed or refused, or the store fails. The error is one line of text.
 pub async fn administer_all(security: &Security, text: &str, by: &str) -> Result<(), String> {
+    administer_script(security, text, by).await.map(drop)
+}
+
+/// Does the same, and returns the warnings of the commands and of their result.
+pub(crate) async fn administer_script(security: &Security, text: &str, by: &str) -> Result<Vec<String>, String> {
     let (before, draft) = (security.directory(), security.draft());
-    let mut commands = Vec::new();
+    let (mut commands, mut warnings) = (Vec::new(), Vec::new());
     for (line, words) in script::commands(text) {
         let at_line = |reason: &str| format!("line {line}: {}", reason.trim_end().replace('\n', "; "));
         let words = words.map_err(|reason| at_line(&reason))?;
@@ -115,8 +120,16 @@ pub async fn administer_all(security: &Security, text: &str, by: &str) -> Result
         if printed.is_refused {
             return Err(at_line(&printed.text));
         }
+        // Later lines may still let somebody in.
+        let is_final = words.iter().next().is_none_or(|command| command != "enable");
+        warnings.extend(printed.warning.filter(|_| is_final).map(|warning| at_line(&warning)));
         commands.push(format!("{words:?}"));
     }
+    warnings.extend(match draft.directory().enabled {
+        true => lockout(&draft),
+        false if commands.is_empty() => Some("it is empty, so clients need no login".to_owned()),
+        false => Some("it lacks `enable`, so clients need no login".to_owned()),
+    });
     let audit = Audit { by: by.to_owned(), command: commands.join(" ") };
     let replace = |directory: &mut Directory| {
         if *directory == *before {
@@ -124,7 +137,19 @@ pub async fn administer_all(security: &Security, text: &str, by: &str) -> Result
         }
         Ok(())
     };
-    security.change(audit, replace).await.map_err(|error| error.to_string())
+    security.change(audit, replace).await.map(|()| warnings).map_err(|error| error.to_string())
+}
+
+/// Why nobody could log in, if so.
+fn lockout(security: &Security) -> Option<String> {
+    let directory = security.directory();
+    let missing = match security.tls() {
+        tls if directory.lets_anybody_in_with(tls) => return None,
+        _ if !directory.lets_anybody_in() => "a user (`ombak security add-user`) and a source for it (`add-source`)",
+        TlsSupport::None => "a certificate in tls_certificate_file, since logins need TLS",
+        _ => "the authority of the clients' certificates in tls_ca_file",
+    };
+    Some(format!("Nobody could log in. It takes {missing}"))
 }
 
 struct Command<'a> {
@@ -141,7 +166,7 @@ impl Command<'_> {
             ["status"] if directory().enabled => "Enabled\n".into(),
             ["status"] => "Disabled\n".into(),
             ["enable"] => self.enable().await?,
-            ["enable", "--check"] => match self.lockout() {
+            ["enable", "--check"] => match lockout(self.security) {
                 Some(reason) => return Err(CommandError::Nobody(reason)),
                 None => self.enable().await?,
             },
@@ -225,21 +250,7 @@ impl Command<'_> {
     /// Makes clients log in from now on.
     async fn enable(&self) -> Result<Printed, CommandError> {
         self.switch(true).await?;
-        Ok(Printed { warning: self.lockout(), ..Printed::from("Enabled\n") })
-    }
-
-    /// The reason why nobody could log in, if that is so.
-    fn lockout(&self) -> Option<String> {
-        let directory = self.security.directory();
-        let missing = match self.security.tls() {
-            tls if directory.lets_anybody_in_with(tls) => return None,
-            _ if !directory.lets_anybody_in() => {
-                "a user (`ombak security add-user`) and a source for it (`add-source`)"
-            }
-            TlsSupport::None => "a certificate in tls_certificate_file, since logins need TLS",
-            _ => "the authority of the clients' certificates in tls_ca_file",
-        };
-        Some(format!("Nobody could log in. It takes {missing}"))
+        Ok(Printed { warning: lockout(self.security), ..Printed::from("Enabled\n") })
     }
 
     async fn switch(&self, enabled: bool) -> Result<(), CommandError> {

@@ -1,20 +1,19 @@
 //! Warnings of commands that succeed as in Riak, but do less than their output suggests.
 
+use crate::control::message::security::resembles_password;
 use crate::security::{Directory, Holder, Names, Network, Permission, Resource, lower_case};
 
 /// For the options of a user or group.
 pub(super) fn options(options: &[(String, String)]) -> Option<String> {
-    let is_near = |name: &str, known: &str| strsim::damerau_levenshtein(name, known) <= 2;
     options.iter().find_map(|(name, value)| {
-        let meant = match &name.to_lowercase()[..] {
-            _ if name == "password" => {
+        let meant = match &name[..] {
+            "password" => {
                 return value
                     .is_empty()
                     .then(|| "the password is empty: the user's name is enough to log in".to_owned());
             }
-            "pass" | "pw" | "pwd" => "password",
-            lower if is_near(lower, "password") => "password",
-            lower if name != "groups" && is_near(lower, "groups") => "groups",
+            name if resembles_password(name) => "password",
+            name if name != "groups" && strsim::damerau_levenshtein(&name.to_lowercase(), "groups") <= 2 => "groups",
             _ => return None,
         };
         Some(format!("{}= is only stored and shown: write {meant}=", name.escape_debug()))

@@ -164,3 +164,19 @@ fn a_client_learns_that_its_certificate_is_refused() {
     let mut errors = (0..50).map(|_| put(&folder, &server, "root.pem", "eve").unwrap_err());
     assert!(errors.any(|error| error.contains("the server refuses the certificate in --tls-cert")));
 }
+
+#[test]
+fn an_expired_certificate_gets_a_warning() {
+    let folder = pki();
+    shell(
+        &folder,
+        "touch root.db; echo 01 > serial
+        printf '[ca]\ndefault_ca=c\n[c]\ndatabase=root.db\nserial=serial\ndefault_md=sha256\npolicy=p\n[p]\nCN=supplied\n' > old.cnf
+        openssl ca -batch -config old.cnf -cert root.pem -keyfile root.key -outdir . -in server.csr -out old.pem \\
+            -startdate 20200101000000Z -enddate 20200102000000Z",
+    );
+    let config = config("old.pem", "server.key", "");
+    for warnings in [folder.serve(&config).warnings(), folder.warnings(&config)] {
+        assert!(matches!(&warnings[..], [only] if only.contains("has expired")), "{warnings:?}");
+    }
+}

@@ -72,6 +72,15 @@ impl Folder {
         self.write("checked.toml", config);
         self.run("--config checked.toml config check", &[])
     }
+
+    /// The warnings of a check that passes.
+    fn warnings(&self, config: &str) -> Vec<String> {
+        self.write("checked.toml", config);
+        let output =
+            ombak().current_dir(&self.0).args(["--config", "checked.toml", "config", "check"]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr).lines().map(str::to_owned).collect()
+    }
 }
 
 #[track_caller]

@@ -13,7 +13,8 @@ fn every_form_of_commands_and_token_is_read() {
     for (name, form) in FORMS {
         folder.write("commands", form("add-group staff\n# café\nadd-user bob 'name=B é' groups=staff\n"));
         folder.write("token", form(&format!("{TOKEN}\n")));
-        let server = folder.serve("security_file = 'commands'\nmetrics_token_file = 'token'");
+        let mut server = folder.serve("security_file = 'commands'\nmetrics_token_file = 'token'");
+        server.expect_warning("it lacks `enable`");
         let status = |token| http_get(server.http.unwrap(), "/metrics", &[&format!("Authorization: Bearer {token}")]).0;
         assert_eq!([TOKEN, "wrong"].map(status), [200, 401], "{name}");
         users.push(server.printed(&["security", "print-users"]));
@@ -59,7 +60,7 @@ fn mistakes_are_named() {
         expect_cause(folder.check("security_file = 'commands'"), cause);
     }
     let mut server = folder.serve("security_file = 'empty'");
-    assert!(matches!(&server.warnings()[..], [only] if only.contains("security_file is empty")));
+    assert!(matches!(&server.warnings()[..], [only] if only.contains("security_file: it is empty")));
     folder.write("blank", "pw \n");
     let error = folder
         .run(&format!("get b k --host {} --starttls --user a --password-file blank", server.address), &[])
@@ -67,4 +68,28 @@ fn mistakes_are_named() {
     assert!(error.contains("ends with a blank"), "{error}");
     folder.write("token", format!("# The token for Prometheus\n{TOKEN}\n"));
     expect_cause(folder.check("metrics_token_file = 'token'"), "must be in the first line");
+}
+
+#[test]
+fn commands_that_do_less_than_they_seem_are_named_by_the_start_and_the_check() {
+    let folder = pki();
+    let tls = config("server.pem", "server.key", "issuing.pem");
+    let user = "add-user a password=x\nadd-source a 127.0.0.1/32 password";
+    for (commands, tls, expected) in [
+        (format!("enable\n{user}"), &tls[..], None),
+        (format!("{user}\nadd-user b password=\nenable"), &tls, Some("line 3: the password is empty")),
+        (format!("{user}\nadd-user b pasword=hunter2\nenable"), &tls, Some("line 3: pasword= is only stored")),
+        (user.to_owned(), &tls, Some("it lacks `enable`")),
+        ("# todo".to_owned(), &tls, Some("it is empty")),
+        (format!("{user}\nenable"), "", Some("Nobody could log in. It takes a certificate")),
+    ] {
+        folder.write("commands", &commands);
+        let config = format!("{tls}security_file = 'commands'");
+        let mut server = folder.serve(&config);
+        for warnings in [server.warnings(), folder.warnings(&config)] {
+            assert_eq!(warnings.len(), expected.iter().len(), "{commands}: {warnings:?}");
+            assert!(warnings.iter().zip(expected).all(|(found, text)| found.contains(text)), "{warnings:?}");
+        }
+        assert!(!std::fs::read_to_string(server.data_dir.with_extension("log")).unwrap().contains("hunter2"));
+    }
 }

@@ -181,10 +181,13 @@ fn the_first_start_carries_out_a_file_and_no_other_does() {
     assert!(!reason.contains("secret"), "{reason}");
 
     fs::write(&file, "add-user bob 'password=a secret'\nadd-user eve\n").unwrap();
-    let server = Server::start_on(&data, &env);
+    let mut server = Server::start_on(&data, &env);
     server.printed(&["security", "del-user", "eve"]);
+    server.expect_warning("it lacks `enable`");
     drop(server);
-    let server = Server::start_on(&data, &env);
+    let mut server = Server::start_on(&data, &env);
+    // The log goes on, and has no second one.
+    server.expect_warning("it lacks `enable`");
     server.printed(&["security", "print-user", "bob"]);
     assert!(!server.ombak(&["security", "print-user", "eve"]).status.success());
 }

@@ -76,7 +76,7 @@ list() {
     { printf 'tls1_3:%s\n' $TLS_1_3; for suite in $1; do [[ $removed == *" $suite"* ]] || echo "tls1_2:$suite"; done; } | sorted
 }
 # Riak's protocol accepts RpbStartTls only if security is enabled.
-echo enable >"$work/commands"
+printf '%s\n' 'add-user a' 'add-source a 127.0.0.0/8 trust' enable >"$work/commands"
 export OMBAK_SECURITY_FILE=$work/commands OMBAK_HTTPS_LISTEN=127.0.0.1:0
 for kind in RSA:server ECDSA:ec; do
     certificate=${kind#*:}
