@@ -52,6 +52,9 @@ pub(crate) fn declared_type(name: &str, props: &str, n_val_default: u32) -> Resu
         Err(cause) => format!("{problem}: {cause}"),
     })?;
     // The type is activated at once, so a warning would come too late.
+    if let Some(misplaced) = beside_props(props) {
+        return Err(misplaced);
+    }
     if let Some(names) = unknown_names(&change) {
         return Err(format!(
             "unknown properties: {names}. Check the spelling. In TOML, the server's keys belong above [bucket_types], \
@@ -76,8 +79,17 @@ pub(crate) fn creation_refusal(error: CreateError) -> String {
 
 /// A warning if `{"props":{…}}` has unknown properties. Riak takes them in silence, but most are misspelt.
 pub(crate) fn unknown_properties(props: &str) -> Option<String> {
-    let names = unknown_names(&change_of(props).ok()?)?;
-    Some(format!("unknown properties are stored, but have no effect: {names}"))
+    let unknown = unknown_names(&change_of(props).ok()?);
+    let unknown = unknown.map(|names| format!("unknown properties are stored, but have no effect: {names}"));
+    beside_props(props).into_iter().chain(unknown).reduce(|first, second| format!("{first}; {second}"))
+}
+
+/// Riak ignores what stands beside `props`. `ombak bucket-type status --json` prints two members there.
+fn beside_props(text: &str) -> Option<String> {
+    let members: serde_json::Map<_, _> = serde_json::from_str(text).ok()?;
+    let others = members.keys().filter(|name| !["props", "name", "active"].contains(&name.as_str()));
+    let names: Vec<_> = others.map(|name| format!("{name:?}")).collect();
+    (!names.is_empty()).then(|| format!("properties outside of \"props\" have no effect: {}", names.join(", ")))
 }
 
 fn unknown_names(change: &PropsChange) -> Option<String> {

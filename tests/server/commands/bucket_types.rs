@@ -117,6 +117,7 @@ fn a_bad_declaration_is_named_before_the_store_is_opened() {
         ("a.dt", "list", "list not supported for bucket datatype property: use one of counter, set"),
         ("a.dt", "{", "invalid json: EOF while parsing an object at line 1"),
         ("a.dt", r#"{"props":{"data_type":"set"}}"#, "unknown properties: \"data_type\""),
+        ("a.dt", r#"{"props":{"datatype":"set"},"n_val":1}"#, "outside of \"props\" have no effect: \"n_val\""),
         ("default.dt", "map", "the name may not be used"),
         ("plain.dt", "map", "declared twice"),
     ] {
@@ -145,6 +146,8 @@ fn unknown_properties_get_a_warning_and_types_are_shown_as_json() {
         assert!(status["active"] == active && status["props"]["r"] == 1, "{status}");
         printed(&server, "bucket-type activate t");
     }
+    let output = run(&server, r#"bucket-type update t {"props":{},"w":1}"#, b"");
+    assert!(output.status.success() && text(&output.stderr).ends_with("no effect: \"w\"\n"), "{output:?}");
     fails(&server, "bucket-type status u --json", "no such bucket type");
 }
 
