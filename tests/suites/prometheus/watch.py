@@ -5,7 +5,7 @@ Each server has a name, which Prometheus uses as its instance:
   standby   is the standby of `loaded`, and is killed
   failed    cannot write its log
   small     has a small disk
-  stalled   gets more writes than it can merge
+  stalled   gets more writes than its slow disk takes
 """
 
 import json
@@ -112,7 +112,10 @@ def start_servers(work):
     failed = Server(work, "failed", ["sh", "-c", "trap '' XFSZ; ulimit -f 20480; exec \"$@\"", "sh"])
     small_disk = 'mkdir small/data && mount -t tmpfs -o size=600m,mode=700 small small/data && exec "$@"'
     small = Server(work, "small", ["unshare", "-rm", "sh", "-c", small_disk, "sh"])
-    stalled = Server(work, "stalled", store_memory_bytes_max=32 << 20)
+    # On a busy machine, the load alone may be too slow to make writes wait.
+    syncs = "fsync,fdatasync"
+    slow_disk = f"strace -Df --seccomp-bpf -o /dev/null -e trace={syncs} -e inject={syncs}:delay_enter=100ms"
+    stalled = Server(work, "stalled", slow_disk.split(), store_memory_bytes_max=32 << 20)
     return loaded, standby, failed, small, stalled
 
 
