@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # Installs the Debian packages whose programs are missing.
 tools() {
     local missing=() tool sudo=()
-    for tool in openssl pkg-config g++ strace curl shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven; do
+    for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
@@ -84,7 +84,8 @@ case $1 in
     bench-scripts)
         benches/stalls.sh steady --rate 500 --seconds 1 --objects 1000
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
-        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 ;;
+        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64
+        LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
     transcripts | compat | http | metrics | prometheus | security | grpc) "tests/suites/$1/run.sh" ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
     python-client) tests/suites/clients/python.sh ;;

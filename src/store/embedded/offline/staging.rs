@@ -13,7 +13,7 @@ use crate::store::embedded::store::EmbeddedStore;
 use crate::store::embedded::unsecured;
 use crate::store::{Snapshot, StoreBase};
 
-const UNFLUSHED_BYTES_MAX: usize = 48 * 1024 * 1024;
+const UNFLUSHED_BYTES_MAX: usize = 32 * 1024 * 1024;
 const CACHE_BYTES: u64 = 4 * 1024 * 1024;
 
 /// A locked data directory that is to get a new store.
