@@ -48,9 +48,9 @@ impl Query {
     pub(crate) fn start(mut self, engine: &Engine, options: &ServiceOptions) -> Result<Results, EngineError> {
         let (has_terms, pattern) = (self.has_terms(), self.take_pattern());
         let Self { bucket, range, is_exact, after, results_max, timeout, .. } = self;
-        let patience = options.index_queries.timeout(timeout);
-        let postings =
-            engine.query_index(IndexQuery { bucket, range, after, pattern, results_max, patience }, PAGE_MAX)?;
+        let timeout = options.index_queries.timeout(timeout);
+        let postings = engine
+            .query_index(IndexQuery { bucket, range, after, pattern, results_max, patience: timeout }, PAGE_MAX)?;
         Ok(Results { postings, has_terms, is_exact, left: results_max.unwrap_or(usize::MAX), continuation: None })
     }
 }
