@@ -10,11 +10,12 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, 
 
 const RIAK: [&str; 5] = ["riak.proto", "riak_kv.proto", "riak_dt.proto", "riak_search.proto", "riak_yokozuna.proto"];
 
-const GRPC: [&str; 4] = [
+const GRPC: [&str; 5] = [
     "atomix/pb/map/map.proto",
     "atomix/partition/partition.proto",
     "atomix/cluster/cluster.proto",
     "ombak/standby.proto",
+    "ombak/group.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

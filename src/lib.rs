@@ -10,6 +10,7 @@
 //! - [`service`]: carries out the requests of Riak's protocol
 //! - [`http`]: serves Riak's HTTP API
 //! - [`grpc`]: serves the Atomix maps over gRPC, and copies them to standbys
+//! - `group`: keeps the Atomix maps of several servers equal, and makes one of them the primary
 //! - [`mapreduce`]: parses and runs MapReduce jobs
 //! - `json`: converts between JSON and the operations and values of data types
 //! - [`erlang`]: converts Erlang's terms, which appear in Riak's protocol
@@ -34,6 +35,7 @@
 //! - `dump`: writes and reads backups
 //! - [`telemetry`]: reports the state of the running server
 //! - `otlp`: sends the spans of requests to a collector
+//! - `fault`: lets tests plant faults in a debug build
 #![warn(missing_docs, unreachable_pub)]
 // The server must not panic. `print!` and its kind panic when nobody reads the output.
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
@@ -52,7 +54,9 @@ pub mod dump;
 pub mod engine;
 pub mod erlang;
 mod export;
+mod fault;
 pub mod frame;
+mod group;
 pub mod grpc;
 pub mod http;
 mod import;

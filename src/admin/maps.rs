@@ -6,7 +6,7 @@ use super::types::map::{MapPlace, MapValue};
 use super::types::wire_bytes::WireBytes;
 use super::{Admin, AdminError, MapAdmin};
 use crate::domain::atomix::{Condition, MapKey, MapName, PageLimits, Partition, Versioned};
-use crate::engine::atomix::Maps;
+use crate::engine::atomix::{MapError, Maps};
 use crate::receipt::Receipt;
 
 type Result<T> = std::result::Result<T, AdminError>;
@@ -23,13 +23,13 @@ impl Admin {
 
     pub(crate) async fn map_get(&self, at: MapPlace, receipt: &mut Receipt) -> Result<Option<MapValue>> {
         let (maps, partition, key) = self.locate(at)?;
-        Ok(maps.get(partition, &key, receipt).await?.map(value_of))
+        Ok(explained(maps, maps.get(partition, &key, receipt).await)?.map(value_of))
     }
 
     /// Stores a value if the key has this version, or `version` is 0. Returns the new version.
     pub(crate) async fn map_put(&self, at: MapPlace, value: Bytes, version: u64, receipt: &mut Receipt) -> Result<u64> {
         let (maps, partition, key) = self.locate(at)?;
-        Ok(maps.put(partition, key, value, Condition::of_version(version), receipt).await?)
+        explained(maps, maps.put(partition, key, value, Condition::of_version(version), receipt).await)
     }
 
     /// Removes a key if it has this version, or `version` is 0. Returns what it held.
@@ -40,7 +40,7 @@ impl Admin {
         receipt: &mut Receipt,
     ) -> Result<Option<MapValue>> {
         let (maps, partition, key) = self.locate(at)?;
-        Ok(maps.remove(partition, key, Condition::of_version(version), receipt).await?.map(value_of))
+        Ok(explained(maps, maps.remove(partition, key, Condition::of_version(version), receipt).await)?.map(value_of))
     }
 
     /// A page of the keys of all maps, and where the next one begins. It has only what is on disk, and may be empty.
@@ -57,6 +57,12 @@ impl Admin {
         let (maps, key) = (&self.maps()?.maps, key_of(place));
         Ok((maps, maps.locate(maps.partitions().home_of(&key.key).number(), &key)?, key))
     }
+}
+
+/// Gives the refusal of a group's member its reason.
+fn explained<T>(maps: &Maps, outcome: std::result::Result<T, MapError>) -> Result<T> {
+    outcome
+        .map_err(|error| maps.refusal(&error).map_or_else(|| error.into(), |refusal| AdminError::Refused { refusal }))
 }
 
 fn key_of(place: MapPlace) -> MapKey {

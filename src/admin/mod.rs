@@ -16,8 +16,10 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use self::types::map::{StandbyProgress, StandbyRequest};
+use crate::domain::atomix::Refusal;
 use crate::engine::atomix::{MapError, Maps};
 use crate::engine::{CreateError, Engine, EngineError, InspectError, TypeError};
+use crate::group::ChangeError;
 use crate::riak::PropsProblem;
 use crate::security::Security;
 use crate::telemetry::report::Report;
@@ -74,6 +76,12 @@ pub(crate) enum AdminError {
     Map(#[from] MapError),
     #[error("this server's store keeps no maps")]
     NoMaps,
+    #[error("{refusal}{}", match refusal { Refusal::NotPrimary(Some(address)) => format!(", which is at {address}"), _ => String::new() })]
+    Refused { refusal: Refusal },
+    #[error("this server is no member of a group: group_etcd_endpoints is not set")]
+    NoGroup,
+    #[error(transparent)]
+    Group(#[from] ChangeError),
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error("the object that was written was not read back")]

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::call::call;
 use super::entry::password;
+use super::group::{self, GroupCommand};
 use super::output::{ListPrinter, warn};
 use super::target::read_value;
 use super::{CliError, Outcome};
@@ -61,6 +62,9 @@ pub enum MapCommand {
     },
     /// Copy all maps to another server, and keep the copy up to date
     Backup(BackupArgs),
+    /// Show and change the group that replicates the maps
+    #[command(subcommand)]
+    Group(GroupCommand),
 }
 
 #[derive(Debug, Args)]
@@ -168,6 +172,7 @@ pub(super) async fn run(command: &MapCommand, data_dir: &Path) -> Result<Outcome
             printer.finish(None).map(|()| Outcome::default())
         }
         MapCommand::Backup(args) => backup(args, data_dir).await,
+        MapCommand::Group(command) => group::run(command, data_dir).await,
     }
 }
 

@@ -15,6 +15,7 @@ mod entry;
 mod error;
 mod fetch;
 mod get;
+mod group;
 mod help;
 mod inspect;
 mod list;

@@ -281,14 +281,14 @@ pub(super) fn grpc_overhead_bytes(config: &Config) -> usize {
     config.map_name_size_bytes_max.saturating_mul(4).saturating_add(config.map_key_size_bytes_max).saturating_add(256)
 }
 
-fn in_range(key: &'static str, value: u64, min: u64, max: u64) -> Result<(), (&'static str, String)> {
+pub(super) fn in_range(key: &'static str, value: u64, min: u64, max: u64) -> Result<(), (&'static str, String)> {
     if (min..=max).contains(&value) {
         return Ok(());
     }
     Err((key, format!("{value} is not between {min} and {max}")))
 }
 
-fn is_host_and_port(address: &str) -> bool {
+pub(super) fn is_host_and_port(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, port)| {
         let bare_ipv6 = host.contains(':') && !(host.starts_with('[') && host.ends_with(']'));
         !host.is_empty() && !bare_ipv6 && port.parse::<u16>().is_ok()

@@ -325,6 +325,31 @@ config_keys! {
         "Bucket types that each start creates and activates: a table of names, each with a data type or a table of properties, or a text such as \"carts=set,users=map\".";
     bucket_types_dir: PathBuf = PathBuf::new(),
         "Directory whose files NAME.dt declare further bucket types. Each holds a data type, or properties as JSON.";
+    #[serde(deserialize_with = "deserialize_addresses")]
+    group_etcd_endpoints: Vec<String> = Vec::new(),
+        "URLs of an etcd cluster, such as `http://10.0.0.1:2379`: a list, or one text with commas. With group_name and group_member, the server is a member of a group that replicates the Atomix maps.";
+    group_name: String = String::new(),
+        "Name of the group, the same on all members: up to 64 letters, digits, dots, hyphens and underscores.";
+    group_member: String = String::new(),
+        "Name of this member, in the same form. With security on, it is the common name in tls_certificate_file.";
+    group_local_objects: bool = false,
+        "Whether a member also serves Riak's requests. Their objects stay on this member alone.";
+    group_in_sync_min: usize = 0,
+        "Members that must be in sync for the group to serve, up to 5. 0 means 2 in a group of three or more, and otherwise 1.";
+    group_lease_ms: u32 = 3000,
+        "How long etcd keeps a member that it does not hear from, in whole seconds from 2 on. A takeover after a crash takes about as long.";
+    group_lag_ms_max: u32 = 2000,
+        "How long writes wait for a backup that is slow or silent, before it is no longer in sync.";
+    group_etcd_username: String = String::new(),
+        "User to log in as at etcd.";
+    group_etcd_password_file: PathBuf = PathBuf::new(),
+        "File with that user's password in its first line.";
+    group_etcd_tls_ca_file: PathBuf = PathBuf::new(),
+        "Authorities that may sign the certificates of etcd, for URLs with https. Empty means those of the system.";
+    group_etcd_tls_certificate_file: PathBuf = PathBuf::new(),
+        "Client certificate for etcd.";
+    group_etcd_tls_key_file: PathBuf = PathBuf::new(),
+        "Key of that certificate.";
 }
 
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.

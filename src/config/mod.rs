@@ -7,6 +7,7 @@ mod bucket_types;
 mod check;
 mod defaults;
 mod error;
+mod group;
 mod hints;
 mod keys;
 mod layers;
@@ -103,6 +104,7 @@ impl Settings {
         defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
         check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         proxies::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
+        group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra })
     }
 

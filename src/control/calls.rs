@@ -17,6 +17,7 @@ use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::{EngineError, TypeError};
 use crate::erlang::print;
+use crate::group::Group;
 use crate::receipt::Receipt;
 use crate::riak::property_json;
 use crate::telemetry::task::caught;
@@ -47,6 +48,15 @@ pub(crate) enum Call {
     /// Returns a [`MapKeyPage`]: the first one, or that at the `next` of another.
     MapKeys {
         at: Option<(u32, WireBytes)>,
+    },
+    /// Returns the [`Status`](crate::group::Status).
+    GroupStatus,
+    GroupRemove {
+        member: String,
+    },
+    /// Returns what may be lost.
+    GroupRecover {
+        is_forced: bool,
     },
 }
 
@@ -83,10 +93,10 @@ pub(crate) async fn call<T: DeserializeOwned>(data_dir: &Path, call: &Call) -> R
 }
 
 /// Answers after everything that the reply depends on is durable.
-pub(super) async fn answer(admin: &Admin, call: Call) -> CallReply<Json> {
+pub(super) async fn answer(admin: &Admin, group: Option<&Group>, call: Call) -> CallReply<Json> {
     let settled = async {
         let mut receipt = Receipt::default();
-        let result = carry_out(admin, call, &mut receipt).await;
+        let result = carry_out(admin, group, call, &mut receipt).await;
         receipt.await.map_err(EngineError::from)?;
         result
     };
@@ -99,8 +109,14 @@ pub(super) async fn answer(admin: &Admin, call: Call) -> CallReply<Json> {
     CallReply::Failed { reason }
 }
 
-async fn carry_out(admin: &Admin, call: Call, receipt: &mut Receipt) -> Result<Json, AdminError> {
+async fn carry_out(
+    admin: &Admin,
+    group: Option<&Group>,
+    call: Call,
+    receipt: &mut Receipt,
+) -> Result<Json, AdminError> {
     let named = |(WireBytes(bucket_type), WireBytes(bucket))| BucketName { bucket_type, bucket };
+    let group = || group.ok_or(AdminError::NoGroup);
     Ok(match call {
         Call::Node => node_state(admin),
         Call::Test => admin.self_test(receipt).await.map(|()| node_state(admin))?,
@@ -117,6 +133,9 @@ async fn carry_out(admin: &Admin, call: Call, receipt: &mut Receipt) -> Result<J
             let (keys, next) = admin.map_keys(at).await?;
             json!(MapKeyPage { keys, next })
         }
+        Call::GroupStatus => json!(group()?.status()),
+        Call::GroupRemove { member } => group()?.remove(&member).await.map(Json::from)?,
+        Call::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Json::from)?,
     })
 }
 

@@ -43,6 +43,7 @@ pub use crate::admin::types::map::{
 };
 pub use crate::admin::types::wire_bytes::WireBytes;
 pub use crate::admin::{Admin, MapAdmin, StandbyFeeder};
+pub(crate) use crate::group::Status as GroupStatus;
 pub use crate::riak::PropsProblem;
 
 #[doc(hidden)]

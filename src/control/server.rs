@@ -21,6 +21,7 @@ use crate::admin::Admin;
 use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 use crate::engine::atomix::MapError;
+use crate::group::Group;
 
 /// The server of the control socket, which is bound already.
 #[derive(Debug)]
@@ -28,6 +29,7 @@ pub struct ControlServer {
     socket: Socket,
     path: PathBuf,
     pub(crate) connections_max: usize,
+    pub(crate) group: Option<Group>,
 }
 
 #[derive(Debug)]
@@ -64,7 +66,7 @@ impl ControlServer {
     /// When the socket cannot be created.
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
-        Ok(Self { socket, path: data_dir.join(SOCKET_NAME), connections_max: Self::CONNECTIONS_MAX })
+        Ok(Self { socket, path: data_dir.join(SOCKET_NAME), connections_max: Self::CONNECTIONS_MAX, group: None })
     }
 
     /// Answers requests until `shutdown` is cancelled. Then it finishes the requests in progress and removes the
@@ -74,9 +76,9 @@ impl ControlServer {
             Accepting { permits: Arc::new(Semaphore::new(self.connections_max)), drain_timeout: IDLE_TIMEOUT };
         let stopping = shutdown.clone();
         let serve = |Accepted { stream, permit, .. }| {
-            let (admin, shutdown) = (admin.clone(), shutdown.clone());
+            let (admin, group, shutdown) = (admin.clone(), self.group.clone(), shutdown.clone());
             async move {
-                if let Err(error) = converse(stream, &admin, &shutdown).await {
+                if let Err(error) = converse(stream, &admin, group.as_ref(), &shutdown).await {
                     tracing::debug!(%error, "control connection ended");
                 }
                 drop(permit);
@@ -90,7 +92,12 @@ impl ControlServer {
 }
 
 /// Serves one connection: answers each line, until the client closes it or sends a line that is too long.
-async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToken) -> io::Result<()> {
+async fn converse(
+    stream: UnixStream,
+    admin: &Admin,
+    group: Option<&Group>,
+    shutdown: &CancellationToken,
+) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
     let (reader, mut writer) = stream.into_split();
     if !is_administrator(uid) {
@@ -153,7 +160,9 @@ async fn converse(stream: UnixStream, admin: &Admin, shutdown: &CancellationToke
                     return Ok(());
                 }
                 Err(_) if let Ok(call) = decode(&line) => {
-                    let Some(reply) = while_there(&mut reader, calls::answer(admin, call)).await else { return Ok(()) };
+                    let Some(reply) = while_there(&mut reader, calls::answer(admin, group, call)).await else {
+                        return Ok(());
+                    };
                     write_reply(&mut writer, &reply).await?;
                     continue;
                 }

@@ -1,11 +1,9 @@
-//! The socket file, and lines over the socket. The path of a socket may have up to 107 bytes, but that of a data
-//! directory may be longer. So both sides use the path of the directory's file descriptor, which is short.
+//! The socket file, and lines over the socket.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -15,6 +13,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::error::ControlError;
 use super::message::{LINE_SIZE_BYTES_MAX, encode, is_map_change};
+use crate::door::SocketPath;
 
 /// The name of the socket in the data directory.
 pub const SOCKET_NAME: &str = "control.sock";
@@ -25,15 +24,9 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Binds the socket of a directory. This replaces the socket of a crashed server: the lock on the directory guarantees
 /// that nobody uses it any more.
 pub(super) fn bind(data_dir: &Path) -> Result<UnixListener, ControlError> {
-    let path = data_dir.join(SOCKET_NAME);
-    let error = |cause| ControlError::Bind { data_dir: data_dir.to_owned(), cause };
-    if exists(data_dir)? {
-        fs::remove_file(&path).map_err(error)?;
-    }
-    let directory = File::open(data_dir).map_err(error)?;
-    let listener = UnixListener::bind(short_path(&directory, data_dir)).map_err(error)?;
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).map_err(error)?;
-    Ok(listener)
+    exists(data_dir)?;
+    let bound = SocketPath::new(data_dir, SOCKET_NAME).and_then(|path| path.bind());
+    bound.map_err(|cause| ControlError::Bind { data_dir: data_dir.to_owned(), cause })
 }
 
 /// Whether a directory shows a socket. Any other file with its name is an error.
@@ -53,15 +46,8 @@ pub(super) async fn connect(data_dir: &Path) -> Result<UnixStream, ControlError>
         }
         _ => ControlError::Io { data_dir: data_dir.to_owned(), cause },
     };
-    let directory = File::open(data_dir).map_err(error)?;
-    UnixStream::connect(short_path(&directory, data_dir)).await.map_err(error)
-}
-
-/// A short path to the socket, which is valid while `directory` is open. Without `/proc` this is the plain path, which
-/// may be too long.
-fn short_path(directory: &File, data_dir: &Path) -> PathBuf {
-    let by_descriptor = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
-    if by_descriptor.exists() { by_descriptor.join(SOCKET_NAME) } else { data_dir.join(SOCKET_NAME) }
+    let path = SocketPath::new(data_dir, SOCKET_NAME).map_err(error)?;
+    UnixStream::connect(path.get()).await.map_err(error)
 }
 
 /// The result of reading a line.

@@ -6,12 +6,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use prost::Message;
 use tonic::{Code, Status, Streaming};
 
 use super::error::{settled, status, usual};
-use super::generated::atomix::pb::map::{BackupRequest, BackupResponse, Entry as WireEntry, Value};
+use super::generated::atomix::pb::map::{BackupRequest, BackupResponse, Entry as WireEntry};
 use super::header;
 use super::login::permit;
 use super::options::GrpcOptions;
@@ -155,14 +154,7 @@ impl Backup {
     }
 
     fn parse(&self, number: u32, map: &MapName, entry: WireEntry) -> Result<(MapKey, MapEntry), Status> {
-        let WireEntry { key, value, digest } = entry;
-        let digest = header::parse_digest(digest);
-        // The version and the digest's timestamp are the same number (`atomix.md#operations`).
-        if value.as_ref().is_some_and(|value| value.version != digest.timestamp) {
-            return Err(Status::invalid_argument("malformed entry: the version is not the digest's timestamp"));
-        }
-        let key = MapKey { map: map.clone(), key: Bytes::from(key) };
-        let entry = MapEntry { digest, value: value.map(|Value { value, .. }| value) };
+        let (key, entry) = header::parse_entry(map, entry)?;
         self.maps.check_entry(number, &key, &entry).map_err(|error| status(&error))?;
         Ok((key, entry))
     }

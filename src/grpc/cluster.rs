@@ -1,18 +1,20 @@
-//! `ClusterService`. The cluster has one member, this server, and clients that join only watch it.
+//! `ClusterService`. The cluster is this server or its group, and clients that join only watch it.
 
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::generated::atomix::cluster::cluster_service_server::ClusterService;
-use super::generated::atomix::cluster::{JoinClusterRequest, JoinClusterResponse, Member as WireMember, MemberId};
+use super::generated::atomix::cluster::{
+    ClusterId, JoinClusterRequest, JoinClusterResponse, Member as WireMember, MemberId,
+};
 use super::login::{permit_at, sender};
-use super::member::Member;
+use super::member::{Member, Members};
 use super::streams::Streams;
 use crate::security::{Permission, Place};
 
 pub(super) struct ClusterServer {
-    pub(super) member: Member,
+    pub(super) members: Members,
     pub(super) streams: Streams,
 }
 
@@ -25,19 +27,30 @@ impl ClusterService for ClusterServer {
         request: Request<JoinClusterRequest>,
     ) -> Result<Response<Self::JoinClusterStream>, Status> {
         let sender = sender(request.extensions())?;
-        let Member { name, namespace, host, port } = self.member.clone();
-        let member = WireMember { id: Some(MemberId { name, namespace }), host, port };
         let cluster_id = request.into_inner().cluster_id.unwrap_or_default();
-        permit_at(
-            &sender,
-            Permission::ATOMIX_ADMIN,
-            Place::Bucket(cluster_id.namespace.as_bytes(), cluster_id.name.as_bytes()),
-        )?;
-        // The list of members never changes.
-        let (_, members) = watch::channel(vec![member]);
-        let answer = move |members: &Vec<_>| {
-            Ok(JoinClusterResponse { cluster_id: Some(cluster_id.clone()), members: members.clone() })
+        let permit = move |id: &ClusterId| {
+            permit_at(&sender, Permission::ATOMIX_ADMIN, Place::Bucket(id.namespace.as_bytes(), id.name.as_bytes()))
         };
-        Ok(Response::new(self.streams.tell(members, answer)?))
+        permit(&cluster_id)?;
+        let answer = move |members: Vec<Member>| {
+            // The stream may outlive the grant, or the user.
+            permit(&cluster_id)?;
+            let on_wire = |Member { name, namespace, host, port }| WireMember {
+                id: Some(MemberId { name, namespace }),
+                host,
+                port,
+            };
+            Ok(JoinClusterResponse {
+                cluster_id: Some(cluster_id.clone()),
+                members: members.into_iter().map(on_wire).collect(),
+            })
+        };
+        let own = self.members.own.clone();
+        let stream = match self.members.group.clone() {
+            // The list of members never changes.
+            None => self.streams.tell(watch::channel(own).1, move |own| answer(vec![own.clone()])),
+            Some(roster) => self.streams.tell(roster, move |roster| answer(own.all(roster))),
+        };
+        stream.map(Response::new)
     }
 }

@@ -3,6 +3,8 @@
 use tonic::codegen::http::{HeaderValue, Response};
 use tonic::{Code, Status};
 
+use super::header;
+use crate::domain::atomix::Refusal;
 use crate::engine::atomix::MapError;
 use crate::receipt::{Receipt, StoreError};
 
@@ -30,6 +32,16 @@ pub(super) fn status(error: &MapError) -> Status {
         MapError::Interrupted => Status::unknown(text),
         MapError::Store(error) => store_status(error),
     }
+}
+
+/// The status for a request that a member of a group has not begun.
+pub(super) fn refused(refusal: &Refusal, term: u64) -> Status {
+    let mut status = Status::unavailable(refusal.to_string());
+    header::put_term(status.metadata_mut(), term);
+    if let Refusal::NotPrimary(Some(address)) = refusal {
+        header::put_primary(status.metadata_mut(), address);
+    }
+    status
 }
 
 /// The status for a failed read. It never says that the outcome is unknown.
@@ -66,6 +78,17 @@ pub(super) fn with_usual_status<B>(mut response: Response<B>) -> Response<B> {
 /// Does the same as [`with_usual_status`] for a stream that has begun.
 pub(super) fn usual(status: Status) -> Status {
     if status.code() == Code::OutOfRange { Status::resource_exhausted(status.message()) } else { status }
+}
+
+/// An error with its causes in one line. The outermost text is often no more than "transport error".
+pub(super) fn in_one_line(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text = format!("{text}: {cause}");
+        source = cause.source();
+    }
+    text
 }
 
 #[cfg(test)]

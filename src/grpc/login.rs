@@ -13,11 +13,20 @@ use tonic::{Extensions, Status};
 use tower::ServiceExt;
 
 use super::connection::Peer;
+use super::header::TERM_METADATA;
 use crate::domain::atomix::MapName;
 use crate::security::{Access, Credentials, Logins, Permission, Place, lower_case, parse_authorization};
 
 /// Services that need no login: health and reflection.
 const OPEN: [&str; 2] = ["/grpc.health.", "/grpc.reflection."];
+
+/// What a primary calls at its backups. Members need no users: they show their certificates.
+const GROUP: &str = "/ombak.group.";
+const BACKUP: &str = "/atomix.pb.map.MapService/Backup";
+
+/// The name in the certificate of a caller that says that it is a member, if logins are asked for.
+#[derive(Clone)]
+struct MemberName(Option<Arc<str>>);
 
 /// If a request has this extension, its login puts the user's name there for the log.
 #[derive(Clone, Default)]
@@ -29,6 +38,8 @@ pub(super) struct Guarded<S> {
     pub(super) inner: S,
     /// Checks logins. If it is `None`, every client has all permissions.
     pub(super) logins: Option<Logins>,
+    /// Whether this server is a member of a group.
+    pub(super) is_member: bool,
 }
 
 impl<S, A> Service<Request<A>> for Guarded<S>
@@ -49,7 +60,19 @@ where
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let is_open = OPEN.iter().any(|service| request.uri().path().starts_with(service));
         let logins = self.logins.clone().filter(|logins| !is_open && logins.are_asked_for());
-        let inner = self.inner.clone();
+        let (inner, path) = (self.inner.clone(), request.uri().path());
+        if self.is_member
+            && (path.starts_with(GROUP) || path == BACKUP && request.headers().contains_key(TERM_METADATA))
+        {
+            return Box::pin(async move {
+                let name = match logins.map(|_| member_name(request.extensions().get::<Peer>())).transpose() {
+                    Ok(name) => name,
+                    Err(status) => return Ok(status.into_http()),
+                };
+                request.extensions_mut().insert(MemberName(name));
+                inner.oneshot(request).await
+            });
+        }
         Box::pin(async move {
             let access = match logins {
                 None => Ok(Access::unlimited()),
@@ -78,6 +101,22 @@ where
             };
             Ok(response.map(|body| Body::new(body.map_frame(holding))))
         })
+    }
+}
+
+fn member_name(peer: Option<&Peer>) -> Result<Arc<str>, Status> {
+    let nobody = || Status::unauthenticated("security is enabled, so a member must show a certificate of tls_ca_file");
+    peer.and_then(|peer| peer.common_name.clone()).ok_or_else(nobody)
+}
+
+/// Checks that a caller is the member with this name.
+pub(super) fn permit_member(extensions: &Extensions, name: &str) -> Result<(), Status> {
+    match extensions.get::<MemberName>() {
+        Some(MemberName(shown)) if shown.as_ref().is_none_or(|shown| shown.eq_ignore_ascii_case(name)) => {
+            extensions.get::<Peer>().inspect(|peer| peer.login.let_in());
+            Ok(())
+        }
+        _ => Err(Status::permission_denied("the common name in the certificate is not the primary's group_member")),
     }
 }
 

@@ -8,12 +8,13 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::backup::Backup;
-use super::error::{read_status, settled, status};
+use super::error::{read_status, refused, settled, status};
 use super::generated::atomix::pb::headers::RequestHeader;
 use super::generated::atomix::pb::map::map_service_server::{MapService, SERVICE_NAME as MAP_SERVICE};
 use super::generated::atomix::pb::map::{
     BackupRequest, BackupResponse, GetRequest, GetResponse, PutRequest, PutResponse, RemoveRequest, RemoveResponse,
 };
+use super::group::GroupServer;
 use super::header;
 use super::login::{permit, sender};
 use super::options::GrpcOptions;
@@ -28,6 +29,7 @@ pub(super) struct MapServer {
     pub(super) options: Arc<GrpcOptions>,
     pub(super) streams: Streams,
     pub(super) health: HealthReporter,
+    pub(super) group: Option<GroupServer>,
 }
 
 impl MapServer {
@@ -49,6 +51,26 @@ impl MapServer {
         Ok((partition, key))
     }
 
+    /// Returns the term in which a member of a group serves a request.
+    fn admit(&self) -> Result<Option<u64>, Status> {
+        self.maps.admit().map_err(|refusal| refused(&refusal, self.maps.group_term()))
+    }
+
+    /// The reason, if an error is the refusal of a member.
+    fn refusal(&self, error: &MapError) -> Option<Status> {
+        self.maps.refusal(error).map(|refusal| refused(&refusal, self.maps.group_term()))
+    }
+
+    /// An answer. That of a member says who has given it, and in which term.
+    fn answer<T>(&self, term: Option<u64>, message: T) -> Response<T> {
+        let mut response = Response::new(message);
+        if let Some(term) = term {
+            header::put_node(response.metadata_mut(), self.maps.node());
+            header::put_term(response.metadata_mut(), term);
+        }
+        response
+    }
+
     /// The status for a failed mutation. If the store takes no more writes, this also reports it to the health service.
     async fn refuse(&self, error: MapError) -> Status {
         use StoreError::{Closed, Failed, ReadOnly};
@@ -57,7 +79,7 @@ impl MapServer {
                 self.health.set_service_status(service, ServingStatus::NotServing).await;
             }
         }
-        status(&error)
+        self.refusal(&error).unwrap_or_else(|| status(&error))
     }
 }
 
@@ -67,6 +89,7 @@ impl MapService for MapServer {
         let sender = sender(request.extensions())?;
         let PutRequest { header, key, value } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_PUT, header, key)?;
+        let term = self.admit()?;
         // A missing value counts as empty (`atomix.md#operations`).
         let value = value.unwrap_or_default();
         let condition = Condition::of_version(value.version);
@@ -76,23 +99,26 @@ impl MapService for MapServer {
             Ok(version) => version,
             Err(error) => return Err(self.refuse(error).await),
         };
-        Ok(Response::new(PutResponse { header: header::ok(), version }))
+        Ok(self.answer(term, PutResponse { header: header::ok(), version }))
     }
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let sender = sender(request.extensions())?;
         let GetRequest { header, key } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_GET, header, key)?;
+        let term = self.admit()?;
         let mut receipt = Receipt::default();
         let found = self.maps.get(partition, &key, &mut receipt).await;
-        let found = settled(found, receipt).await.map_err(|error| read_status(&error))?;
-        Ok(Response::new(GetResponse { header: header::ok(), value: found.map(header::value) }))
+        let found = settled(found, receipt).await;
+        let found = found.map_err(|error| self.refusal(&error).unwrap_or_else(|| read_status(&error)))?;
+        Ok(self.answer(term, GetResponse { header: header::ok(), value: found.map(header::value) }))
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
         let sender = sender(request.extensions())?;
         let RemoveRequest { header, key, value } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_REMOVE, header, key)?;
+        let term = self.admit()?;
         let condition = Condition::of_version(value.unwrap_or_default().version);
         let mut receipt = Receipt::default();
         let removed = self.maps.remove(partition, key, condition, &mut receipt).await;
@@ -100,12 +126,15 @@ impl MapService for MapServer {
             Ok(removed) => removed,
             Err(error) => return Err(self.refuse(error).await),
         };
-        Ok(Response::new(RemoveResponse { header: header::ok(), value: removed.map(header::value) }))
+        Ok(self.answer(term, RemoveResponse { header: header::ok(), value: removed.map(header::value) }))
     }
 
     type BackupStream = ReceiverStream<Result<BackupResponse, Status>>;
 
     async fn backup(&self, request: Request<Streaming<BackupRequest>>) -> Result<Response<Self::BackupStream>, Status> {
+        if let Some(group) = &self.group {
+            return group.open(request).await.map(Response::new);
+        }
         let backup = Backup {
             sender: sender(request.extensions())?,
             maps: self.maps.clone(),

@@ -1,5 +1,5 @@
-//! Job: serve the Atomix maps over gRPC, and copy them to standbys.
-//! Knows: the operations on maps, TLS, permissions, tonic.
+//! Job: serve the Atomix maps over gRPC, copy them to standbys, and carry the calls within a group.
+//! Knows: the operations on maps, the group, TLS, permissions, tonic.
 //! Must not know: Riak's protocol, stores, the control socket.
 
 mod backup;
@@ -10,6 +10,7 @@ mod deadline;
 mod error;
 mod feed;
 pub mod generated;
+mod group;
 mod header;
 mod keepalive;
 mod login;
@@ -24,5 +25,6 @@ mod streams;
 mod trace;
 
 pub use self::feed::{FeedError, FeedLogin, FeedOptions, FeedPhase, FeedProgress, Tell, feed};
+pub(crate) use self::group::dial;
 pub use self::options::GrpcOptions;
 pub use self::server::GrpcServer;

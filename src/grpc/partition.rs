@@ -1,6 +1,7 @@
-//! `PartitionService`. This server leads every partition. The term of a partition rises when the server stops being its
-//! backup.
+//! `PartitionService`. In a group, all partitions have its term and its primary. Otherwise this server leads them, and
+//! the term of a partition rises when the server stops being its backup.
 
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use tokio_stream::wrappers::ReceiverStream;
@@ -12,7 +13,7 @@ use super::generated::atomix::partition::{
     PartitionGroupId, PartitionId,
 };
 use super::login::{permit_at, sender};
-use super::member::Member;
+use super::member::{Member, Members};
 use super::options::GrpcOptions;
 use super::streams::Streams;
 use crate::engine::atomix::Maps;
@@ -20,7 +21,7 @@ use crate::security::{Permission, Place};
 
 pub(super) struct PartitionServer {
     pub(super) maps: Maps,
-    pub(super) member: Member,
+    pub(super) members: Members,
     pub(super) options: Arc<GrpcOptions>,
     pub(super) streams: Streams,
 }
@@ -29,7 +30,7 @@ pub(super) struct PartitionServer {
 impl PartitionService for PartitionServer {
     type JoinPartitionGroupStream = ReceiverStream<Result<JoinPartitionGroupResponse, Status>>;
 
-    /// Clients that join only watch. The group has one member, this server.
+    /// Clients that join only watch.
     async fn join_partition_group(
         &self,
         request: Request<JoinPartitionGroupRequest>,
@@ -47,24 +48,31 @@ impl PartitionService for PartitionServer {
         if !self.maps.knows_protocol(id.namespace.as_bytes(), id.name.as_bytes()) {
             return Err(Status::not_found("partition group not found"));
         }
-        let member = self.member.clone();
-        let answer = move |terms: &Vec<u64>| {
+        let answer = move |members: &[Member], leader: Option<&String>, terms: &[u64]| {
             // The stream may outlive the grant, or the user.
             permit(&id)?;
-            Ok(JoinPartitionGroupResponse { group: Some(group(&id, &member, terms)) })
+            Ok(JoinPartitionGroupResponse { group: Some(group(&id, members, leader, terms)) })
         };
-        Ok(Response::new(self.streams.tell(self.maps.terms(), answer)?))
+        let (own, count) = (self.members.own.clone(), self.maps.partitions().count() as usize);
+        let stream = match self.members.group.clone() {
+            None => self.streams.tell(self.maps.terms(), move |terms| answer(from_ref(&own), Some(&own.name), terms)),
+            Some(roster) => self.streams.tell(roster, move |roster| {
+                answer(&own.all(roster), roster.primary.as_ref(), &vec![roster.term; count])
+            }),
+        };
+        stream.map(Response::new)
     }
 }
 
-fn group(id: &PartitionGroupId, member: &Member, terms: &[u64]) -> PartitionGroup {
-    let member_id = MemberId { name: member.name.clone(), namespace: member.namespace.clone() };
-    let members = vec![WireMember { id: Some(member_id.clone()), host: member.host.clone(), port: member.port }];
+fn group(id: &PartitionGroupId, members: &[Member], leader: Option<&String>, terms: &[u64]) -> PartitionGroup {
+    let id_of = |member: &Member| MemberId { name: member.name.clone(), namespace: member.namespace.clone() };
+    let on_wire =
+        |member: &Member| WireMember { id: Some(id_of(member)), host: member.host.clone(), port: member.port };
     let partition = |(index, &term): (u32, &u64)| Partition {
         id: Some(PartitionId { name: format!("{}-{index}", id.name), namespace: id.namespace.clone(), index }),
         term,
-        leader: Some(member_id.clone()),
-        members: members.clone(),
+        leader: members.iter().find(|member| Some(&member.name) == leader).map(id_of),
+        members: members.iter().map(on_wire).collect(),
     };
     PartitionGroup { id: Some(id.clone()), partitions: (1..).zip(terms).map(partition).collect() }
 }

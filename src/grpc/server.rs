@@ -1,6 +1,5 @@
 //! The gRPC front end: its services and layers, and the loop that serves them.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,11 +26,13 @@ use super::generated::atomix::partition::partition_service_server::{
     PartitionServiceServer, SERVICE_NAME as PARTITION_SERVICE,
 };
 use super::generated::atomix::pb::map::map_service_server::{MapServiceServer, SERVICE_NAME as MAP_SERVICE};
+use super::generated::ombak::group::group_service_server::GroupServiceServer;
 use super::generated::ombak::standby::standby_service_server::StandbyServiceServer;
+use super::group::GroupServer;
 use super::keepalive::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use super::login::Guarded;
 use super::map::MapServer;
-use super::member::Member;
+use super::member::{Member, Members};
 use super::options::GrpcOptions;
 use super::partition::PartitionServer;
 use super::standby::StandbyServer;
@@ -39,6 +40,7 @@ use super::streams::Streams;
 use super::trace::Traced;
 use crate::door::{Accepting, Listener};
 use crate::engine::atomix::Maps;
+use crate::group::Group;
 use crate::security::Logins;
 use crate::telemetry::health::Health;
 use crate::telemetry::request::RequestLog;
@@ -50,6 +52,9 @@ const HEALTH_SERVICES: [&str; 4] = ["", MAP_SERVICE, PARTITION_SERVICE, CLUSTER_
 /// The interval of the checks whether the server is ready.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The streams of primaries at a member. Those of dead ones stay until their connections end.
+const GROUP_STREAMS_MAX: usize = 16;
+
 /// The front end. It is ready to serve.
 pub struct GrpcServer {
     listener: Listener,
@@ -58,13 +63,14 @@ pub struct GrpcServer {
     maps: Maps,
     options: Arc<GrpcOptions>,
     health: Health,
+    group: Option<Group>,
 }
 
 impl GrpcServer {
     /// A server on a bound address, without TLS and logins.
     pub fn new(listener: Listener, maps: Maps, options: GrpcOptions) -> Self {
         let (entrance, health) = (Entrance::default(), Health::default());
-        Self { listener, entrance, logins: None, maps, options: Arc::new(options), health }
+        Self { listener, entrance, logins: None, maps, options: Arc::new(options), health, group: None }
     }
 
     /// The same server, with TLS and logins.
@@ -77,6 +83,11 @@ impl GrpcServer {
         Self { health, ..self }
     }
 
+    /// The same server, as a member of a group.
+    pub(crate) fn in_group(self, group: Option<Group>) -> Self {
+        Self { group, ..self }
+    }
+
     /// The address that was bound.
     pub fn address(&self) -> SocketAddr {
         self.listener.address()
@@ -84,9 +95,15 @@ impl GrpcServer {
 
     /// Serves until `stopping` is cancelled. After that, requests in work may go on until the drain timeout.
     pub async fn serve(self, stopping: CancellationToken) {
-        let Self { listener, entrance, logins, maps, options, health: server_health } = self;
+        let Self { listener, entrance, logins, maps, options, health: server_health, group } = self;
         let address = listener.address();
-        let member = Member::new(&options, address);
+        let members = Members { own: Member::new(&options, address), group: group.as_ref().map(Group::roster) };
+        let group = group.map(|group| GroupServer {
+            group,
+            partitions: maps.partitions(),
+            streams: Streams::new(GROUP_STREAMS_MAX, stopping.clone()),
+        });
+        let is_member = group.is_some();
         let (health, health_service) = tonic_health::server::health_reporter();
         let streams = Streams::new(options.open_streams_max, stopping.clone());
         let size_max = options.message_size_bytes_max;
@@ -95,26 +112,27 @@ impl GrpcServer {
             options: options.clone(),
             streams: streams.clone(),
             health: health.clone(),
+            group: group.clone(),
         };
         let map = MapServiceServer::new(map).max_decoding_message_size(size_max);
         let partition = PartitionServer {
             maps: maps.clone(),
-            member: member.clone(),
+            members: members.clone(),
             options: options.clone(),
             streams: streams.clone(),
         };
         let partition = PartitionServiceServer::new(partition).max_decoding_message_size(size_max);
-        let cluster = ClusterServer { member, streams };
+        let cluster = ClusterServer { members, streams };
         let cluster = ClusterServiceServer::new(cluster).max_decoding_message_size(size_max);
-        let standby = StandbyServiceServer::new(StandbyServer { maps }).max_decoding_message_size(size_max);
+        let standby =
+            StandbyServiceServer::new(StandbyServer { maps: maps.clone() }).max_decoding_message_size(size_max);
         let (Ok(reflection), Ok(reflection_alpha)) = (reflection().build_v1(), reflection().build_v1alpha()) else {
             // The descriptors are a part of the program, and a test reads them.
             tracing::error!("the descriptors of the gRPC services cannot be read");
             return;
         };
-        for service in HEALTH_SERVICES {
-            health.set_service_status(service, ServingStatus::Serving).await;
-        }
+        let mut reported = [None; HEALTH_SERVICES.len()];
+        report(&server_health, &maps, &health, &mut reported).await;
 
         let log = RequestLog { slow: options.slow_request, all: options.access_log };
         let time_max = options.request_timeout;
@@ -127,12 +145,13 @@ impl GrpcServer {
             .layer(MapResponseLayer::new(with_usual_status))
             .layer(layer_fn(move |inner| Traced { inner, log, proxies: proxies.clone() }))
             .layer(layer_fn(move |inner| Deadline { inner, time_max }))
-            .layer(layer_fn(move |inner| Guarded { inner, logins: guarding.clone() }))
+            .layer(layer_fn(move |inner| Guarded { inner, logins: guarding.clone(), is_member }))
             .layer(GlobalConcurrencyLimitLayer::new(options.requests_in_flight_max))
             .add_service(map)
             .add_service(partition)
             .add_service(cluster)
             .add_service(standby)
+            .add_optional_service(group.map(GroupServiceServer::new))
             .add_service(health_service)
             .add_service(reflection)
             .add_service(reflection_alpha);
@@ -142,7 +161,13 @@ impl GrpcServer {
         };
         let incoming = ReceiverStream::new(connections(listener, entrance, logins, accepting, stopping.clone()));
         let served = router.serve_with_incoming_shutdown(incoming, stopping.clone().cancelled_owned());
-        let following = follow(server_health, health.clone());
+        let reporter = health.clone();
+        let following = async {
+            loop {
+                tokio::time::sleep(HEALTH_INTERVAL).await;
+                report(&server_health, &maps, &reporter, &mut reported).await;
+            }
+        };
         let drained = async {
             stopping.cancelled().await;
             // Clients that watch the health service get the new status, and their streams end.
@@ -159,24 +184,20 @@ impl GrpcServer {
                 }
             }
             () = drained => tracing::warn!("gRPC connections did not end in time and are cut"),
-            never = following => match never {},
+            () = following => {}
         }
     }
 }
 
-/// Updates the health service when the server becomes ready or stops being ready.
-async fn follow(server: Health, service: HealthReporter) -> Infallible {
-    let mut was_ready = true;
-    loop {
-        let is_ready = server.is_ready();
-        if is_ready != was_ready {
-            let status = if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing };
-            for name in HEALTH_SERVICES {
-                service.set_service_status(name, status).await;
-            }
+/// Tells the health service what has changed since the last time. In a group, only the primary serves the maps.
+async fn report(server: &Health, maps: &Maps, service: &HealthReporter, reported: &mut [Option<bool>]) {
+    let is_ready = server.is_ready();
+    for (name, reported) in HEALTH_SERVICES.into_iter().zip(reported) {
+        let serves = is_ready && (name != MAP_SERVICE || maps.admit().is_ok());
+        if reported.replace(serves) != Some(serves) {
+            let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
+            service.set_service_status(name, status).await;
         }
-        was_ready = is_ready;
-        tokio::time::sleep(HEALTH_INTERVAL).await;
     }
 }
 

@@ -22,7 +22,7 @@ use crate::telemetry::work::counted;
 static KINDS: LazyLock<RequestKinds> = LazyLock::new(|| RequestKinds::new(Door::Grpc.name(), REQUESTS));
 
 /// All requests, except those of old versions of the reflection service.
-const REQUESTS: [&str; 11] = [
+const REQUESTS: [&str; 13] = [
     "atomix.cluster.ClusterService/JoinCluster",
     "atomix.partition.PartitionService/JoinPartitionGroup",
     "atomix.pb.map.MapService/Backup",
@@ -32,6 +32,8 @@ const REQUESTS: [&str; 11] = [
     "grpc.health.v1.Health/Check",
     "grpc.health.v1.Health/Watch",
     "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    "ombak.group.GroupService/ListChanges",
+    "ombak.group.GroupService/Mark",
     "ombak.standby.StandbyService/FindMissing",
     "ombak.standby.StandbyService/ListDigests",
 ];

@@ -17,11 +17,12 @@ use super::options::{grpc_options, http_options, service_options, session_option
 use super::report::Parts;
 use super::sockets::Sockets;
 use super::standbys::{Feeds, Standbys};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::control::{Admin, ControlServer, MapAdmin};
 use crate::door::{Accepting, BoundSocket, Budget, Listener};
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
+use crate::group::Group;
 use crate::grpc::{GrpcOptions, GrpcServer};
 use crate::http::{HttpServer, HttpService};
 use crate::service::Service;
@@ -56,28 +57,36 @@ struct RiakDoor {
 
 impl Doors {
     pub(super) fn open(
-        config: &Config,
+        settings: &Settings,
         mut sockets: Sockets,
         limits: ConnectionLimits,
         engine: Engine,
-        maps: Option<Maps>,
+        (maps, group): (Option<Maps>, Option<Group>),
         guard: Guard,
     ) -> Result<Self, ServerError> {
+        let config = &settings.config;
         let budget = Budget::new(config.requests_in_flight_max, config.buffered_bytes_max);
         let feeds = Feeds::default();
         let (tls, feeds_shown) = (guard.entrance.tls.clone(), feeds.clone());
-        let parts =
-            Parts { engine: engine.clone(), maps: maps.clone(), tls, budget: budget.clone(), feeds: feeds_shown };
+        let parts = Parts {
+            engine: engine.clone(),
+            maps: maps.clone(),
+            tls,
+            budget: budget.clone(),
+            feeds: feeds_shown,
+            group: group.clone(),
+        };
         let report = parts.into_report(config, limits);
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
-        control.connections_max = limits.control;
+        (control.connections_max, control.group) = (limits.control, group.clone());
         let grpc = sockets.grpc.take().map(listen).transpose()?.zip(maps.clone()).map(|(listener, maps)| {
             GrpcServer::new(listener, maps, GrpcOptions { connections_max: limits.grpc, ..grpc_options(config) })
                 .guarded_by(guard.entrance.clone(), guard.logins.clone())
                 .with_health(report.health.clone())
+                .in_group(group)
         });
-        let riak = RiakDoor::open(config, sockets, limits.riak, &engine, &guard, budget, &report)?;
+        let riak = RiakDoor::open(settings, sockets, limits.riak, &engine, &guard, budget, &report)?;
         let ca_file = named(&config.tls_ca_file);
         let maps = maps.map(|maps| {
             let standbys = Box::new(Standbys { maps: maps.clone(), ca_file, feeds });
@@ -87,7 +96,8 @@ impl Doors {
             riak.listeners.iter().map(|listener| format!("Riak clients on {}", listener.address())).collect();
         doors.extend(riak.http.iter().map(|http| {
             let over_tls = if http.is_over_tls() { " over TLS" } else { "" };
-            format!("Riak's HTTP API{over_tls} on {}", http.address())
+            let served = if settings.extra.serves_riak() { "Riak's HTTP API" } else { "health and metrics" };
+            format!("{served}{over_tls} on {}", http.address())
         }));
         doors.extend(riak.report.as_ref().map(|http| format!("health and metrics on {}", http.address())));
         doors.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
@@ -98,7 +108,7 @@ impl Doors {
 
     /// Prints the served protocols and their addresses. The program that has started the server may wait for these
     /// lines.
-    pub(super) fn announce(&self) {
+    pub(super) fn announce(&self, membership: Option<String>) {
         // The warning comes first, because that program may read the log as soon as it has the last line.
         let riak = self.riak.listeners.iter().map(Listener::address);
         let riak = riak.chain(self.riak.http.iter().map(HttpServer::address));
@@ -106,6 +116,7 @@ impl Doors {
         for door in &self.admin.doors {
             print(format_args!("ombak {} serves {door}", env!("CARGO_PKG_VERSION")));
         }
+        membership.inspect(|line| print(format_args!("{line}")));
         print(format_args!("data in {}", self.data_dir.display()));
     }
 
@@ -148,7 +159,7 @@ impl Doors {
 
 impl RiakDoor {
     fn open(
-        config: &Config,
+        settings: &Settings,
         sockets: Sockets,
         connections_max: usize,
         engine: &Engine,
@@ -156,17 +167,19 @@ impl RiakDoor {
         budget: Budget,
         report: &Report,
     ) -> Result<Self, ServerError> {
+        let config = &settings.config;
         let listeners = sockets.pbc.into_iter().map(listen).collect::<Result<_, _>>()?;
         let service_options = service_options(config);
         let service = |address| {
             HttpService::new(engine.clone(), service_options.clone(), http_options(config), budget.clone(), address)
                 .reporting(report.clone(), guard.metrics_token.clone())
         };
+        let for_report = |address| service(address).for_report_only();
+        let for_clients = |address| if settings.extra.serves_riak() { service(address) } else { for_report(address) };
         let mut http = Vec::new();
         for (socket, is_secure) in [(sockets.http, false), (sockets.https, true)] {
-            http.extend(open_http(socket, guard, is_secure, service)?);
+            http.extend(open_http(socket, guard, is_secure, for_clients)?);
         }
-        let for_report = |address| service(address).for_report_only();
         let report = open_http(sockets.metrics, guard, config.tls_required, for_report)?;
         Ok(Self {
             listeners,

@@ -24,6 +24,9 @@ pub enum StartError {
     /// A declared bucket type cannot be read or created. The text names its key or file.
     #[error("{0}")]
     BucketType(String),
+    /// The server cannot be a member of its group.
+    #[error("{0}")]
+    Group(String),
 }
 
 impl<E: Into<ServerError>> From<E> for StartError {

@@ -7,6 +7,7 @@ mod declared_types;
 mod descriptors;
 mod doors;
 mod error;
+mod group;
 mod guard;
 mod machine;
 mod offline;
@@ -71,6 +72,7 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     for warning in warnings {
         tracing::warn!("{warning}");
     }
+    let etcd = group::etcd_options(effective)?;
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
     let store = OpenStore::open(config, idleness).await?;
@@ -87,15 +89,24 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     if sockets.grpc.is_some() {
         guard.warn_of_plain_grpc(effective);
     }
-    let doors = Doors::open(config, sockets, limits, engine, maps.clone(), guard)?;
-    doors.announce();
+    let group = group::open(effective, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
+    let logins = guard.logins.clone();
+    let doors = Doors::open(effective, sockets, limits, engine, (maps.clone(), group.clone()), guard)?;
+    doors.announce(group::announcement(effective));
 
     let stopping = CancellationToken::new();
     let health = doors.health();
     let mut serving = doors.serve(&stopping);
-    signals.next().await;
+    let mut member = group.map(|group| group::run(effective, &group, logins));
+    let ended = tokio::select! {
+        () = signals.next() => Ok(()),
+        error = group::failed(effective, member.as_mut()) => Err(error),
+    };
     health.stop();
-    if config.shutdown_delay_ms > 0 {
+    if let Some(member) = &mut member {
+        member.hand_over().await;
+    }
+    if config.shutdown_delay_ms > 0 && ended.is_ok() {
         // Load balancers need this time to notice, and their clients are served until then.
         tracing::info!(delay_ms = config.shutdown_delay_ms, "about to stop: the server is no longer ready");
         tokio::select! {
@@ -109,11 +120,12 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
         () = serving.end() => {}
         () = signals.next() => tracing::warn!("stopped at once"),
     }
+    drop(member);
     if let Some(maps) = maps {
         maps.close().await;
     }
     store.close().await;
-    Ok(())
+    ended
 }
 
 /// Starts the Atomix maps if the store has any.

@@ -7,6 +7,7 @@ use super::cassandra::cluster;
 use super::declared_types::DeclaredTypes;
 use super::descriptors::ConnectionLimits;
 use super::error::{ServerError, StartError};
+use super::group::etcd_options;
 use super::guard::{GuardFiles, named};
 use super::options::engine_options;
 use super::sockets::Sockets;
@@ -50,6 +51,7 @@ pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError
     let mut warnings = Vec::new();
     DeclaredTypes::read(settings, &mut warnings)?;
     Sockets::check(settings)?;
+    etcd_options(settings)?;
     warnings.extend(GuardFiles::check(config).await?);
     // Standbys and collectors need it even without a certificate.
     if let authorities @ Some(_) = named(&config.tls_ca_file) {

@@ -9,7 +9,8 @@ use crate::door::{Budget, Door};
 use crate::dump::last_backup_seconds;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
-use crate::telemetry::health::Health;
+use crate::group::Group;
+use crate::telemetry::health::{Health, Look};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
 use crate::telemetry::report::Report;
@@ -22,13 +23,19 @@ pub(super) struct Parts {
     pub(super) tls: Option<TlsServer>,
     pub(super) budget: Budget,
     pub(super) feeds: Feeds,
+    pub(super) group: Option<Group>,
 }
 
 impl Parts {
     /// The report on these parts.
     pub(super) fn into_report(self, config: &Config, limits: ConnectionLimits) -> Report {
         let engine = self.engine.clone();
-        let health = Health::new(vec![("store", Box::new(move || engine.problem()))]);
+        let mut checks: Vec<(_, Look)> = vec![("store", Box::new(move || engine.problem()))];
+        if let Some(group) = self.group.clone() {
+            checks.push(("group", Box::new(move || group.status().problem)));
+        }
+        let group = self.group.clone();
+        let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));
         let data_dir = config.data_dir.clone();
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
         Report::new(health, move || {
@@ -46,6 +53,7 @@ impl Parts {
         measures.extend(self.maps.iter().flat_map(Maps::measures));
         measures.extend(self.budget.measures());
         measures.extend(self.feeds.measures());
+        measures.extend(self.group.iter().flat_map(|group| group.status().measures()));
         let expires_at = self.tls.as_ref().and_then(TlsServer::expires_at);
         measures.extend(expires_at.map(|at| Measure::new(&metrics::TLS_CERTIFICATE_EXPIRATION, at)));
         measures

@@ -20,11 +20,11 @@ pub(super) struct Sockets {
 
 impl Sockets {
     /// Binds all addresses. A front end that is on only by default stays off if its address is not available. Only that
-    /// for Riak's protocol is always needed.
+    /// for Riak's protocol is always needed, and in a group that for gRPC.
     pub(super) async fn bind(effective: &Settings) -> Result<Self, ServerError> {
         let config = &effective.config;
         let mut sockets = Self { pbc: Vec::new(), http: None, https: None, metrics: None, grpc: None };
-        for address in &config.pbc_listen {
+        for address in config.pbc_listen.iter().filter(|_| effective.extra.serves_riak()) {
             sockets.pbc.push(bind(effective, Door::Pbc, "pbc_listen", address).await?);
         }
         let http = if config.tls_required { OFF } else { &config.http_listen };
@@ -35,7 +35,8 @@ impl Sockets {
             ("metrics_listen", &config.metrics_listen, Door::Http, &mut sockets.metrics),
             ("grpc_listen", grpc, Door::Grpc, &mut sockets.grpc),
         ];
-        let is_default = |key| effective.origin(key) == Origin::Default;
+        let is_needed = |key| key == "grpc_listen" && effective.extra.is_member();
+        let is_default = |key| effective.origin(key) == Origin::Default && !is_needed(key);
         // A default must not take an address that is set for another front end.
         others.sort_by_key(|(key, ..)| is_default(*key));
         for (key, address, door, socket) in others.into_iter().filter(|(_, address, ..)| *address != OFF) {

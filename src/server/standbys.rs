@@ -76,6 +76,10 @@ impl StandbyFeeder for Standbys {
         tell: Box<dyn Fn(StandbyProgress) + Send + Sync + 'a>,
     ) -> Pin<Box<dyn Future<Output = String> + Send + 'a>> {
         Box::pin(async move {
+            // A standby that has taken over refuses only lower terms, and a group raises its own at any time.
+            if self.maps.admit() != Ok(None) {
+                return "a member of a group feeds no standby: add a member, or use `ombak backup`".to_owned();
+            }
             let options = match self.options(request) {
                 Ok(options) => options,
                 Err(error) => return error.to_string(),

@@ -1,6 +1,7 @@
 //! The store that the configuration asks for.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::cassandra::open_cassandra;
 use super::error::ServerError;
@@ -8,8 +9,9 @@ use super::machine::random;
 use super::options::{map_options, store_options};
 use crate::config::{Config, StoreKind};
 use crate::domain::dot::ActorId;
+use crate::fault;
 use crate::store::cassandra::CassandraStore;
-use crate::store::embedded::{EmbeddedStore, Idleness};
+use crate::store::embedded::{Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
 use crate::store::{Store, StoreBase};
 
@@ -57,8 +59,9 @@ impl OpenStore {
 
 /// Opens the store on its data directory. A new directory gets a random identity.
 fn open_embedded(config: &Config, idleness: Arc<Idleness>) -> Result<EmbeddedStore, ServerError> {
-    Ok(EmbeddedStore::open_for(
-        store_options(config, ActorId(random()? as u64), idleness),
-        Some(map_options(config).partitions),
-    )?)
+    let mut options = store_options(config, ActorId(random()? as u64), idleness);
+    if fault::is_planted("ack-before-disk") {
+        options.durability = Durability::Relaxed(Duration::from_secs(60));
+    }
+    Ok(EmbeddedStore::open_for(options, Some(map_options(config).partitions))?)
 }

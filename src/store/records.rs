@@ -19,12 +19,14 @@ pub(crate) const MAP_RETENTION: &str = "map_retention";
 pub(crate) const MAP_STANDBYS: &str = "map_standby/";
 /// When the maps were restored or copied, and with which versions.
 pub(crate) const MAP_COPY: &str = "map_copy";
+/// The group whose member has these maps.
+pub(crate) const MAP_GROUP: &str = "map_group";
 /// The id of the dump whose restore into Cassandra has begun, and is not complete.
 pub(crate) const RESTORE: &str = "restore";
 
 /// Whether a backup and a restore copy a record.
 pub(crate) fn is_dumped(name: &[u8]) -> bool {
-    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, RESTORE];
+    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, RESTORE];
     !own.iter().any(|own| name.starts_with(own.as_bytes()))
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const STOPPING: &str = "stopping";
 
 /// Makes a check. The result is the problem, if there is one.
-type Look = Box<dyn Fn() -> Option<String> + Send + Sync>;
+pub(crate) type Look = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// The checks that say whether the server is ready. Clones share them.
 #[derive(Clone)]
@@ -15,6 +15,8 @@ pub struct Health(Arc<Inner>);
 
 struct Inner {
     checks: Vec<(&'static str, Look)>,
+    /// A line for operators besides the checks.
+    note: Look,
     is_stopping: AtomicBool,
 }
 
@@ -30,7 +32,16 @@ pub(crate) struct Checked {
 impl Health {
     /// A server with these checks. They must not block.
     pub fn new(checks: Vec<(&'static str, Look)>) -> Self {
-        Self(Arc::new(Inner { checks, is_stopping: AtomicBool::new(false) }))
+        Self::noting(checks, Box::new(|| None))
+    }
+
+    /// The same, with a line for operators.
+    pub(crate) fn noting(checks: Vec<(&'static str, Look)>, note: Look) -> Self {
+        Self(Arc::new(Inner { checks, note, is_stopping: AtomicBool::new(false) }))
+    }
+
+    pub(crate) fn note(&self) -> Option<String> {
+        (self.0.note)()
     }
 
     /// Notes that the server is about to stop. From now on it is not ready.

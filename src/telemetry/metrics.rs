@@ -150,6 +150,12 @@ metrics! {
     STANDBY_CONNECTED: Gauge, "ombak_standby_connected", ["standby"], "1 while changes are sent to the standby, else 0";
     STANDBY_BEHIND: Gauge, "ombak_standby_changes_behind", ["standby"], "changes of maps that the standby has not acknowledged yet";
     STANDBY_ACKNOWLEDGED: Counter, "ombak_standby_acknowledged_total", ["standby"], "map entries that the standby has acknowledged since the command began to feed it";
+    GROUP_ROLE: Gauge, "ombak_group_role", ["role"], "1 for the role that this member has, else 0";
+    GROUP_TERM: Gauge, "ombak_group_term", [], "the term of the group, which rises with each takeover";
+    GROUP_HAS_PRIMARY: Gauge, "ombak_group_has_primary", [], "1 if the group had a primary when etcd last answered, else 0";
+    GROUP_IN_SYNC_MIN: Gauge, "ombak_group_in_sync_min", [], "members that must be in sync for the group to serve";
+    GROUP_MEMBER_IN_SYNC: Gauge, "ombak_group_member_in_sync", ["member"], "1 if the member runs and is in sync, else 0";
+    GROUP_MEMBER_BEHIND: Gauge, "ombak_group_member_changes_behind", ["member"], "changes of maps that the member has not acknowledged to this primary";
 
     // Process
     BUILD_INFO: Gauge, "ombak_build_info", ["version"], "always 1; the label has the version that runs";

@@ -2,6 +2,7 @@
 //! Knows: tasks and their panics, the names of requests, the work that they cost the store, the names of metrics.
 //! Must not know: any other room, so that every room may use it.
 
+pub(crate) mod clock;
 mod counter;
 pub(crate) mod exposition;
 pub mod health;

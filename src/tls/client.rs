@@ -96,7 +96,7 @@ impl TlsClient {
         })
     }
 
-    async fn dial(&self, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn dial(&self, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(HTTPS_PORT))).await?;
         stream.set_nodelay(true)?;

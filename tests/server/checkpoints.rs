@@ -16,8 +16,8 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use crate::dumps::{backup, embedded, expect_refusal, restore, succeeded};
-use crate::grpc::standby::everything;
 use crate::grpc_client;
+use crate::grpc_client::everything;
 use crate::requests::{counter, fetch, get, put, update};
 use crate::support::{Connection, PATIENCE, Server, after_shell, ombak, serve, text};
 

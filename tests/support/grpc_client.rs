@@ -1,5 +1,6 @@
 //! Short functions that make gRPC requests.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use ombak::grpc::generated::atomix::pb::map::{
 };
 use ombak::grpc::generated::atomix::primitive::PrimitiveId;
 use ombak::grpc::generated::atomix::protocol::ProtocolId;
+use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use ombak::grpc::generated::ombak::standby::{KeyDigest, ListDigestsRequest};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -64,6 +67,47 @@ pub async fn remove(client: &mut Client, key: &str, version: u64) -> Result<Opti
     let request = RemoveRequest { header: header(key), key: key.into(), value: value("", version) };
     let removed = client.remove(request).await?.into_inner();
     Ok(removed.value.map(|value| (value.value.to_vec(), value.version)))
+}
+
+/// The digest of a key, with its value and version if it exists.
+pub type State = (Digest, Option<(Vec<u8>, u64)>);
+/// The states of all keys, by partition, map and key.
+pub type Everything = BTreeMap<(u32, String, String), State>;
+
+/// The keys of a server with their partitions and maps, also the removed ones.
+pub async fn listed(address: SocketAddr) -> Vec<(u32, String, KeyDigest)> {
+    let mut standby = StandbyServiceClient::connect(format!("http://{address}")).await.unwrap();
+    let mut all = Vec::new();
+    for partition in 1..=PARTITIONS {
+        let mut after = bytes::Bytes::new();
+        loop {
+            let page = standby.list_digests(ListDigestsRequest { partition, after }).await.unwrap().into_inner();
+            all.extend(
+                page.keys
+                    .into_iter()
+                    .map(|found| (partition, page.maps[found.map as usize].primitive_name.clone(), found)),
+            );
+            after = page.next;
+            if after.is_empty() {
+                break;
+            }
+        }
+    }
+    all
+}
+
+/// Everything that a server has, with removed keys.
+pub async fn everything(address: SocketAddr) -> Everything {
+    let (mut client, mut all) = (connect(address).await, Everything::new());
+    for (partition, map, found) in listed(address).await {
+        let header = header_of(&map, partition);
+        let value = client.get(GetRequest { header, key: found.key.clone() }).await.unwrap().into_inner().value;
+        let value = value.map(|value| (value.value.to_vec(), value.version));
+        assert_eq!(found.removed, value.is_none(), "{}", found.key);
+        let before = all.insert((partition, map, found.key), (found.digest.unwrap(), value));
+        assert!(before.is_none(), "a key is listed twice");
+    }
+    all
 }
 
 pub fn entry(key: &str, bytes: Option<&str>, term: u64, timestamp: u64) -> Entry {

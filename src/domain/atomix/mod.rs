@@ -4,13 +4,16 @@
 mod numbers;
 mod page;
 mod partition;
+mod standing;
 
 use bytes::Bytes;
 use thiserror::Error;
 
 pub use numbers::Numbers;
+pub(crate) use page::ChangePage;
 pub use page::{Change, KeyPage, KeyState, PageLimits};
 pub use partition::{Partition, Partitions, fnv1a_32};
+pub(crate) use standing::{Refusal, Role, Standing, Verdict};
 
 /// The name of a map. Two maps are the same if all four parts are equal (`atomix.md#partitions`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,6 +42,12 @@ pub struct MapKey {
     pub map: MapName,
     /// The key. It is text, since the protocol has no other keys, and may be empty.
     pub key: Bytes,
+}
+
+impl MapKey {
+    fn size_bytes(&self) -> usize {
+        self.key.len() + self.map.parts().iter().map(|part| part.len()).sum::<usize>()
+    }
 }
 
 /// The name of a mutation of a partition. The later of two mutations has the greater digest: first by term, then by

@@ -1,6 +1,6 @@
 //! The numbers of a partition. The digest of the next mutation follows from them.
 
-use super::Digest;
+use super::{Digest, KeyState, MapEntry};
 
 /// The counters of a partition. They are stored with every change, and never go back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,26 @@ impl Numbers {
         *self = Self { term, timestamp, follows: false, ..*self };
         self.position += 1;
         Some(Digest { term, timestamp })
+    }
+
+    /// Makes the next digests those of the primary of a group: they have its term, and versions above a floor.
+    pub(crate) fn lead(&mut self, term: u64, version_floor: u64) {
+        *self = Self { term, timestamp: self.timestamp.max(version_floor), follows: false, ..*self };
+    }
+
+    /// Returns the entry that the primary must write if a backup's entry of the key would otherwise stay. Such an
+    /// entry is a write of an earlier term that nobody has acknowledged, or one whose removal the primary has forgotten.
+    ///
+    /// The primary's own entry keeps its value and version, and wins by its new term.
+    pub(crate) fn overrule(&mut self, ours: Option<MapEntry>, theirs: &KeyState) -> Option<MapEntry> {
+        match ours {
+            Some(ours) if ours.digest < theirs.digest => {
+                self.position += 1;
+                Some(MapEntry { digest: Digest { term: self.term, ..ours.digest }, ..ours })
+            }
+            None if !theirs.removed => Some(MapEntry { digest: self.draw()?, value: None }),
+            _ => None,
+        }
     }
 
     /// Whether an entry with this digest comes from a primary that this server has replaced.

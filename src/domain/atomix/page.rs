@@ -24,6 +24,40 @@ pub struct PageLimits {
     pub size_bytes_max: usize,
 }
 
+/// The changes of a partition after a position, as of one moment. Each key is there once, with its last change.
+#[derive(Clone, Debug)]
+pub(crate) struct ChangePage {
+    pub(crate) changes: Vec<Change>,
+    /// The position after which the next page begins.
+    pub(crate) end: u64,
+    /// Whether changes may follow. Then the page may even lack a change before its end: if the key was changed again.
+    pub(crate) is_cut: bool,
+}
+
+impl ChangePage {
+    /// `position` is that of the partition before the changes were read.
+    pub(crate) fn new(changes: Vec<Change>, limits: PageLimits, position: u64) -> Self {
+        let size_bytes =
+            |Change { key, entry, .. }: &Change| key.key.len() + entry.value.as_ref().map_or(0, Bytes::len);
+        let is_cut = changes.len() >= limits.entries_max
+            || changes.iter().map(size_bytes).sum::<usize>() >= limits.size_bytes_max;
+        let last = changes.last().map_or(0, |change| change.position);
+        Self { changes, end: if is_cut { last } else { last.max(position) }, is_cut }
+    }
+}
+
+impl Change {
+    /// The key without its value.
+    pub(crate) fn into_state(self) -> KeyState {
+        KeyState { key: self.key, digest: self.entry.digest, removed: self.entry.value.is_none() }
+    }
+
+    /// The bytes of its names, its key and its value.
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.key.size_bytes() + self.entry.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
 /// Some keys of a partition with their digests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPage {
@@ -47,6 +81,6 @@ pub struct KeyState {
 impl KeyState {
     /// The size of the key in a page, in bytes.
     pub fn size_bytes(&self) -> usize {
-        self.key.key.len() + self.key.map.parts().iter().map(|part| part.len()).sum::<usize>()
+        self.key.size_bytes()
     }
 }

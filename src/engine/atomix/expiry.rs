@@ -61,6 +61,7 @@ async fn forget_old(inner: &Inner, partition: Partition) -> Result<bool, MapErro
         if old.is_empty() {
             return Ok(!inner.store.map_tombstones(partition, u64::MAX, 1).await?.is_empty());
         }
+        let Ok(_forgetting) = inner.forgetting.try_write() else { return Ok(true) };
         let mut held = inner.hold(partition, 0).await?;
         // This note must be in the log before the commit that forgets.
         let last = old.iter().map(|tombstone| tombstone.position).max().unwrap_or(0);

@@ -43,7 +43,7 @@ impl Marks {
 /// The state behind the lock of a partition.
 #[derive(Debug)]
 pub(super) struct Ledger {
-    partition: Partition,
+    pub(super) partition: Partition,
     pub(super) numbers: Numbers,
     /// Resolves when the last commit, which wrote these numbers, is durable.
     pub(super) committed: Receipt,

@@ -6,9 +6,12 @@
 mod error;
 mod expiry;
 mod feed;
+mod gate;
 mod ledger;
 mod options;
 mod partitions;
+mod primary;
+mod replicated;
 mod retention;
 mod synced;
 
@@ -17,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use self::partitions::{Inner, Mutated, Mutation};
+use self::partitions::{Inner, Mutated, Mutation, brought_bytes};
 use super::clock::wall_clock;
 use crate::domain::atomix::{Condition, MapEntry, MapKey, MapName, Partition, Partitions, Versioned};
 use crate::receipt::{Receipt, StoreError};
@@ -29,6 +32,7 @@ pub use self::error::MapError;
 pub use self::feed::StandbyMark;
 pub use self::options::MapOptions;
 pub use self::partitions::{Applied, Entries};
+pub(crate) use self::replicated::Replicated;
 
 /// Runs the operations on the maps of one store. A clone is another handle to the same maps.
 #[derive(Clone)]
@@ -148,7 +152,11 @@ impl Maps {
         key: &MapKey,
         receipt: &mut Receipt,
     ) -> Result<Option<Versioned>, MapError> {
-        Ok(self.inner.store.map_entry(partition, key, receipt).await?.and_then(MapEntry::versioned))
+        let entry = match self.inner.gate.get() {
+            None => self.inner.store.map_entry(partition, key, receipt).await?,
+            Some(gate) => gate.get(&self.inner, partition, key, receipt).await?,
+        };
+        Ok(entry.and_then(MapEntry::versioned))
     }
 
     /// Stores a value and returns its version.
@@ -216,12 +224,10 @@ impl Maps {
         requests: Vec<Entries>,
         receipt: &mut Receipt,
     ) -> Result<Applied, MapError> {
-        let brought_bytes = requests
-            .iter()
-            .flatten()
-            .map(|(key, entry)| key.key.len() + entry.value.as_ref().map_or(0, Bytes::len))
-            .sum();
-        let held = self.inner.hold(partition, brought_bytes).await?;
+        if self.inner.gate.get().is_some() {
+            return Err(gate::REFUSED);
+        }
+        let held = self.inner.hold(partition, requests.iter().map(brought_bytes).sum()).await?;
         let inner = self.inner.clone();
         receipt.wait_for_sync();
         let applying = async move {
@@ -241,11 +247,19 @@ impl Maps {
     ) -> Result<Mutated, MapError> {
         let value_bytes = if let Mutation::Put(value) = &mutation { value.len() } else { 0 };
         let brought_bytes = key.key.len() + value_bytes;
+        let entered = match self.inner.gate.get() {
+            Some(gate) => Some((gate.clone(), gate.enter(brought_bytes).await?)),
+            None => None,
+        };
         let held = self.inner.hold(partition, brought_bytes).await?;
         let inner = self.inner.clone();
         let mutating = async move {
             let mut receipt = Receipt::default();
-            (inner.mutate(held, partition, key, mutation, condition, &mut receipt).await, receipt)
+            let mutated = match &entered {
+                None => inner.mutate(held, partition, key, mutation, condition, &mut receipt).await,
+                Some((gate, _permit)) => gate.mutate(&inner, held, key, mutation, condition, &mut receipt).await,
+            };
+            (mutated, receipt)
         };
         detached(mutating, receipt).await
     }

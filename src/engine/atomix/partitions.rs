@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard, RwLock, watch};
 use tokio::time::timeout;
 
 use super::error::MapError;
+use super::gate::Gate;
 use super::ledger::{Ledger, Marks};
 use super::options::MapOptions;
 use super::retention::RetentionClock;
@@ -21,6 +22,11 @@ use crate::store::write_budget::WritePermit;
 
 /// The entries in one request of a stream.
 pub type Entries = Vec<(MapKey, MapEntry)>;
+
+/// The bytes of the keys and values of entries.
+pub(super) fn brought_bytes(entries: &Entries) -> usize {
+    entries.iter().map(|(key, entry)| key.key.len() + entry.value.as_ref().map_or(0, Bytes::len)).sum()
+}
 
 /// How many requests of a stream were applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +64,20 @@ pub(super) struct Inner {
     pub(super) terms: watch::Sender<Vec<u64>>,
     pub(super) retention_clock: RetentionClock,
     pub(super) copies: MapCopies,
+    /// Only the maps of a group's member have one.
+    pub(super) gate: OnceLock<Arc<Gate>>,
+    /// A member's last changes. Without a gate, this stays as it was at the start.
+    pub(super) written: watch::Sender<Written>,
+    /// Removals are forgotten only while nobody holds this.
+    pub(super) forgetting: Arc<RwLock<()>>,
+}
+
+/// The changes that reads see.
+pub(super) struct Written {
+    /// The last position of each partition, by index.
+    pub(super) positions: Vec<u64>,
+    /// Resolves when all of them are durable.
+    pub(super) receipt: Receipt,
 }
 
 /// One partition.
@@ -112,6 +132,8 @@ impl Inner {
             }
         }
         let (terms, _) = watch::channel(numbers.iter().map(|numbers| numbers.term).collect());
+        let positions = numbers.iter().map(|numbers| numbers.position).collect();
+        let (written, _) = watch::channel(Written { positions, receipt: Receipt::default() });
         let records = store.records().await?.records;
         let copies = MapCopies::find(&records)?;
         let cell = |(partition, mut numbers): (Partition, Numbers)| {
@@ -126,7 +148,8 @@ impl Inner {
         };
         let partitions = options.partitions.all().zip(numbers).map(cell).collect::<Result<_, StoreError>>()?;
         let retention_clock = RetentionClock::start(&records, wall_ms)?;
-        Ok(Self { store, options, partitions, terms, retention_clock, copies })
+        let (gate, forgetting) = Default::default();
+        Ok(Self { store, options, partitions, terms, retention_clock, copies, gate, written, forgetting })
     }
 
     /// Waits for room in the store, and then for the partition. Waiters get it in the order in which they asked.
@@ -153,6 +176,11 @@ impl Inner {
     /// The cell of a partition. Every partition that the options allow has one.
     pub(super) fn cell(&self, partition: Partition) -> &PartitionCell {
         &self.partitions[partition.index()]
+    }
+
+    /// The position of a partition's last change, in a group.
+    pub(super) fn position(&self, partition: Partition) -> u64 {
+        self.written.borrow().positions[partition.index()]
     }
 
     /// Changes a key, if the condition holds.
@@ -238,39 +266,63 @@ impl Inner {
     /// When the store fails.
     pub(super) async fn commit(
         &self,
-        mut held: Held,
+        held: Held,
         partition: Partition,
         numbers: Numbers,
         entries: Entries,
         forgotten: Vec<(MapKey, Digest)>,
         receipt: &mut Receipt,
     ) -> Result<(), MapError> {
-        let written_ms = self.retention_clock.now_ms();
-        let partitions = self.options.partitions;
-        let delta = MapDelta { partition, partitions, numbers, written_ms, entries, forgotten };
-        let mut synced = Receipt::until_synced();
-        self.store.commit_map(delta, &mut synced).await?;
+        let synced = self.write(held, numbers, entries, forgotten).await?;
         let mut durable = synced.clone();
         durable.wait_for_durable();
-        held.numbers = numbers;
-        held.committed = durable.clone();
-        // The change is visible now. The next one can begin while this one waits for the disk.
-        drop(held);
         receipt.absorb(durable.clone());
         durable.await?;
         if synced.is_durable() {
             self.publish(partition, numbers);
         } else {
-            let note_later = |answered: &mut (Receipt, Numbers)| {
-                let is_later = numbers.position > answered.1.position || numbers.term > answered.1.term;
-                if is_later {
-                    *answered = (synced, numbers);
-                }
-                is_later
-            };
-            self.cell(partition).answered.send_if_modified(note_later);
+            self.publish_later(partition, numbers, synced);
         }
         Ok(())
+    }
+
+    /// Makes a change visible, and frees the partition. The receipt resolves when the disk has the change.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub(super) async fn write(
+        &self,
+        mut held: Held,
+        numbers: Numbers,
+        entries: Entries,
+        forgotten: Vec<(MapKey, Digest)>,
+    ) -> Result<Receipt, MapError> {
+        let written_ms = self.retention_clock.now_ms();
+        let (partition, partitions) = (held.partition, self.options.partitions);
+        let delta = MapDelta { partition, partitions, numbers, written_ms, entries, forgotten };
+        let mut synced = Receipt::until_synced();
+        self.store.commit_map(delta, &mut synced).await?;
+        held.numbers = numbers;
+        held.committed = synced.clone();
+        held.committed.wait_for_durable();
+        if self.gate.get().is_some() {
+            self.written.send_modify(|written| {
+                written.positions[partition.index()] = numbers.position;
+                written.receipt.absorb(held.committed.clone());
+            });
+        }
+        Ok(synced)
+    }
+
+    /// Has followers told of a change once the disk has it.
+    pub(super) fn publish_later(&self, partition: Partition, numbers: Numbers, synced: Receipt) {
+        self.cell(partition).answered.send_if_modified(|answered| {
+            let is_later = numbers.position > answered.1.position || numbers.term > answered.1.term;
+            if is_later {
+                *answered = (synced, numbers);
+            }
+            is_later
+        });
     }
 
     /// Notes that removals up to this position may be forgotten from now on.

@@ -16,10 +16,15 @@ use crate::telemetry::task;
 /// maps.
 pub(super) fn start(inner: &Arc<Inner>) {
     if inner.store.answers_before_sync() {
-        for partition in inner.options.partitions.all() {
-            let answered = inner.cell(partition).answered.subscribe();
-            task::spawn("the feed of a partition", run(Arc::downgrade(inner), partition, answered));
-        }
+        follow(inner);
+    }
+}
+
+/// Starts these tasks in any case, for writers that do not wait for the disk.
+pub(super) fn follow(inner: &Arc<Inner>) {
+    for partition in inner.options.partitions.all() {
+        let answered = inner.cell(partition).answered.subscribe();
+        task::spawn("the feed of a partition", run(Arc::downgrade(inner), partition, answered));
     }
 }
 

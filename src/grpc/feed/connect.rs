@@ -5,8 +5,9 @@ use std::time::Duration;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
-use super::error::{FeedError, in_one_line};
+use super::error::FeedError;
 use super::options::{FeedLogin, FeedOptions};
+use crate::grpc::error::in_one_line;
 use crate::grpc::keepalive::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::tls::TlsClient;
 

@@ -77,14 +77,3 @@ impl From<Status> for Lost {
         }
     }
 }
-
-/// An error with its causes in one line. The outermost text is often no more than "transport error".
-pub(super) fn in_one_line(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
-}

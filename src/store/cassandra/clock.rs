@@ -2,9 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
-
 use crate::domain::dot::Time;
+use crate::telemetry::clock;
 
 /// The clocks of a server. Tests have their own.
 pub trait Clock: Send + Sync + 'static {
@@ -25,13 +24,7 @@ impl Clock for SystemClock {
     }
 
     fn passed(&self) -> Duration {
-        // Other systems do not count the time while the machine is suspended. There, only the wall clock shows it.
-        #[cfg(target_os = "linux")]
-        const CLOCK: ClockId = ClockId::Boottime;
-        #[cfg(not(target_os = "linux"))]
-        const CLOCK: ClockId = ClockId::Monotonic;
-        let now = clock_gettime(CLOCK);
-        Duration::new(u64::try_from(now.tv_sec).unwrap_or_default(), u32::try_from(now.tv_nsec).unwrap_or_default())
+        clock::passed()
     }
 }
 

@@ -494,7 +494,12 @@ impl MapStore for EmbeddedStore {
         limits: PageLimits,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Change>> {
-        self.scan(receipt, move |view| maps::read::changes(view, partition, after, limits))
+        Box::pin(async move {
+            match self.read_with(receipt, move |view| maps::read::last_changes(view, partition, after, limits)).await? {
+                Some(changes) => Ok(changes),
+                None => self.scan(receipt, move |view| maps::read::changes(view, partition, after, limits)).await,
+            }
+        })
     }
 
     fn map_keys<'a>(

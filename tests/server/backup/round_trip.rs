@@ -9,8 +9,8 @@ use ombak::message::{Reply, Request};
 
 use super::restored;
 use crate::dumps::*;
-use crate::grpc::standby::everything;
 use crate::grpc_client as maps;
+use crate::grpc_client::everything;
 use crate::requests::{get, put, set, update, update_with};
 use crate::support::{Server, http_get};
 

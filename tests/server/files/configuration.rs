@@ -220,3 +220,28 @@ fn the_check_refuses_mistaken_types_and_shared_addresses() {
     }
     check("pbc_listen = '127.0.0.1:0, 127.0.0.1:0, 127.0.0.1:8098'").unwrap();
 }
+
+#[test]
+fn mistakes_in_the_keys_of_a_group_are_named() {
+    let folder = Folder::new();
+    let names = "group_name = 'g'\ngroup_member = 'a'";
+    let member = format!("group_etcd_endpoints = 'http://a:2379, https://b:2379/'\n{names}");
+    folder.check(&format!("{member}\ngroup_lease_ms = '5s'\ngroup_local_objects = 'on'")).unwrap();
+    expect_cause(folder.check(names), "needs group_etcd_endpoints");
+    expect_cause(folder.check("group_etcd_endpoints = ['http://a:2379']"), "key `group_name`");
+    expect_cause(folder.check(&format!("group_etcd_endpoints = ['a:2379']\n{names}")), "`a:2379` is no URL");
+    expect_cause(folder.check(&member.replace("'a'", "'a/b'")), "key `group_member`");
+    for (line, cause) in [
+        ("grpc_listen = 'off'", "needs an address for gRPC"),
+        ("grpc_listen = '0.0.0.0:5678'", "needs grpc_advertised"),
+        ("durability = 'relaxed:10'", "rely on each other's disks"),
+        ("group_lease_ms = 2500", "whole seconds"),
+        ("group_lease_ms = 1000", "not between 2000"),
+        ("group_in_sync_min = 6", "not between 0 and 5"),
+        ("group_etcd_username = 'u'", "set together"),
+        ("group_etcd_username = 'u'\ngroup_etcd_password_file = 'none'", "cannot read group_etcd_password_file"),
+        ("group_etcd_tls_ca_file = 'ca.pem'", "need URLs with https"),
+    ] {
+        expect_cause(folder.check(&format!("{member}\n{line}")), cause);
+    }
+}

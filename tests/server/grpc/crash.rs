@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tonic::Code;
 
-use super::standby::{Follower, everything};
+use super::standby::Follower;
 use crate::grpc_client::*;
 use crate::support::Server;
 

@@ -1,51 +1,14 @@
 //! Two servers, one of which is the warm standby of the other (`ombak map backup`).
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use ombak::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
-use ombak::grpc::generated::atomix::pb::map::{Digest, GetRequest, PutRequest};
-use ombak::grpc::generated::ombak::standby::ListDigestsRequest;
-use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use ombak::grpc::generated::atomix::pb::map::PutRequest;
 use tokio::time::{Instant, sleep};
 
 use crate::grpc_client::*;
 use crate::support::{Server, ombak};
-
-/// The digest of a key, with its value and version if it exists.
-pub type State = (Digest, Option<(Vec<u8>, u64)>);
-/// The states of all keys, by partition, map and key.
-pub type Everything = BTreeMap<(u32, String, String), State>;
-
-/// Everything that a server has, with removed keys.
-pub async fn everything(address: SocketAddr) -> Everything {
-    let url = format!("http://{address}");
-    let mut standby = StandbyServiceClient::connect(url.clone()).await.unwrap();
-    let mut client = MapServiceClient::connect(url).await.unwrap();
-    let mut all = Everything::new();
-    for partition in 1..=PARTITIONS {
-        let mut after = bytes::Bytes::new();
-        loop {
-            let page = standby.list_digests(ListDigestsRequest { partition, after }).await.unwrap().into_inner();
-            for found in page.keys {
-                let map = &page.maps[found.map as usize].primitive_name;
-                let header = header_of(map, partition);
-                let value = client.get(GetRequest { header, key: found.key.clone() }).await.unwrap().into_inner().value;
-                let value = value.map(|value| (value.value.to_vec(), value.version));
-                assert_eq!(found.removed, value.is_none(), "{}", found.key);
-                let before = all.insert((partition, map.clone(), found.key), (found.digest.unwrap(), value));
-                assert!(before.is_none(), "a key is listed twice");
-            }
-            after = page.next;
-            if after.is_empty() {
-                break;
-            }
-        }
-    }
-    all
-}
 
 /// Waits until the standby has the same data as the primary.
 async fn expect_same(primary: SocketAddr, standby: SocketAddr) -> Everything {

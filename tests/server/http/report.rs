@@ -31,8 +31,8 @@ fn health_and_metrics_have_a_listener_of_their_own() {
     assert_eq!(http_get(of_report, "/stats", &[]).0, 404);
 }
 
-/// The metrics that need a standby, a certificate, a cluster or damage.
-const ABSENT: [&str; 13] = [
+/// The metrics that need a standby, a group, a certificate, a cluster or damage.
+const ABSENT: [&str; 19] = [
     "ombak_cassandra_clock_offset_seconds",
     "ombak_cassandra_lease_remaining_seconds",
     "ombak_cassandra_nodes",
@@ -40,6 +40,12 @@ const ABSENT: [&str; 13] = [
     "ombak_cassandra_reads_shortened_total",
     "ombak_cassandra_requests_repeated_total",
     "ombak_cassandra_writes_unknown_total",
+    "ombak_group_has_primary",
+    "ombak_group_in_sync_min",
+    "ombak_group_member_changes_behind",
+    "ombak_group_member_in_sync",
+    "ombak_group_role",
+    "ombak_group_term",
     "ombak_standby_acknowledged_total",
     "ombak_standby_changes_behind",
     "ombak_standby_connected",

@@ -34,6 +34,7 @@ impl Resource for Health {
                 Some(problem) => format!("{}: {problem}\n", checked.name),
             });
         }
+        text.extend(is_verbose.then(|| ask.api.report.health.note()).flatten().map(|note| note + "\n"));
         text.push_str(if is_ready { "ready\n" } else { "not ready\n" });
         Ok(response::text(if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text))
     }

@@ -61,6 +61,22 @@ pub(crate) fn changes(
     Ok(changes)
 }
 
+/// The same, or `None` if the position is so far back that this may take long. A follower that keeps up asks for a few
+/// changes thousands of times a second, and a thread for each would cost more than the read.
+///
+/// # Errors
+/// When a row cannot be read.
+pub(crate) fn last_changes(
+    view: &dyn View,
+    partition: Partition,
+    after: u64,
+    limits: PageLimits,
+) -> Result<Option<Vec<Change>>, StoreError> {
+    const BEHIND_MAX: u64 = 64;
+    let position = stored_state(view, partition)?.map_or(0, |state| state.numbers.position);
+    (position.saturating_sub(after) <= BEHIND_MAX).then(|| changes(view, partition, after, limits)).transpose()
+}
+
 /// Keys of a partition after the row `after`.
 ///
 /// # Errors

@@ -35,6 +35,7 @@ use crate::store::embedded::tree::table_files::TableFiles;
 use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::View;
 use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
+use crate::store::records::MAP_GROUP;
 
 /// The new tables and the report, while they are written.
 const UNFINISHED_DIR: &str = "repair.new";
@@ -155,6 +156,12 @@ fn rebuild(
             state.numbers.timestamp = state.numbers.timestamp.saturating_add(SKIPPED_VERSIONS);
             mend(row, Some(encode_state(&state)))?;
         }
+    }
+    // The other members would rely on keys that may be lost here.
+    let membership = row_key::record(MAP_GROUP.as_bytes()).row;
+    if tree.view().get(&membership)?.is_some() {
+        mend(membership, None)?;
+        report.found("the maps may lack writes of their group, so they can no longer join it, only found a new one");
     }
     let security = row_key::record(SECURITY_RECORD);
     let record = tree.view().get(&security.row)?.map(row_value::content).transpose()?;

@@ -1,0 +1,84 @@
+//! The keys of a group.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use super::check::{in_range, is_host_and_port};
+use super::keys::{Config, ExtraConfig};
+use super::values::{Durability, OFF, StoreKind};
+
+impl ExtraConfig {
+    /// Whether the server is a member of a group.
+    pub(crate) fn is_member(&self) -> bool {
+        !self.group_etcd_endpoints.is_empty()
+    }
+
+    /// Whether the server takes Riak's requests.
+    pub(crate) fn serves_riak(&self) -> bool {
+        !self.is_member() || self.group_local_objects
+    }
+}
+
+pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
+    let refuse = |key, reason: &str| Err((key, reason.to_owned()));
+    if !extra.is_member() {
+        let key = if extra.group_name.is_empty() { "group_member" } else { "group_name" };
+        let is_named = !extra.group_name.is_empty() || !extra.group_member.is_empty();
+        return if is_named { refuse(key, "needs group_etcd_endpoints") } else { Ok(()) };
+    }
+    for (key, name) in [("group_name", &extra.group_name), ("group_member", &extra.group_member)] {
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+        if !is_plain || !(1..=64).contains(&name.len()) {
+            return refuse(
+                key,
+                "a member of a group needs a name of 1 to 64 letters, digits, dots, hyphens and underscores",
+            );
+        }
+    }
+    let is_url = |url: &&String| {
+        let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+        address.is_some_and(|address| is_host_and_port(address.trim_end_matches('/')))
+    };
+    if let Some(url) = extra.group_etcd_endpoints.iter().find(|url| !is_url(url)) {
+        return Err(("group_etcd_endpoints", format!("`{url}` is no URL with a port, such as http://10.0.0.1:2379")));
+    }
+    let is_named = |path: &Path| !path.as_os_str().is_empty();
+    let has_tls_files = is_named(&extra.group_etcd_tls_ca_file) || is_named(&extra.group_etcd_tls_certificate_file);
+    let is_wildcard = config.grpc_listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+    let faults = [
+        (config.store != StoreKind::Embedded, "store", "a member of a group needs the embedded store"),
+        (config.grpc_listen == OFF, "grpc_listen", "a member of a group needs an address for gRPC"),
+        (
+            is_wildcard && config.grpc_advertised.is_empty(),
+            "grpc_listen",
+            "needs grpc_advertised, the address at which other members reach this one",
+        ),
+        (
+            config.durability != Durability::Fsync,
+            "durability",
+            "must be \"fsync\" in a group, whose members rely on each other's disks",
+        ),
+        (
+            extra.group_etcd_username.is_empty() == is_named(&extra.group_etcd_password_file),
+            "group_etcd_password_file",
+            "a user and the password are set together",
+        ),
+        (
+            is_named(&extra.group_etcd_tls_certificate_file) != is_named(&extra.group_etcd_tls_key_file),
+            "group_etcd_tls_key_file",
+            "a certificate and its key are set together",
+        ),
+        (
+            has_tls_files && extra.group_etcd_endpoints.iter().any(|url| url.starts_with("http:")),
+            "group_etcd_endpoints",
+            "the files for TLS need URLs with https",
+        ),
+        (!extra.group_lease_ms.is_multiple_of(1000), "group_lease_ms", "etcd counts in whole seconds"),
+    ];
+    if let Some((_, key, reason)) = faults.into_iter().find(|(is_found, ..)| *is_found) {
+        return refuse(key, reason);
+    }
+    in_range("group_in_sync_min", extra.group_in_sync_min as u64, 0, 5)?;
+    in_range("group_lease_ms", extra.group_lease_ms.into(), 2000, 600_000)?;
+    in_range("group_lag_ms_max", extra.group_lag_ms_max.into(), 200, 10_000)
+}

@@ -1,0 +1,97 @@
+//! The changes of the view that need a person.
+
+use std::time::UNIX_EPOCH;
+
+use thiserror::Error;
+
+use super::etcd::EtcdError;
+use super::member::Group;
+use super::view::{Snapshot, Transaction, View};
+
+#[derive(Debug, Error)]
+pub(crate) enum ChangeError {
+    #[error("{0}")]
+    Refused(String),
+    #[error("the view has changed meanwhile, and nothing was done: try again")]
+    Overtaken,
+    #[error("{0}; `ombak map group status` shows whether the change was made")]
+    Etcd(String),
+}
+
+impl From<EtcdError> for ChangeError {
+    fn from(error: EtcdError) -> Self {
+        Self::Etcd(error.to_string())
+    }
+}
+
+impl Group {
+    /// Takes a member out of the view. It must not run, or it would join again at once.
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), ChangeError> {
+        let snapshot = self.0.etcd.read().await?;
+        let found = snapshot.view.as_ref().and_then(|view| Some((view, view.member(name)?)));
+        let reason = match found {
+            _ if self.machine().membership.is_ahead_of(snapshot.view.as_ref()) => "etcd has lost the view".to_owned(),
+            None => format!("the group has no member {name}"),
+            Some((_, member)) if snapshot.presence(member).is_some() => format!("{name} runs: stop it first"),
+            Some((view, member)) if member.in_sync && view.in_sync().count() == 1 => {
+                format!("only {name} has every acknowledged write: start it, or see `ombak map group recover`")
+            }
+            Some((view, _)) => {
+                let members = view.members.iter().filter(|member| member.name != name).cloned().collect();
+                return self.change(&snapshot, View { seq: view.seq + 1, members, ..view.clone() }).await;
+            }
+        };
+        Err(ChangeError::Refused(reason))
+    }
+
+    /// Makes the maps of this member those of the group, if `is_forced`. Returns what may be lost by that.
+    pub(crate) async fn recover(&self, is_forced: bool) -> Result<String, ChangeError> {
+        let snapshot = self.0.etcd.read().await?;
+        let keys = self.0.maps.key_count().await.map_err(|error| ChangeError::Refused(error.to_string()))?;
+        let (view, loss) = {
+            let machine = self.machine();
+            if machine.is_ahead.is_none() || machine.seen.revision != snapshot.revision {
+                return Err(ChangeError::Overtaken);
+            }
+            let in_sync: Vec<_> = machine.view().iter().flat_map(|view| view.in_sync()).collect();
+            let can_lead = in_sync.iter().find(|member| snapshot.presence(member).is_some());
+            if let Some(name) = can_lead.map(|member| &member.name) {
+                return Err(ChangeError::Refused(format!(
+                    "{name} runs and has every acknowledged write, so no recovery is needed. If too few members are in \
+                     sync, start others, or use `ombak map group remove`"
+                )));
+            }
+            if snapshot.leader.is_some() {
+                return Err(ChangeError::Refused("another member still has the lease of the primary".to_owned()));
+            }
+            if !machine.is_registered() {
+                return Err(ChangeError::Refused("this member cannot lead: see `ombak map group status`".to_owned()));
+            }
+            let names: Vec<_> = in_sync.iter().map(|member| &*member.name).collect();
+            let lacks = match names.join(" or ") {
+                names if names.is_empty() => {
+                    "etcd has lost the view, so nobody knows which members have every write".to_owned()
+                }
+                names => format!("The data that {names} had when last in sync has every acknowledged write"),
+            };
+            let (name, (term, seq)) = (&machine.rules.name, machine.membership.in_sync_epoch);
+            let loss = format!(
+                "{lacks}.\n{name} has {keys} keys, removed ones included, and was last in sync in term {term}, view {seq} (0 and 0 mean never).\n\
+                 Every write that {name} lacks is lost by a recovery here, also on each member that joins afterwards.\n\
+                 The group then has {name} alone, until others join again.\n"
+            );
+            (machine.recovery(UNIX_EPOCH.elapsed().unwrap_or_default()), loss)
+        };
+        if is_forced {
+            self.change(&snapshot, view).await?;
+            tracing::warn!("a recovery was forced: the maps of this member are now those of the group");
+        }
+        Ok(loss)
+    }
+
+    async fn change(&self, snapshot: &Snapshot, view: View) -> Result<(), ChangeError> {
+        let is_chosen = self.0.etcd.commit(&Transaction::Change { revision: snapshot.revision, view }).await?;
+        self.0.wake.notify_one();
+        if is_chosen { Ok(()) } else { Err(ChangeError::Overtaken) }
+    }
+}

@@ -1,0 +1,124 @@
+//! This server as a member: its state machine, and the maps that follow it.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+
+use super::etcd::{Etcd, EtcdError};
+use super::lead::Route;
+use super::machine::Machine;
+use super::options::GroupOptions;
+use super::record;
+use super::roster::Roster;
+use crate::domain::atomix::Role;
+use crate::engine::atomix::{Maps, Replicated};
+use crate::receipt::StoreError;
+use crate::telemetry::clock;
+
+/// A member of a group. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Group(pub(super) Arc<Shared>);
+
+impl fmt::Debug for Group {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("Group").field(&self.0.name).finish()
+    }
+}
+
+pub(super) struct Shared {
+    pub(super) name: String,
+    pub(super) lease: Duration,
+    pub(super) maps: Maps,
+    pub(super) replica: Replicated,
+    pub(super) etcd: Etcd,
+    machine: Mutex<Machine>,
+    /// Why the last request to etcd has failed, if it has.
+    pub(super) etcd_failure: Mutex<Option<EtcdError>>,
+    /// It is held while the membership is stored, or a change of the view waits for the disk. The lease is not renewed meanwhile.
+    pub(super) disk_wait: tokio::sync::Mutex<()>,
+    /// The number of the last stream that a primary has opened here. It is held while entries are stored.
+    pub(super) stream: tokio::sync::Mutex<u64>,
+    /// Has etcd read at once.
+    pub(super) wake: Notify,
+    /// The backups that need a link.
+    pub(super) routes: watch::Sender<Vec<Route>>,
+    pub(super) roster: watch::Sender<Roster>,
+}
+
+impl Group {
+    /// Makes the maps those of a member, which serve nothing until it [runs](Self::run).
+    ///
+    /// # Errors
+    /// When the maps belong to another group, the store fails, or an endpoint of etcd is malformed.
+    pub(crate) async fn open(maps: Maps, options: GroupOptions) -> Result<Self, String> {
+        let GroupOptions { name, rules, lease, etcd } = options;
+        let etcd = Etcd::new(&etcd, &name, lease / 3).map_err(|error| error.to_string())?;
+        let membership = record::load(&maps, &name).await.map_err(|error| error.to_string())?;
+        // Such a member stays outside, and can still be read and backed up.
+        if maps.failure().is_none() {
+            record::save(&maps, &name, membership.clone()).await.map_err(|error| error.to_string())?;
+        }
+        let has_maps = maps.positions().iter().any(|position| *position > 0);
+        let stored_term = maps.terms().borrow().iter().copied().max().filter(|_| has_maps).unwrap_or_default();
+        let machine = Mutex::new(Machine::new(rules, membership, maps.partitions().count(), stored_term));
+        let (replica, (etcd_failure, disk_wait, stream, wake, routes, roster)) = (maps.replicate(), Default::default());
+        Ok(Self(Arc::new(Shared {
+            name,
+            lease,
+            maps,
+            replica,
+            etcd,
+            machine,
+            etcd_failure,
+            disk_wait,
+            stream,
+            wake,
+            routes,
+            roster,
+        })))
+    }
+
+    /// The state machine, to look at.
+    pub(super) fn machine(&self) -> MutexGuard<'_, Machine> {
+        self.0.machine.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives the state machine an input. The maps have the new standing before this returns.
+    pub(super) fn step<T>(&self, input: impl FnOnce(&mut Machine, Duration) -> T) -> T {
+        let (machine, now) = (&mut *self.machine(), clock::passed());
+        let output = input(machine, now);
+        let standing = machine.standing(now);
+        let routes = || machine.lead.iter().flat_map(|lead| lead.routes());
+        let has_other_routes = !self.0.routes.borrow().iter().eq(routes());
+        let (before, after) = (self.0.replica.role(), (standing.term, standing.role));
+        self.0.replica.stand(standing);
+        if has_other_routes {
+            self.0.routes.send_replace(routes().cloned().collect());
+        }
+        match (before, after) {
+            _ if before == after => {}
+            (_, (term, Role::Primary)) => tracing::info!(term, "this member is the primary"),
+            ((term, Role::Primary), _) => tracing::info!(term, "this member is no longer the primary"),
+            _ => {}
+        }
+        output
+    }
+
+    /// Stores the membership as it is now, and waits for the disk.
+    pub(super) async fn save(&self) -> Result<(), StoreError> {
+        let _waiting = self.0.disk_wait.lock().await;
+        let membership = self.machine().membership.clone();
+        record::save(&self.0.maps, &self.0.name, membership).await
+    }
+
+    /// The members for clients. The receiver also gets every later change.
+    pub(crate) fn roster(&self) -> watch::Receiver<Roster> {
+        self.0.roster.subscribe()
+    }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.machine().membership.incarnation
+    }
+}

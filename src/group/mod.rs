@@ -1,0 +1,36 @@
+//! Job: keep the Atomix maps of several servers equal, and make one of them the primary (`group-design.md`).
+//! Knows: the view and the leases in etcd, the maps of this member, what a primary asks of a backup.
+//! Must not know: how members reach each other, clients, which store it is.
+//!
+//! `view`, `membership`, `machine`, `lead` and `link` do no I/O, and `simulation` runs them. The other modules give them
+//! a clock, a disk and etcd.
+
+mod admin;
+mod driver;
+mod etcd;
+mod lead;
+mod link;
+mod machine;
+mod member;
+mod membership;
+mod options;
+mod peers;
+mod record;
+mod roster;
+#[cfg(test)]
+mod simulation;
+mod status;
+mod tunnel;
+mod view;
+
+pub(crate) use self::admin::ChangeError;
+pub(crate) use self::driver::{Dial, Running};
+pub(crate) use self::etcd::EtcdOptions;
+pub(crate) use self::link::{Backup, LinkError, Listing, Round};
+pub(crate) use self::machine::{Call, Rejection, Rules};
+pub(crate) use self::member::Group;
+pub(crate) use self::options::GroupOptions;
+pub(crate) use self::peers::{Follower, Link};
+pub(crate) use self::record::note_start_alone;
+pub(crate) use self::roster::Roster;
+pub(crate) use self::status::Status;

@@ -1,0 +1,140 @@
+//! The state of a group, for operators and metrics.
+
+use std::sync::PoisonError;
+
+use serde::{Deserialize, Serialize};
+
+use super::machine::Machine;
+use super::member::Group;
+use super::roster::Roster;
+use crate::domain::atomix::Refusal;
+use crate::telemetry::measure::Measure;
+use crate::telemetry::{clock, metrics};
+
+/// The group as one member sees it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Status {
+    pub(crate) group: String,
+    pub(crate) member: String,
+    pub(crate) role: String,
+    pub(crate) term: u64,
+    pub(crate) primary: Option<String>,
+    pub(crate) in_sync_min: usize,
+    /// Why this member is not ready, if so.
+    pub(crate) problem: Option<String>,
+    pub(crate) members: Vec<MemberStatus>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct MemberStatus {
+    pub(crate) name: String,
+    /// `None` if it does not run.
+    pub(crate) address: Option<String>,
+    pub(crate) in_sync: bool,
+    /// The changes that it has not acknowledged. Only the primary knows this and its problem.
+    pub(crate) behind: Option<u64>,
+    pub(crate) problem: Option<String>,
+}
+
+const ROLES: [&str; 3] = ["primary", "backup", "learner"];
+
+impl Group {
+    pub(crate) fn status(&self) -> Status {
+        let (positions, admitted) = (self.0.maps.positions(), self.0.maps.admit());
+        let etcd_failure = self.0.etcd_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let machine = self.machine();
+        let (view, seen, me) = (machine.view(), &machine.seen, machine.membership.incarnation);
+        let of_member = |name: &str, incarnation: u64, address: Option<&String>| {
+            let lead = machine.lead.as_ref().filter(|_| incarnation != me);
+            let behind =
+                |(at, position): (usize, &u64)| position.saturating_sub(machine.membership.mark(incarnation, at));
+            MemberStatus {
+                name: name.to_owned(),
+                address: address.cloned(),
+                in_sync: view.is_some_and(|view| view.is_in_sync(incarnation)),
+                behind: lead.map(|_| positions.iter().enumerate().map(behind).sum()),
+                problem: lead.and_then(|lead| lead.failure(incarnation)).map(str::to_owned),
+            }
+        };
+        let running =
+            seen.present.iter().map(|(name, (found, _))| of_member(name, found.incarnation, Some(&found.address)));
+        // A member in sync stays in the list while another directory has its name.
+        let away = view.iter().flat_map(|view| &view.members).filter(|member| {
+            seen.presence(member).is_none() && (member.in_sync || !seen.present.contains_key(&member.name))
+        });
+        let mut members: Vec<_> =
+            running.chain(away.map(|member| of_member(&member.name, member.incarnation, None))).collect();
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let is_in_sync = view.is_some_and(|view| view.is_in_sync(me));
+        let has_lease = machine.lease().is_some_and(|(_, until)| clock::passed() < until);
+        let problem = match (admitted, etcd_failure) {
+            (Ok(_), _) => None,
+            (_, Some(failure)) if !has_lease || machine.is_ahead.is_none() => Some(failure.to_string()),
+            (Err(Refusal::NotPrimary(_)), _) => problem_of_backup(&machine, has_lease),
+            (Err(refusal), _) => Some(refusal.to_string()),
+        };
+        Status {
+            group: self.0.name.clone(),
+            member: machine.rules.name.clone(),
+            role: ROLES[if machine.lead.is_some() { 0 } else { 2 - usize::from(is_in_sync) }].to_owned(),
+            term: view.map_or(0, |view| view.term),
+            primary: Roster::of(&machine).primary,
+            in_sync_min: view
+                .map_or(machine.rules.in_sync_min.max(1), |view| view.in_sync_min(machine.rules.in_sync_min)),
+            problem,
+            members,
+        }
+    }
+}
+
+fn problem_of_backup(machine: &Machine, has_lease: bool) -> Option<String> {
+    let in_sync = machine.view().iter().flat_map(|view| view.in_sync()).map(|member| &*member.name).collect::<Vec<_>>();
+    Some(match machine.view() {
+        _ if machine.is_ahead == Some(true) || machine.has_met_orphans && machine.seen.view.is_none() => {
+            "etcd has lost the view: see `ombak map group recover`".to_owned()
+        }
+        _ if !has_lease => "this member has no lease of etcd".to_owned(),
+        _ if !machine.is_registered() && machine.seen.present.contains_key(&machine.rules.name) => {
+            "another server has this group_member, or an earlier run until its lease ends".to_owned()
+        }
+        None => "the group has no view yet".to_owned(),
+        Some(_) if machine.seen.primary().is_none() => {
+            format!("there is no primary; only the data of these members can take over: {}", in_sync.join(", "))
+        }
+        Some(view) if !view.is_in_sync(machine.membership.incarnation) => "this member is not in sync".to_owned(),
+        Some(_) => return None,
+    })
+}
+
+impl Status {
+    fn in_sync(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.members.iter().filter(|member| member.in_sync)
+    }
+
+    /// Role, term, the members in sync and their lag, in one line.
+    pub(crate) fn summary(&self) -> String {
+        let in_sync: Vec<_> = self.in_sync().map(|member| &*member.name).collect();
+        let behind = self.members.iter().filter_map(|member| member.behind).max();
+        let behind = behind.map(|changes| format!("; at most {changes} changes behind")).unwrap_or_default();
+        format!("{} in term {}; in sync: {}{behind}", self.role, self.term, in_sync.join(", "))
+    }
+
+    pub(crate) fn measures(&self) -> Vec<Measure> {
+        let mut measures = vec![
+            Measure::new(&metrics::GROUP_TERM, self.term),
+            Measure::new(&metrics::GROUP_HAS_PRIMARY, self.primary.is_some()),
+            Measure::new(&metrics::GROUP_IN_SYNC_MIN, self.in_sync_min),
+        ];
+        measures.extend(ROLES.map(|role| Measure::labelled(&metrics::GROUP_ROLE, role, self.role == role)));
+        // A name has two entries while another directory has it.
+        for same in self.members.chunk_by(|a, b| a.name == b.name) {
+            let (name, member) = (&same[0].name, same.iter().find(|member| member.address.is_some()));
+            let is_in_sync = member.is_some_and(|member| member.in_sync);
+            measures.push(Measure::labelled(&metrics::GROUP_MEMBER_IN_SYNC, name.clone(), is_in_sync));
+            let behind = member.unwrap_or(&same[0]).behind;
+            measures
+                .extend(behind.map(|behind| Measure::labelled(&metrics::GROUP_MEMBER_BEHIND, name.clone(), behind)));
+        }
+        measures
+    }
+}

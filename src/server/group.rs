@@ -1,0 +1,89 @@
+//! Makes the server a member of the group that the configuration names.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::error::StartError;
+use super::guard::named;
+use crate::config::Settings;
+use crate::engine::atomix::Maps;
+use crate::group::{self, EtcdOptions, Group, GroupOptions, Rules, Running};
+use crate::security::Logins;
+use crate::tls::{TlsClient, TlsClientFiles};
+use crate::{grpc, text_file};
+
+/// Reads the files for etcd. A server without a group has none.
+pub(super) fn etcd_options(settings: &Settings) -> Result<Option<EtcdOptions>, StartError> {
+    let extra = &settings.extra;
+    if !extra.is_member() {
+        return Ok(None);
+    }
+    let login = named(&extra.group_etcd_password_file).map(|path| {
+        let unread =
+            |cause| StartError::Group(format!("cannot read group_etcd_password_file {}: {cause}", path.display()));
+        text_file::read_secret(&path).map(|password| (extra.group_etcd_username.clone(), password)).map_err(unread)
+    });
+    let certificate = named(&extra.group_etcd_tls_certificate_file).zip(named(&extra.group_etcd_tls_key_file));
+    let tls = TlsClientFiles { authorities: named(&extra.group_etcd_tls_ca_file), certificate };
+    if tls != TlsClientFiles::default() {
+        TlsClient::new(&tls)?;
+    }
+    let (endpoints, socket_dir) = (extra.group_etcd_endpoints.clone(), settings.config.data_dir.clone());
+    Ok(Some(EtcdOptions { endpoints, login: login.transpose()?, tls, socket_dir }))
+}
+
+/// `listening` is the address for gRPC.
+pub(super) async fn open(
+    settings: &Settings,
+    maps: Option<&Maps>,
+    etcd: Option<EtcdOptions>,
+    listening: Option<SocketAddr>,
+) -> Result<Option<Group>, StartError> {
+    let (config, extra) = (&settings.config, &settings.extra);
+    let Some(maps) = maps else { return Ok(None) };
+    let Some((etcd, listening)) = etcd.zip(listening) else {
+        group::note_start_alone(maps).await.map_err(|error| StartError::Group(error.to_string()))?;
+        return Ok(None);
+    };
+    let rules = Rules {
+        name: extra.group_member.clone(),
+        address: if config.grpc_advertised.is_empty() { listening.to_string() } else { config.grpc_advertised.clone() },
+        tls: named(&config.tls_certificate_file).is_some(),
+        in_sync_min: extra.group_in_sync_min,
+        lag_max: Duration::from_millis(extra.group_lag_ms_max.into()),
+    };
+    let lease = Duration::from_millis(extra.group_lease_ms.into());
+    let options = GroupOptions { name: extra.group_name.clone(), rules, lease, etcd };
+    Group::open(maps.clone(), options).await.map(Some).map_err(|reason| unfit(settings, &reason))
+}
+
+pub(super) fn run(settings: &Settings, group: &Group, logins: Logins) -> Running {
+    let config = &settings.config;
+    let certificate = named(&config.tls_certificate_file).zip(named(&config.tls_key_file));
+    let files = TlsClientFiles { authorities: named(&config.tls_ca_file), certificate };
+    group.run(grpc::dial(files, logins, config.grpc_message_size_bytes_max))
+}
+
+/// Resolves if the server cannot be a member.
+pub(super) async fn failed(settings: &Settings, running: Option<&mut Running>) -> StartError {
+    match running {
+        Some(running) => unfit(settings, &running.failed().await),
+        None => std::future::pending().await,
+    }
+}
+
+fn unfit(settings: &Settings, reason: &str) -> StartError {
+    StartError::Group(format!("cannot be a member of the group {}: {reason}", settings.extra.group_name))
+}
+
+/// What a member prints at its start.
+pub(super) fn announcement(settings: &Settings) -> Option<String> {
+    let extra = &settings.extra;
+    let objects = match extra.group_local_objects {
+        true => "Riak's objects stay on this member, and are not replicated",
+        false => {
+            "Riak's requests are not served without group_local_objects, since a group replicates only Atomix maps"
+        }
+    };
+    extra.is_member().then(|| format!("member {} of the group {}; {objects}", extra.group_member, extra.group_name))
+}
