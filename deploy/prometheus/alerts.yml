@@ -43,6 +43,21 @@ groups:
         annotations:
           summary: "The standby {{ $labels.standby }} lacks changes of {{ $labels.instance }}."
 
+      - alert: OmbakGroupMemberNotReady
+        # A learner is not ready while it catches up, which the next alert covers.
+        expr: ombak_ready{check="group"} == 0 unless on (instance) (ombak_group_role{role="learner"} == 1 and on (instance) ombak_group_has_primary == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no etcd, or its group serves no clients."
+
+      - alert: OmbakGroupMemberOut
+        expr: ombak_group_member_in_sync == 0 or ombak_group_member_changes_behind > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} finds that the member {{ $labels.member }} of its group is away or behind."
+
       - alert: OmbakBackupOld
         expr: time() - ombak_last_backup_timestamp_seconds > 26 * 3600
         labels: {severity: warning}

@@ -8,7 +8,7 @@ root=$(cd "$here/../../.." && pwd)
 # shellcheck source=../../support/server.sh
 . "$root/tests/support/server.sh"
 need_program
-need_tools prometheus promtool curl openssl unshare mount strace
+need_tools prometheus promtool curl openssl unshare mount strace etcd
 
 (cd "$root/deploy/prometheus" && promtool check config prometheus.yml)
 exec python3 "$here/watch.py" "$OMBAK" "$root/deploy"

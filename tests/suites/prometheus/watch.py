@@ -6,6 +6,7 @@ Each server has a name, which Prometheus uses as its instance:
   failed    cannot write its log
   small     has a small disk
   stalled   gets more writes than its slow disk takes
+  member    is the primary of a group, and needs a backup that is killed
 """
 
 import json
@@ -37,6 +38,8 @@ EXPECTED = {
     ("OmbakCertificateEnding", "loaded"),
     ("OmbakStandbyBehind", "loaded"),
     ("OmbakBackupOld", "stalled"),
+    ("OmbakGroupMemberNotReady", "member"),
+    ("OmbakGroupMemberOut", "member"),
 }
 
 processes = []
@@ -116,7 +119,22 @@ def start_servers(work):
     syncs = "fsync,fdatasync"
     slow_disk = f"strace -Df --seccomp-bpf -o /dev/null -e trace={syncs} -e inject={syncs}:delay_enter=100ms"
     stalled = Server(work, "stalled", slow_disk.split(), store_memory_bytes_max=32 << 20)
-    return loaded, standby, failed, small, stalled
+    return loaded, standby, failed, small, stalled, start_group(work)
+
+
+def start_group(work):
+    host = f"127.{os.getpid() >> 8 & 255 or 1}.{os.getpid() & 255}.255"
+    url, peer = f"http://{host}:23790", f"http://{host}:23800"
+    urls = f"--listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls {peer}"
+    peers = f"--initial-advertise-peer-urls {peer} --initial-cluster default={peer}"
+    start(["etcd", *urls.split(), *peers.split()], cwd=work, stderr=subprocess.DEVNULL)
+    group = {"group_etcd_endpoints": url, "group_name": "g", "group_local_objects": True, "group_in_sync_min": 2}
+    member = Server(work, "member", group_member="a", group_lease_ms="1m", **group)
+    wait_for(member.process, work / "member/out", "this member is the primary")
+    backup = Server(work, "backup", group_member="b", **group)
+    wait_for(member.process, work / "member/out", r'in_sync=\["a", "b"\]')
+    backup.process.kill()
+    return member
 
 
 def make_causes(loaded, standby, failed, stalled):
@@ -225,7 +243,7 @@ def check_alerts(work, prometheus, began):
 
 
 def watch(work):
-    servers = loaded, standby, failed, small, stalled = start_servers(work)
+    servers = loaded, standby, failed, small, stalled, member = start_servers(work)
     prometheus = Prometheus(work, servers)
     began = time.time()
     make_causes(loaded, standby, failed, stalled)
