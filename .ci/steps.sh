@@ -8,7 +8,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # Installs the Debian packages whose programs are missing.
 tools() {
     local missing=() tool sudo=()
-    for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven; do
+    for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven \
+        etcd:etcd-server etcdctl:etcd-client go:golang-go; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
@@ -18,7 +19,7 @@ tools() {
     if [ ${#missing[@]} -gt 0 ]; then
         [ "$(id -u)" = 0 ] || sudo=(sudo)
         "${sudo[@]}" apt-get update
-        # With this run level the services of Prometheus and HAProxy do not start.
+        # With this run level the services of Prometheus, HAProxy and etcd do not start.
         "${sudo[@]}" env RUNLEVEL=1 apt-get install -y --no-install-recommends "${missing[@]}"
     fi
     if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 18 ? 0 : 1)' || ! npm --version; then
@@ -53,8 +54,9 @@ case $1 in
     lint | deny) ".ci/$1.sh" ;;
     clippy)
         cargo clippy --locked --all-targets -- -D warnings
-        # The tests that need a cluster are not among all targets.
-        cargo clippy --locked --test cassandra -- -D warnings ;;
+        # The tests that need a cluster or etcd are not among all targets.
+        cargo clippy --locked --test cassandra --test group -- -D warnings
+        (cd tests/group/porcupine; go vet .; [ -z "$(gofmt -l .)" ]) ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
     rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps ;;
     api)
@@ -64,8 +66,12 @@ case $1 in
     program) cargo test --locked --no-run --test house ;;
     tests) cargo_test ;;
     unit-tests) cargo_test --lib --test house ;;
-    # The step `tests` plays only 1,000 of them.
-    histories) OMBAK_SEEDS=0..20000 cargo_test --test core cassandra_sim::nothing_acknowledged ;;
+    # The step `tests` plays only 1,000 and 200 of them.
+    histories)
+        OMBAK_SEEDS=0..20000 cargo_test --test core cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
+    # These tests mostly wait for leases.
+    group) RUST_TEST_THREADS=6 cargo_test --test group ;;
     # Optimising would double the time of these two builds. tests/long.sh does it.
     first-start) CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off tests/first_start.sh ;;
     fuzz) FUZZ_DEBUG=1 fuzz/run.sh 10 ;;

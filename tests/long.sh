@@ -10,13 +10,15 @@
 #   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
 #              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
+#   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
+#              It needs etcd and Go
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 #   readme     the first steps of README.md in a new clone, with the optimised build
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc soak cassandra dump fuzz)
+parts=(readme power mixed starts set grpc group soak cassandra dump fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -35,6 +37,11 @@ mixed() { run server --exact crash::mixed::everything_is_whole_after_a_kill_at_a
 starts() { run server crash::starts:: crash::mixed::everything_is_whole_after_kills_while_the_log_is_replayed; }
 set_of_members() { run server --exact crash::no_acknowledged_member_of_one_set_is_lost; }
 grpc() { run server --exact grpc::crash::the_invariants_hold_over_crashes_and_a_standby_is_equal; }
+group() {
+    # Only a debug build has the planted faults.
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} tests/support/cargo_test.sh --test group -- --nocapture --test-threads 6 faults::
+    OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
+}
 soak() {
     # shellcheck source=tests/suites/clients/python_env.sh
     . tests/suites/clients/python_env.sh
