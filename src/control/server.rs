@@ -29,7 +29,6 @@ pub struct ControlServer {
     socket: Socket,
     path: PathBuf,
     pub(crate) connections_max: usize,
-    pub(crate) group: Option<Group>,
 }
 
 #[derive(Debug)]
@@ -66,17 +65,22 @@ impl ControlServer {
     /// When the socket cannot be created.
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
-        Ok(Self { socket, path: data_dir.join(SOCKET_NAME), connections_max: Self::CONNECTIONS_MAX, group: None })
+        Ok(Self { socket, path: data_dir.join(SOCKET_NAME), connections_max: Self::CONNECTIONS_MAX })
     }
 
     /// Answers requests until `shutdown` is cancelled. Then it finishes the requests in progress and removes the
     /// socket.
     pub async fn serve(self, admin: Arc<Admin>, shutdown: CancellationToken) {
+        self.serve_in_group(admin, None, shutdown).await;
+    }
+
+    /// The same, for a server that may be a member of a group.
+    pub(crate) async fn serve_in_group(self, admin: Arc<Admin>, group: Option<Group>, shutdown: CancellationToken) {
         let accepting =
             Accepting { permits: Arc::new(Semaphore::new(self.connections_max)), drain_timeout: IDLE_TIMEOUT };
         let stopping = shutdown.clone();
         let serve = |Accepted { stream, permit, .. }| {
-            let (admin, group, shutdown) = (admin.clone(), self.group.clone(), shutdown.clone());
+            let (admin, group, shutdown) = (admin.clone(), group.clone(), shutdown.clone());
             async move {
                 if let Err(error) = converse(stream, &admin, group.as_ref(), &shutdown).await {
                     tracing::debug!(%error, "control connection ended");

@@ -35,7 +35,7 @@ pub struct LoginLimits {
 /// pauses for the user at other addresses, or anybody could lock out a user. Nor do they for valid logins of other users,
 /// since all clients of a proxy may have one address.
 #[derive(Clone)]
-pub struct Logins(Arc<Inner>, TrustedProxies);
+pub struct Logins(Arc<Inner>);
 
 struct Inner {
     security: Security,
@@ -43,6 +43,7 @@ struct Inner {
     failures_per_minute_max: u32,
     remembered: Mutex<Remembered>,
     throttle: Arc<Throttle>,
+    proxies: TrustedProxies,
 }
 
 impl Logins {
@@ -51,6 +52,15 @@ impl Logins {
     /// # Errors
     /// When the system has no random numbers.
     pub fn new(security: Security, limits: LoginLimits) -> Result<Self, SecurityError> {
+        Self::behind(TrustedProxies::default(), security, limits)
+    }
+
+    /// The same, with proxies that may name their clients.
+    pub(crate) fn behind(
+        proxies: TrustedProxies,
+        security: Security,
+        limits: LoginLimits,
+    ) -> Result<Self, SecurityError> {
         let LoginLimits { checks_max, failures_per_minute_max } = limits;
         let inner = Inner {
             remembered: Mutex::new(Remembered::new(security.directory())?),
@@ -58,17 +68,13 @@ impl Logins {
             checks: Arc::new(Semaphore::new(checks_max)),
             failures_per_minute_max,
             throttle: Throttle::new(),
+            proxies,
         };
-        Ok(Self(Arc::new(inner), TrustedProxies::default()))
-    }
-
-    /// The same checks, for which these proxies may name their clients.
-    pub(crate) fn behind(self, proxies: TrustedProxies) -> Self {
-        Self(self.0, proxies)
+        Ok(Self(Arc::new(inner)))
     }
 
     pub(crate) fn proxies(&self) -> &TrustedProxies {
-        &self.1
+        &self.0.proxies
     }
 
     /// Whether new clients must log in.

@@ -58,12 +58,13 @@ pub enum SecurityError {
 
 /// The directory of a store. Clones share it.
 #[derive(Clone)]
-pub struct Security(Arc<Inner>, TlsSupport);
+pub struct Security(Arc<Inner>);
 
 struct Inner {
     /// `None` for a draft.
     store: Option<Arc<dyn StoreBase>>,
     algorithm: Algorithm,
+    tls: TlsSupport,
     is_new: bool,
     // Every request reads this. No task holds the lock across an `await`.
     current: RwLock<Arc<Current>>,
@@ -107,11 +108,20 @@ impl Security {
     /// # Errors
     /// When it cannot be read.
     pub async fn load(store: Arc<dyn StoreBase>, algorithm: Algorithm) -> Result<Self, SecurityError> {
+        Self::load_with_tls(store, algorithm, TlsSupport::Mutual).await
+    }
+
+    /// The same, on a server with this much of TLS.
+    pub(crate) async fn load_with_tls(
+        store: Arc<dyn StoreBase>,
+        algorithm: Algorithm,
+        tls: TlsSupport,
+    ) -> Result<Self, SecurityError> {
         // This comes before the read, so that no change is missed.
         let changes = store.record_changes();
         let (version, found) = read(&*store).await?;
         let is_new = found.is_none();
-        let security = Self::new(Some(store), algorithm, is_new, Arc::new(found.unwrap_or_default()), version);
+        let security = Self::new(Some(store), algorithm, tls, is_new, Arc::new(found.unwrap_or_default()), version);
         if let Some(changes) = changes {
             task::spawn("what follows users and permissions", follow(changes, Arc::downgrade(&security.0)));
         }
@@ -121,27 +131,23 @@ impl Security {
     fn new(
         store: Option<Arc<dyn StoreBase>>,
         algorithm: Algorithm,
+        tls: TlsSupport,
         is_new: bool,
         directory: Arc<Directory>,
         version: u64,
     ) -> Self {
         let current = RwLock::new(Arc::new(Current::new(directory)));
-        let inner = Inner { store, algorithm, is_new, current, version: version.into(), changing: Arc::default() };
-        Self(Arc::new(inner), TlsSupport::Mutual)
-    }
-
-    /// The same directory, on a server with this much of TLS.
-    pub(crate) fn with_tls(self, tls: TlsSupport) -> Self {
-        Self(self.0, tls)
+        let inner = Inner { store, algorithm, tls, is_new, current, version: version.into(), changing: Arc::default() };
+        Self(Arc::new(inner))
     }
 
     pub(crate) fn tls(&self) -> TlsSupport {
-        self.1
+        self.0.tls
     }
 
     /// A copy of this directory that is not stored. It is for several changes that must succeed together.
     pub fn draft(&self) -> Self {
-        Self::new(None, self.0.algorithm, self.0.is_new, self.directory(), 0).with_tls(self.tls())
+        Self::new(None, self.0.algorithm, self.0.tls, self.0.is_new, self.directory(), 0)
     }
 
     /// The algorithm for new passwords.

@@ -38,6 +38,7 @@ pub(super) struct Doors {
     grpc: Option<GrpcServer>,
     control: ControlServer,
     admin: Admin,
+    group: Option<Group>,
     guard: Guard,
     limits: ConnectionLimits,
     data_dir: PathBuf,
@@ -79,12 +80,12 @@ impl Doors {
         let report = parts.into_report(config, limits);
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
-        (control.connections_max, control.group) = (limits.control, group.clone());
+        control.connections_max = limits.control;
         let grpc = sockets.grpc.take().map(listen).transpose()?.zip(maps.clone()).map(|(listener, maps)| {
             GrpcServer::new(listener, maps, GrpcOptions { connections_max: limits.grpc, ..grpc_options(config) })
                 .guarded_by(guard.entrance.clone(), guard.logins.clone())
                 .with_health(report.health.clone())
-                .in_group(group)
+                .in_group(group.clone())
         });
         let riak = RiakDoor::open(settings, sockets, limits.riak, &engine, &guard, budget, &report)?;
         let ca_file = named(&config.tls_ca_file);
@@ -103,7 +104,7 @@ impl Doors {
         doors.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
         let (node_name, security) = (config.node_name.clone().into(), guard.security.clone());
         let admin = Admin { engine, maps, security, node_name, started: Instant::now(), doors, report };
-        Ok(Self { riak, grpc, control, admin, guard, limits, data_dir: config.data_dir.clone() })
+        Ok(Self { riak, grpc, control, admin, group, guard, limits, data_dir: config.data_dir.clone() })
     }
 
     /// Prints the served protocols and their addresses. The program that has started the server may wait for these
@@ -147,7 +148,8 @@ impl Doors {
         if let Some(grpc) = self.grpc {
             serving.spawn("the gRPC front end", grpc.serve(stopping.clone()));
         }
-        serving.spawn("the control socket", self.control.serve(Arc::new(self.admin), stopping.clone()));
+        let control = self.control.serve_in_group(Arc::new(self.admin), self.group, stopping.clone());
+        serving.spawn("the control socket", control);
         serving.spawn("the watch over certificates", self.guard.renew_certificates(stopping.clone()));
         let until = stopping.clone();
         serving.spawn("the statistics of the last minute", async move {

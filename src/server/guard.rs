@@ -101,8 +101,8 @@ impl Guard {
             },
             failures_per_minute_max: config.auth_failures_per_minute_max,
         };
-        let logins = Logins::new(security.clone(), limits).map_err(|cause| failed(config, cause))?;
-        let logins = logins.behind(trusted_proxies(settings));
+        let logins = Logins::behind(trusted_proxies(settings), security.clone(), limits)
+            .map_err(|cause| failed(config, cause))?;
         let login_timeout = Duration::from_millis(config.authentication_timeout_ms.into());
         let entrance = Entrance { tls, tls_required: config.tls_required, login_timeout };
         Ok(Self { entrance, security, logins, metrics_token, hangup })
@@ -187,7 +187,7 @@ async fn load_security(config: &Config, store: Arc<dyn StoreBase>) -> Result<Sec
         Some(TlsFiles { authorities: None, .. }) => TlsSupport::ServerOnly,
         Some(_) => TlsSupport::Mutual,
     };
-    Ok(Security::load(store, algorithm).await.map_err(|cause| failed(config, cause))?.with_tls(tls))
+    Security::load_with_tls(store, algorithm, tls).await.map_err(|cause| failed(config, cause))
 }
 
 fn trusted_proxies(settings: &Settings) -> TrustedProxies {
