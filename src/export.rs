@@ -48,13 +48,14 @@ pub(crate) async fn export(
 }
 
 async fn add_object(object: Scanned, batch: &mut Vec<u8>, sink: &mut impl LineSink) -> Result<(), ExportError> {
-    let Scanned { name, view, mut pages } = object;
+    let Scanned { name, view, expires, mut pages } = object;
     let siblings: Vec<_> = view.siblings.iter().map(|(_, content)| content).collect();
     let Some(data_type) = view.typed.map(|typed| typed.data_type) else {
         write_plain(&name, &siblings, batch);
         return Ok(write_if_full(batch, sink).await?);
     };
     let (mut lines, mut registers) = (ValueLines::new(&name, &siblings, data_type), Vec::new());
+    lines.updated = view.typed.filter(|_| expires).map(|typed| typed.dot.time);
     let mut folder = Folder::new(data_type, &mut lines);
     while let Some(page) = Some(pages.next().await.map_err(EngineError::from)?).filter(|page| !page.is_empty()) {
         for cell in page {

@@ -55,7 +55,7 @@ fn run() -> anyhow::Result<ExitCode> {
         return finish(&small_runtime()?.block_on(command.run(&Settings::load(&sources(current_dir, env))?.config))?);
     }
     if let Ok(command) = MaintenanceCommand::from_arg_matches(arguments) {
-        return finish(&small_runtime()?.block_on(command.run(&Settings::load(&sources(current_dir, env))?.config))?);
+        return finish(&small_runtime()?.block_on(command.run(&Settings::load(&sources(current_dir, env))?))?);
     }
     let cli = Cli::from_arg_matches(arguments)?;
     let effective = Settings::load(&cli.sources(current_dir, env))?;

@@ -8,7 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value as Json, json};
 
-use super::units::parse_switch;
+use super::units::{parse_duration_in, parse_switch};
 use crate::text_file;
 
 /// The properties that are on or off.
@@ -23,6 +23,9 @@ const SWITCHES: [&str; 9] = [
     "stat_tracked",
     "write_once",
 ];
+
+/// The property that takes a duration with units.
+const EXPIRY: &str = "expire_after_ms";
 
 const FORMS: &str = "must be a table, a list of texts, or a text such as \"carts=set,users=map\"";
 
@@ -93,6 +96,10 @@ fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), Stri
         if let Some(text) = props[switch].as_str() {
             props[switch] = parse_switch(text).map_err(|reason| format!("{switch} of {name:?}: {reason}"))?.into();
         }
+    }
+    if let Some(text) = props[EXPIRY].as_str() {
+        props[EXPIRY] =
+            parse_duration_in(text, "ms").map_err(|reason| format!("{EXPIRY} of {name:?}: {reason}"))?.into();
     }
     Ok((name, props))
 }

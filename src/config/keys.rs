@@ -325,6 +325,8 @@ config_keys! {
         "Bucket types that each start creates and activates: a table of names, each with a data type or a table of properties, or a text such as \"carts=set,users=map\".";
     bucket_types_dir: PathBuf = PathBuf::new(),
         "Directory whose files NAME.dt declare further bucket types. Each holds a data type, or properties as JSON.";
+    expire_after_ms_default: u64 = 0,
+        "Objects expire this long after their last write, in every bucket of every type that does not set the property expire_after_ms. 0 means never.";
     #[serde(deserialize_with = "deserialize_addresses")]
     group_etcd_endpoints: Vec<String> = Vec::new(),
         "URLs of an etcd cluster, such as `http://10.0.0.1:2379`: a list, or one text with commas. With group_name and group_member, the server is a member of a group that replicates the Atomix maps.";

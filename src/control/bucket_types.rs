@@ -93,7 +93,7 @@ fn beside_props(text: &str) -> Option<String> {
 }
 
 fn unknown_names(change: &PropsChange) -> Option<String> {
-    let unknown = change.properties.iter().filter(|property| matches!(property, Property::Other(..)));
+    let unknown = change.properties.iter().filter(|property| property.is_unknown());
     let names: Vec<_> = unknown.map(|property| format!("{:?}", property.name())).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }

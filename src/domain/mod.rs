@@ -11,6 +11,7 @@ pub mod context;
 pub mod datatype;
 pub mod delta;
 pub mod dot;
+pub(crate) mod expiry;
 pub mod floor;
 pub mod hll;
 pub mod index;

@@ -1,5 +1,7 @@
 //! The whole new value of an object, as an import brings it.
 
+use std::time::Duration;
+
 use super::content::Content;
 use super::datatype::limits::{LimitError, UpdateLimits};
 use super::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
@@ -17,6 +19,8 @@ pub(crate) struct Replacement {
     pub(crate) siblings: Vec<Content>,
     /// The operation that makes the value of the data type of an empty one. It removes nothing.
     pub(crate) operation: Option<Operation>,
+    /// The time of the last update of the data type, since 1970. Without it, that is the time of the write.
+    pub(crate) updated: Option<Duration>,
     /// The content of a HyperLogLog.
     pub(crate) registers: Option<Registers>,
     /// Whether this adds to the replacement before it.

@@ -8,10 +8,14 @@ use crate::domain::dot::{ActorId, Dot, Time};
 use crate::receipt::StoreError;
 use crate::store::{Grant, Store};
 
+/// Tells the time since 1970.
+pub(super) type WallClock = Arc<dyn Fn() -> Duration + Send + Sync>;
+
 /// Issues dots, as far as the store's [`Grant`] allows. No time is issued twice, even after a crash, or when the wall
 /// clock is set back.
 pub(super) struct HybridClock {
     store: Arc<dyn Store>,
+    wall: WallClock,
     actor: AtomicU64,
     /// The last time that was issued. It only rises, even when the actor changes.
     issued: AtomicU64,
@@ -28,10 +32,20 @@ impl HybridClock {
     /// # Errors
     /// When the store grants no times.
     pub(super) fn new(store: Arc<dyn Store>) -> Result<Self, StoreError> {
+        Self::with_wall(store, Arc::new(wall_clock))
+    }
+
+    /// The same with another wall clock than that of the system.
+    pub(super) fn with_wall(store: Arc<dyn Store>, wall: WallClock) -> Result<Self, StoreError> {
         let Grant { actor, after, until } = store.grant(Time(0))?;
         let asks_after = AtomicU64::new(after.0.midpoint(until.0.max(after.0)));
         let (actor, issued) = (AtomicU64::new(actor.0), AtomicU64::new(after.0));
-        Ok(Self { store, actor, issued, asks_after, asking: Mutex::default() })
+        Ok(Self { store, wall, actor, issued, asks_after, asking: Mutex::default() })
+    }
+
+    /// The time on the wall clock, since 1970.
+    pub(super) fn wall(&self) -> Duration {
+        (self.wall)()
     }
 
     /// The current actor, with the last time that was issued.
@@ -47,7 +61,7 @@ impl HybridClock {
     /// When the store grants no more times.
     pub(super) fn draw(&self) -> Result<Dot, StoreError> {
         loop {
-            let wall = u64::try_from(wall_clock().as_micros()).unwrap_or(u64::MAX);
+            let wall = u64::try_from(self.wall().as_micros()).unwrap_or(u64::MAX);
             // This is read before the grant and the actor. `go_on_as` depends on that.
             let issued = self.issued.load(Ordering::Acquire);
             let next = wall.max(issued + 1);

@@ -122,7 +122,7 @@ impl Engine {
         let demand = self.inner.demand(level, nonzero(options.timeout));
         let content = self.inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
         options.check_confirmed(&bucket.props, &content.values)?;
-        if !object::exists(&content.values) {
+        if !object::exists(&content.values) || self.inner.has_expired(&bucket.props, &content.values) {
             return Ok(Fetched::NotFound);
         }
         let is_found = !content.values.data_type_clock().is_empty();
@@ -172,7 +172,8 @@ impl Engine {
 
         let is_large = elements > LARGE_ELEMENTS_MIN || names_bytes > LARGE_BYTES_MIN;
         let large = inner.large.permit(is_large, names_bytes, patience).await?;
-        let permit = inner.permit(name, operation.size_bytes().saturating_add(names_bytes), patience).await?;
+        let permit =
+            inner.permit(name, &bucket.props, operation.size_bytes().saturating_add(names_bytes), demand).await?;
         let _sync = inner.sync_on_write(&bucket.props, bucket.sync_on_write, receipt);
         let written = async {
             let mut selections = operation.plan(context.is_some());

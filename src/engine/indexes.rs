@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::expiry::AGES_TOGETHER;
 use super::listing::read_before;
 use super::{Engine, EngineError};
 use crate::domain::index::{IndexRange, Posting, Term};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
-use crate::receipt::Receipt;
+use crate::receipt::{Receipt, StoreError};
 use crate::telemetry::tally::{self, LongWork, Task};
 
 /// A query. It finds all postings in the range, unless the other fields narrow it.
@@ -92,9 +93,6 @@ impl Postings {
     pub async fn next(&mut self, receipt: &mut Receipt) -> Result<Option<Vec<Posting>>, EngineError> {
         while !self.ended {
             let mut page = self.read_page(receipt).await.inspect_err(|_| self.work.fail())?;
-            if let Some(pattern) = &self.query.pattern {
-                page.retain(|posting| matches(pattern, posting));
-            }
             page.truncate(self.wanted);
             self.wanted -= page.len();
             self.work.find(page.len());
@@ -106,19 +104,27 @@ impl Postings {
         Ok(None)
     }
 
-    /// Reads the next page of the range. With a pattern this is always a full page, because few of its postings may
-    /// match.
     async fn read_page(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, EngineError> {
-        let IndexQuery { bucket, range, after, pattern, .. } = &self.query;
-        let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(self.wanted) };
-        let page = self.engine.inner.store.postings(bucket, range, after.as_ref(), limit, receipt);
-        let page = match self.deadline {
-            Some(deadline) if Instant::now() >= deadline => return Err(EngineError::Timeout),
-            Some(deadline) => read_before(deadline, page).await??,
-            None => page.await?,
-        };
-        self.ended = page.len() < limit;
-        self.query.after = page.last().cloned().or(self.query.after.take());
+        match self.deadline {
+            Some(deadline) if Instant::now() >= deadline => Err(EngineError::Timeout),
+            Some(deadline) => Ok(read_before(deadline, self.read_matches(receipt)).await??),
+            None => Ok(self.read_matches(receipt).await?),
+        }
+    }
+
+    /// Reads the next page of the range, and returns the postings that match and have not expired. It reads more than
+    /// are wanted if few of them may be left.
+    async fn read_matches(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, StoreError> {
+        let (inner, IndexQuery { bucket, range, after, pattern, .. }) = (&self.engine.inner, &self.query);
+        let wanted = if inner.age_max_in(bucket).is_some() { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
+        let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(wanted) };
+        let mut page = inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?;
+        let (ended, last) = (page.len() < limit, page.last().cloned());
+        if let Some(pattern) = pattern {
+            page.retain(|posting| matches(pattern, posting));
+        }
+        let page = inner.unexpired_results(bucket, page, |posting| &posting.key, receipt).await?;
+        (self.ended, self.query.after) = (ended, last.or(self.query.after.take()));
         Ok(page)
     }
 }

@@ -212,7 +212,8 @@ impl Engine {
     pub async fn causal_state(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<CausalState, InspectError> {
         let ObjectState { values: Seen { cells, context }, layout, floors } =
             self.inner.store.inspect(name, self.demand_of_part(name)?, receipt).await?;
-        if cells.all().is_empty() {
+        let props = self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
+        if cells.all().is_empty() || self.inner.has_expired(&props, &cells) {
             return Err(InspectError::NotFound);
         }
         let sibling = |(dot, content): (Dot, &Content)| SiblingState {
@@ -256,6 +257,11 @@ impl Engine {
                 Kind::Field(last.kind)
             }
         };
+        if let Some(age_max) = self.inner.age_max_in(&name.bucket)
+            && !self.inner.is_younger(name, age_max, receipt).await?
+        {
+            return Err(InspectError::NotFound);
+        }
         // Every update writes the presence of all fields on its path. So it is enough to look at the last field.
         let root = CellKey { path: Path::root(), element: Element::Presence };
         let presence = CellKey { path: path.clone(), element: Element::Presence };

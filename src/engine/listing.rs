@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Engine, EngineError};
 use crate::domain::key::BucketName;
-use crate::receipt::Receipt;
+use crate::receipt::{Receipt, StoreError};
 use crate::telemetry::tally::{self, Event, LongWork, Task};
 
 /// The names of a listing that are still to come.
@@ -80,21 +80,34 @@ impl Listing {
     }
 
     async fn read_page(&mut self, receipt: &mut Receipt) -> Result<Option<Vec<Bytes>>, EngineError> {
-        if Instant::now() >= self.deadline {
-            return Err(EngineError::Timeout);
+        loop {
+            if Instant::now() >= self.deadline {
+                return Err(EngineError::Timeout);
+            }
+            if self.ended {
+                return Ok(None);
+            }
+            let page = read_before(self.deadline, self.read_unexpired(receipt)).await??;
+            if !page.is_empty() || self.ended {
+                return Ok((!page.is_empty()).then_some(page));
+            }
         }
-        if self.ended {
-            return Ok(None);
-        }
-        let store = &self.engine.inner.store;
+    }
+
+    /// Reads the next page of the store, and returns what has not expired of it.
+    async fn read_unexpired(&mut self, receipt: &mut Receipt) -> Result<Vec<Bytes>, StoreError> {
+        let (inner, last) = (&self.engine.inner, self.last.as_ref());
         let page = match &self.names {
-            Names::Keys(bucket) => store.keys(bucket, self.last.as_ref(), self.page_max, receipt),
-            Names::Buckets(bucket_type) => store.buckets(bucket_type, self.last.as_ref(), self.page_max, receipt),
+            Names::Keys(bucket) => inner.store.keys(bucket, last, self.page_max, receipt).await?,
+            Names::Buckets(bucket_type) => inner.store.buckets(bucket_type, last, self.page_max, receipt).await?,
         };
-        let page = read_before(self.deadline, page).await??;
-        self.ended = page.len() < self.page_max;
-        self.last = page.last().cloned().or(self.last.take());
-        Ok((!page.is_empty()).then_some(page))
+        let (ended, last) = (page.is_empty() || page.len() < self.page_max, page.last().cloned());
+        let page = match &self.names {
+            Names::Keys(bucket) => inner.unexpired_results(bucket, page, |key| key, receipt).await?,
+            Names::Buckets(bucket_type) => inner.unexpired_buckets(bucket_type, page, receipt).await?,
+        };
+        (self.ended, self.last) = (ended, last.or(self.last.take()));
+        Ok(page)
     }
 }
 

@@ -1,11 +1,14 @@
 //! Merges cells and floors from elsewhere into objects: from another replica, or from a cluster that is replaced.
 
+use std::cmp::Reverse;
+
 use super::{Engine, EngineError};
 use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
 use crate::domain::floor::Floor;
 use crate::domain::key::ObjectName;
 use crate::domain::quorum::Level;
+use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
 
 impl Engine {
@@ -13,12 +16,15 @@ impl Engine {
     /// more than once, and the object is always the same in the end. For this the store must keep floors as long as
     /// older cells can arrive (see the [contract](crate::store)).
     ///
+    /// Where objects expire, the cells are left out if an object with only them would have expired. They may be those of
+    /// one that is gone here.
+    ///
     /// # Errors
     /// When the name is too long, the bucket type does not exist, or the store fails.
     pub async fn merge(
         &self,
         name: &ObjectName,
-        cells: Vec<Cell>,
+        mut cells: Vec<Cell>,
         floors: Vec<Floor>,
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
@@ -27,7 +33,10 @@ impl Engine {
         let brought_bytes = cells.iter().map(Cell::size_bytes).sum();
         let props = inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
         let demand = inner.demand(Level::majority(props.n_val), None);
-        let _permit = inner.permit(name, brought_bytes, demand.timeout).await?;
+        let _permit = inner.permit(name, &props, brought_bytes, demand).await?;
+        if inner.age_max(&props).is_some() && inner.has_expired(&props, &values_among(&cells)) {
+            cells.clear();
+        }
         let resolve = |_| {
             let delta = Delta::merging(inner.clock.draw()?, cells, floors);
             Ok(Some(delta).filter(|delta| !delta.is_empty()))
@@ -36,4 +45,14 @@ impl Engine {
         inner.update(name, Vec::new(), demand, receipt, resolve).await?;
         Ok(())
     }
+}
+
+/// The cells that tell the age of a state. They may have several of one actor at a key.
+fn values_among(cells: &[Cell]) -> LiveCells {
+    let selections = Selection::values();
+    let is_value = |cell: &&Cell| selections.iter().any(|selection| selection.takes(&cell.key));
+    let mut values: Vec<_> = cells.iter().filter(is_value).cloned().collect();
+    // The first one is kept.
+    values.sort_by_key(|cell| Reverse(cell.dot.time));
+    LiveCells::new(values)
 }

@@ -9,6 +9,7 @@ pub mod buckets;
 mod clock;
 mod datatypes;
 mod error;
+mod expiry;
 mod indexes;
 mod inspect;
 mod large;
@@ -22,10 +23,14 @@ mod reaper;
 mod replace;
 mod replicas;
 mod scan;
+mod start;
+mod sweeper;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+
+use tokio_util::task::AbortOnDropHandle;
 
 use self::clock::HybridClock;
 use self::large::LargeRequests;
@@ -51,6 +56,7 @@ pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{decode_bucket_record, is_initial_record};
 pub use self::datatypes::{DataTypeBucket, Fetched, Update};
 pub use self::error::EngineError;
+pub use self::expiry::ExpiryOptions;
 pub use self::indexes::{IndexQuery, Postings};
 pub use self::inspect::{CausalState, InspectError, MemberRange, Members, SiblingState};
 pub use self::large::decode_aside;
@@ -81,6 +87,8 @@ pub struct Engine {
     inner: Arc<Inner>,
     /// `None` where tombstones are kept for ever.
     reaper: Option<Reaper>,
+    /// The task that removes expired objects. It ends with the last handle.
+    _sweeper: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 /// The state that all operations share.
@@ -91,35 +99,12 @@ struct Inner {
     large: LargeRequests,
     buckets: Buckets,
     options: EngineOptions,
+    expire_after_default: Duration,
+    /// The number of expired objects that were removed.
+    objects_expired: AtomicU64,
 }
 
 impl Engine {
-    /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones are removed in the
-    /// background.
-    ///
-    /// # Errors
-    /// When the store's records cannot be read, or the first bucket types cannot be written.
-    pub async fn start(store: Arc<dyn Store>, options: EngineOptions) -> Result<Self, EngineError> {
-        let clock = HybridClock::new(store.clone())?;
-        let default_props = options.default_props()?;
-        let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
-        let buckets = buckets.await?;
-        if options.create_default_types {
-            buckets.create_default_types(&[]).await?;
-        }
-        let inner =
-            Arc::new(Inner { store, clock, locks: ObjectLocks::new(), large: LargeRequests::new(), buckets, options });
-        let reaper = match inner.options.delete_mode {
-            DeleteMode::Keep => None,
-            DeleteMode::After(delay) => {
-                let reaping = inner.clone();
-                let remove = move |name, context| reaping.clone().reap(name, context);
-                Some(Reaper::start(inner.store.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
-            }
-        };
-        Ok(Self { inner, reaper })
-    }
-
     /// Why nothing can be written until the server is restarted, if so.
     pub fn failure(&self) -> Option<StoreError> {
         self.inner.store.failure()
@@ -164,6 +149,7 @@ impl Engine {
             Measure::new(&metrics::STORE_WRITES, writes),
             Measure::new(&metrics::STORE_SYNCS, syncs),
             Measure::new(&metrics::TOMBSTONES_WAITING, self.reaper.as_ref().map_or(0, Reaper::waiting)),
+            Measure::new(&metrics::OBJECTS_EXPIRED, self.inner.objects_expired.load(Ordering::Relaxed)),
         ]);
         measures
     }
@@ -214,7 +200,7 @@ impl Inner {
     ///
     /// # Errors
     /// [`EngineError::Timeout`] when that takes longer than `patience`.
-    async fn permit(
+    async fn bare_permit(
         &self,
         name: &ObjectName,
         brought_bytes: usize,
@@ -326,7 +312,7 @@ impl Inner {
 
     /// Removes the tombstones of an object, if they are still those that the context names.
     async fn reap(self: Arc<Self>, name: ObjectName, context: CausalContext) -> Result<(), EngineError> {
-        let _permit = self.permit(&name, 0, self.options.request_timeout_default).await?;
+        let _permit = self.bare_permit(&name, 0, self.options.request_timeout_default).await?;
         let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
         let demand = self.demand(Level::majority(props.n_val), None);
         let resolve = |seen: LiveCells| {

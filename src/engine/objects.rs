@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 
-use super::clock::wall_clock;
 use super::datatypes::send_value;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
@@ -144,7 +143,7 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         options.check(&props)?;
         let demand = inner.demand(options.level(&props), options.timeout);
-        let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
+        let seen = inner.unexpired(&props, inner.store.read(name, &Selection::values(), demand, receipt).await?);
         options.check_confirmed(&props, &seen.cells)?;
         self.notice_tombstones(name, &seen.cells);
         let view = self.view(name, &props, seen, sink, demand, receipt).await?;
@@ -169,7 +168,7 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         let demand = self.inner.demand(Level::majority(props.n_val), None);
         let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?;
-        self.view(name, &props, seen, sink, demand, receipt).await
+        self.view(name, &props, self.inner.unexpired(&props, seen), sink, demand, receipt).await
     }
 
     /// Stores a value. If the request asks for it, returns the object afterwards, and the sink gets the value of data
@@ -228,7 +227,7 @@ impl Engine {
             content.value.len().max(metadata.names_bytes) > LARGE_BYTES_MIN || metadata.elements > LARGE_ELEMENTS_MIN;
 
         let large = inner.large.permit(is_large, metadata.names_bytes, patience).await?;
-        let permit = inner.permit(name, size_bytes, patience).await?;
+        let permit = inner.permit(name, &props, size_bytes, demand).await?;
         let deleted = content.deleted;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
         let mut unmet = None;
@@ -238,7 +237,7 @@ impl Engine {
                 return Ok(None);
             }
             let dot = inner.clock.draw()?;
-            content.modified = wall_clock();
+            content.modified = inner.clock.wall();
             let put = Put { content, context, condition };
             let written = put.resolve(&seen, dot, &props, inner.options.object_limits)?;
             if metadata.elements > 0 && written.siblings > 1 {
@@ -303,7 +302,8 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
         let demand = self.inner.demand(Level::majority(props.n_val), None);
-        let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?.cells;
+        let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?;
+        let seen = self.inner.unexpired(props, seen).cells;
         match self.inner.context(name, context) {
             Ok(context) => Ok(condition.check(&context, &seen, props)?),
             Err(undecodable) => match condition.check(&CausalContext::new(), &seen, props) {
@@ -361,7 +361,7 @@ impl Engine {
         let demand = inner.demand(write.level(&props).at_least_majority(), write.timeout);
         let demand = Demand { is_conditional: guarantees.is_conditional(), ..demand };
 
-        let _permit = inner.permit(name, 0, demand.timeout).await?;
+        let _permit = inner.permit(name, &props, 0, demand).await?;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
         let mut unmet = None;
         let resolve = |seen: LiveCells| {
@@ -372,7 +372,7 @@ impl Engine {
             if context.is_none() {
                 read.check_confirmed(&props, &seen)?;
             }
-            let delete = Delete { context, deleted_at: wall_clock() };
+            let delete = Delete { context, deleted_at: inner.clock.wall() };
             let Some(tombstone) = delete.tombstone(&seen, &props) else { return Ok(None) };
             // Riak checks the write only when there is something to write.
             write.check(&props)?;

@@ -1,18 +1,20 @@
 //! Replaces whole objects. All checks come before the first write, which also removes what the object held.
 
+use std::cmp::Reverse;
 use std::mem;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::clock::wall_clock;
 use super::large::LARGE_BYTES_MIN;
 use super::{Engine, EngineError, WriteOptions, check_hooks};
-use crate::domain::cell::{Path, Payload};
+use crate::domain::cell::Payload;
 use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::Operation;
 use crate::domain::datatype::update::{self, Request};
 use crate::domain::delta::Delta;
-use crate::domain::floor::{Floor, FloorTarget};
+use crate::domain::dot::{ActorId, Dot, Time};
+use crate::domain::expiry;
 use crate::domain::hll::{Registers, Sketch};
 use crate::domain::key::ObjectName;
 use crate::domain::metadata::MetadataSize;
@@ -33,7 +35,8 @@ pub(crate) struct CheckedReplacement {
 }
 
 enum Write {
-    Update(Operation, Option<Registers>),
+    /// Its cells get the dot, if there is one, instead of the server's own.
+    Update(Operation, Option<Registers>, Option<Dot>),
     Put(Box<Content>),
 }
 
@@ -43,7 +46,7 @@ impl Engine {
     /// # Errors
     /// When it is refused. [`EngineError::MustAllowMult`] also means that the bucket would drop siblings.
     pub(crate) fn check_replacement(&self, replacement: Replacement) -> Result<CheckedReplacement, EngineError> {
-        let Replacement { name, mut siblings, operation, registers, is_continued } = replacement;
+        let Replacement { name, mut siblings, operation, updated, registers, is_continued } = replacement;
         let (props, options) = (self.plain_props(&name.bucket)?, &self.inner.options);
         self.inner.check_name(&name)?;
         check_hooks(&props)?;
@@ -73,10 +76,29 @@ impl Engine {
             }
             bucket.check_siblings()?;
             let pieces = replacement::pieces(operation, options.update_limits)?;
-            writes.extend(pieces.into_iter().map(|piece| Write::Update(piece, registers.clone())));
+            let mut dots = self.dots_until(updated, pieces.len())?.into_iter();
+            writes.extend(pieces.into_iter().map(|piece| Write::Update(piece, registers.clone(), dots.next())));
         }
         writes.extend(siblings.into_iter().map(|content| Write::Put(Box::new(content))));
+        // The latest write comes first. So the object is not taken for expired between two of them, unless it is.
+        writes.sort_by_key(|write| {
+            let time = match write {
+                Write::Update(..) => updated,
+                Write::Put(content) => Some(content.modified).filter(|time| !time.is_zero()),
+            };
+            Reverse(time.filter(|_| self.inner.age_max(&props).is_some()).unwrap_or(Duration::MAX))
+        });
         Ok(CheckedReplacement { name, props, writes, is_continued })
+    }
+
+    /// The dots with which the pieces of a data type keep the time of its last update. They are those of a new actor,
+    /// since the times of the server's own only rise. There are none if that time is unknown or still to come.
+    fn dots_until(&self, updated: Option<Duration>, pieces: usize) -> Result<Vec<Dot>, EngineError> {
+        let Some(updated) = updated.filter(|time| *time < self.inner.clock.wall()) else { return Ok(Vec::new()) };
+        let actor = ActorId(getrandom::u64().map_err(EngineError::Random)?);
+        let pieces = pieces as u64;
+        let before = u64::try_from(updated.as_micros()).unwrap_or(u64::MAX).saturating_sub(pieces);
+        Ok((1..=pieces).map(|piece| Dot { actor, time: Time(before + piece) }).collect())
     }
 
     /// Replaces an object. Each sibling, and each piece of a large data type, is a write of its own.
@@ -90,15 +112,16 @@ impl Engine {
         for (index, write) in writes.into_iter().enumerate() {
             let is_first = index == 0 && !is_continued;
             let (size_bytes, selections) = match &write {
-                Write::Update(operation, _) if !is_first => (operation.size_bytes(), operation.plan(false)),
-                Write::Update(operation, _) => (operation.size_bytes(), Selection::values()),
+                Write::Update(operation, ..) if !is_first => (operation.size_bytes(), operation.plan(false)),
+                Write::Update(operation, ..) => (operation.size_bytes(), Selection::values()),
                 Write::Put(content) => {
                     let names_bytes = MetadataSize::of(&name, content, &content.indexes).names_bytes;
                     (object_size::content_bytes(content).saturating_add(names_bytes), Selection::values())
                 }
             };
             let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
-            let permit = inner.permit(&name, size_bytes, demand.timeout).await?;
+            // The first write removes the old object, whether it has expired or not.
+            let permit = inner.bare_permit(&name, size_bytes, demand.timeout).await?;
             let resolve = |seen| self.resolve_write(write, is_first, &props, seen).map(Some);
             large.run(inner.update(&name, selections, demand, receipt, resolve)).await?;
             drop(permit);
@@ -115,28 +138,22 @@ impl Engine {
         seen: LiveCells,
     ) -> Result<Delta, EngineError> {
         let dot = self.inner.clock.draw()?;
-        let (operation, registers) = match write {
-            Write::Update(operation, registers) => (operation, registers),
+        let (operation, registers, dated) = match write {
+            Write::Update(operation, registers, dated) => (operation, registers, dated.unwrap_or(dot)),
             Write::Put(mut content) => {
                 if content.modified.is_zero() {
-                    content.modified = wall_clock();
+                    content.modified = self.inner.clock.wall();
                 }
                 let context = if is_first { object::context_of(&seen) } else { CausalContext::new() };
                 let put = Put { content: *content, context, condition: PutCondition::default() };
                 return Ok(put.resolve(&seen, dot, props, self.inner.options.object_limits)?.delta);
             }
         };
-        let assigned = dot.time.max(seen.after_assignments());
-        let request = Request { dot, assigned, context: None, hll_precision: props.hll_precision() };
-        if !is_first {
-            return Ok(update::resolve(operation, request, seen)?);
-        }
-        let mut delta = update::resolve(operation, request, LiveCells::default())?;
-        let floors = [
-            Floor { target: FloorTarget::Subtree(Path::root()), context: seen.data_type_clock() },
-            Floor { target: FloorTarget::Siblings, context: seen.siblings().map(|(dot, _)| dot).collect() },
-        ];
-        delta.floors = floors.into_iter().filter(|floor| !floor.context.is_empty()).collect();
+        let assigned = dated.time.max(seen.after_assignments());
+        let request = Request { dot: dated, assigned, context: None, hll_precision: props.hll_precision() };
+        let (floors, seen) =
+            if is_first { (expiry::floors_over(&seen), LiveCells::default()) } else { (Vec::new(), seen) };
+        let mut delta = Delta { dot, floors, ..update::resolve(operation, request, seen)? };
         for cell in &mut delta.puts {
             if let (Payload::Hll(empty), Some(registers)) = (&mut cell.payload, &registers) {
                 let mut sketch = Sketch::new(request.hll_precision);

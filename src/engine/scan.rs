@@ -29,11 +29,13 @@ enum Source {
     },
 }
 
-/// An object that is not deleted.
+/// An object that is neither deleted nor expired.
 pub(crate) struct Scanned {
     pub(crate) name: ObjectName,
     /// Its values, without a context.
     pub(crate) view: ObjectView,
+    /// Whether the objects of its bucket expire.
+    pub(crate) expires: bool,
     /// The cells of its data type.
     pub(crate) pages: Box<dyn CellPages>,
 }
@@ -66,8 +68,9 @@ impl Scan {
             tokio::task::coop::consume_budget().await;
             let props = self.engine.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
             let view = self.engine.view_of(&name, &props, &values, CausalContext::new());
-            if !view.is_deleted() {
-                return Ok(Some(Scanned { name, view, pages }));
+            if !view.is_deleted() && !self.engine.inner.has_expired(&props, &values) {
+                let expires = self.engine.inner.age_max(&props).is_some();
+                return Ok(Some(Scanned { name, view, expires, pages }));
             }
         }
         Ok(None)

@@ -57,7 +57,7 @@ pub(super) fn read(term: &Term) -> Result<Content, Mismatch> {
     Ok(Content { value: value.ok_or("has no `value`")?, ..content })
 }
 
-fn time(term: &Term) -> Result<Duration, Mismatch> {
+pub(super) fn time(term: &Term) -> Result<Duration, Mismatch> {
     let time = u64::try_from(shape::integer(term)?).ok().map(Duration::from_micros);
     // Riak's protocol has 32 bits for the seconds.
     let time = time.filter(|time| u32::try_from(time.as_secs()).is_ok());

@@ -11,7 +11,7 @@ use super::directory::{check_stopped, failed};
 use super::output::{Output, interrupted, is_stdout};
 use super::terminal::{self, objects_text};
 use crate::cli::{CliError, Outcome, parse_bucket};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::control::{self, ControlError};
 use crate::domain::key::BucketName;
 use crate::domain::printable;
@@ -46,10 +46,10 @@ impl<W: Write> LineSink for Sink<W> {
 }
 
 impl ExportArgs {
-    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
         let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
-        let output = Output::create(&self.to, &config.data_dir).map_err(unwritten)?;
+        let output = Output::create(&self.to, &settings.config.data_dir).map_err(unwritten)?;
         let is_file = output.is_partial_file();
         // Other output may reach the terminal, also through a pipe.
         let bar = if is_file { terminal::bytes_bar(None) } else { ProgressBar::hidden() };
@@ -58,7 +58,7 @@ impl ExportArgs {
         let ended = tokio::select! {
             biased;
             Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted, and left no file")),
-            ended = write_all(bucket, &mut sink, config) => ended,
+            ended = write_all(bucket, &mut sink, settings) => ended,
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
             // The reader has all that it wants.
@@ -74,11 +74,12 @@ impl ExportArgs {
     }
 }
 
-async fn write_all(bucket: Option<BucketName>, sink: &mut impl LineSink, config: &Config) -> Result<u64, CliError> {
+async fn write_all(bucket: Option<BucketName>, sink: &mut impl LineSink, settings: &Settings) -> Result<u64, CliError> {
+    let config = &settings.config;
     let ended = match control::request_export(&config.data_dir, bucket.clone(), sink).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            let exported = with_engine(config, async |engine| export(engine, bucket, sink).await);
+            let exported = with_engine(settings, async |engine| export(engine, bucket, sink).await);
             exported.await.map_err(failed)?.map_err(|error| error.to_string())
         }
         ended => ended?,

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use super::directory::{check_stopped, failed};
 use super::terminal::{self, objects_text};
 use crate::cli::{CliError, Outcome};
-use crate::config::Config;
+use crate::config::Settings;
 use crate::control::{self, ControlError};
 use crate::domain::printable;
 use crate::import::jsonl::{Importer, imported_before};
@@ -33,15 +33,16 @@ pub enum ImportCommand {
 }
 
 impl ImportCommand {
-    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let objects = match self {
-            Self::Jsonl { file } => jsonl(file, config).await?,
+            Self::Jsonl { file } => jsonl(file, settings).await?,
         };
         Ok(Outcome::done(format!("Imported {}\n", objects_text(objects))))
     }
 }
 
-async fn jsonl(path: &Path, config: &Config) -> Result<u64, CliError> {
+async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
+    let config = &settings.config;
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.to_string_lossy() };
     let unreadable = |error| failed(format!("cannot read {name}: {error}"));
@@ -55,7 +56,7 @@ async fn jsonl(path: &Path, config: &Config) -> Result<u64, CliError> {
     let ended = match control::request_import(&config.data_dir, &mut lines).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            let imported = with_engine(config, async |engine| {
+            let imported = with_engine(settings, async |engine| {
                 let mut importer = Importer::new(engine);
                 for line in &mut lines {
                     importer.push(line.as_bytes()).await?;

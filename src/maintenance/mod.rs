@@ -17,7 +17,7 @@ use indicatif::HumanBytes;
 use self::directory::{NOT_EMBEDDED, check_owner, check_stopped, embedded_options, failed, not_opened};
 use self::terminal::Terminal;
 use crate::cli::{CliError, Outcome};
-use crate::config::Config;
+use crate::config::{Config, Settings};
 use crate::control::{self, CompactReply, ControlError};
 use crate::security::locked_record;
 use crate::server::options::map_options;
@@ -73,14 +73,15 @@ impl MaintenanceCommand {
     ///
     /// # Errors
     /// When the command cannot be carried out.
-    pub async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+        let config = &settings.config;
         match self {
             Self::Check => check(&embedded_options(config)?, config),
             Self::Repair => repair(&embedded_options(config)?, config),
             Self::Compact => compact(config).await,
             Self::Backup(args) => args.run(config).await,
-            Self::Export(args) => args.run(config).await,
-            Self::Import(command) => command.run(config).await,
+            Self::Export(args) => args.run(settings).await,
+            Self::Import(command) => command.run(settings).await,
             Self::Restore(args) => args.run(config).await,
         }
     }

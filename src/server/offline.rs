@@ -3,22 +3,27 @@
 use std::sync::Arc;
 
 use super::error::ServerError;
-use super::options::engine_options;
+use super::options::{engine_options, expiry_options};
 use super::stores::OpenStore;
-use crate::config::Config;
-use crate::engine::{DeleteMode, Engine, EngineOptions};
+use crate::config::Settings;
+use crate::engine::{DeleteMode, Engine, EngineOptions, ExpiryOptions};
 use crate::store::embedded::Idleness;
 
 /// Opens the configured store, works on it, and closes it.
 ///
 /// # Errors
 /// When the store cannot be opened.
-pub(crate) async fn with_engine<T>(config: &Config, work: impl AsyncFnOnce(&Engine) -> T) -> Result<T, ServerError> {
+pub(crate) async fn with_engine<T>(
+    settings: &Settings,
+    work: impl AsyncFnOnce(&Engine) -> T,
+) -> Result<T, ServerError> {
+    let config = &settings.config;
     let store = OpenStore::open(config, Arc::new(Idleness::new(0))).await?;
     // The server decides about these, and may have another configuration.
     let options =
         EngineOptions { delete_mode: DeleteMode::Keep, create_default_types: false, ..engine_options(config) };
-    let done = match Engine::start(store.objects(), options).await {
+    let expiry = ExpiryOptions { sweeps: false, ..expiry_options(settings) };
+    let done = match Engine::start_with(store.objects(), options, expiry).await {
         Ok(engine) => Ok(work(&engine).await),
         Err(cause) => Err(ServerError::Engine { data_dir: config.data_dir.clone(), cause }),
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::machine::memory_bytes;
-use crate::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas};
+use crate::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings};
 use crate::domain::atomix::Partitions;
 use crate::domain::datatype::limits::UpdateLimits;
 use crate::domain::dot::ActorId;
@@ -15,7 +15,7 @@ use crate::domain::object::ObjectLimits;
 use crate::domain::props::{Hook, ModFun, Property, PropsChange};
 use crate::domain::quorum::Quorum;
 use crate::engine::atomix::MapOptions;
-use crate::engine::{self, EngineOptions};
+use crate::engine::{self, EngineOptions, ExpiryOptions};
 use crate::grpc::GrpcOptions;
 use crate::http::HttpOptions;
 use crate::mapreduce::{JavaScript, JavaScriptLimits, MapReduceOptions};
@@ -107,6 +107,14 @@ pub fn engine_options(config: &Config) -> EngineOptions {
         bucket_defaults: bucket_defaults(config),
         create_default_types: config.create_default_types,
         request_timeout_default: ms(config.request_timeout_ms_default),
+    }
+}
+
+/// The options for objects that expire.
+pub(super) fn expiry_options(settings: &Settings) -> ExpiryOptions {
+    ExpiryOptions {
+        after_default: Duration::from_millis(settings.extra.expire_after_ms_default),
+        ..ExpiryOptions::default()
     }
 }
 

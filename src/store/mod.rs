@@ -431,7 +431,7 @@ pub trait Snapshot: Send {
     }
 }
 
-/// The state of an object in its store. It is shown to people, and no operation depends on it.
+/// The state of an object in its store. Large plain values may be left out, as in [`Store::update`].
 pub struct ObjectState {
     /// The object's plain values and the presence of its data type, as [`Selection::values`] selects them.
     pub values: Seen,

@@ -74,6 +74,7 @@ metrics! {
     OBJECT_SIZE: Histogram, "ombak_object_size_bytes", ["operation"], "bytes of each plain object that was read or written, with all its siblings";
     LARGE_OBJECTS: Counter, "ombak_large_objects_total", [], "writes that left an object above `siblings_warn` or `object_size_bytes_warn`";
     TOMBSTONES_WAITING: Gauge, "ombak_tombstones_waiting", [], "deleted objects whose tombstones are still to be removed";
+    OBJECTS_EXPIRED: Counter, "ombak_objects_expired_total", [], "expired objects that this server has removed from the store";
 
     // Connections
     CONNECTIONS: Gauge, "ombak_connections", ["door"], "open connections";

@@ -6,6 +6,7 @@ mod rules;
 mod terms;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,10 @@ pub use self::rules::PropsChange;
 /// The precision of HyperLogLogs in types that name none.
 #[doc(hidden)]
 pub const HLL_PRECISION_DEFAULT: u32 = 14;
+
+/// The name of the property that lets objects expire. Programs build [`BucketProps`] with literals and match all variants of
+/// [`Property`], so it is kept among the others.
+pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
 
 /// Riak's own hooks that Ombak can skip, because they only feed Riak's search. Each is a module and a function.
 const HOOKS_WITHOUT_EFFECT: [(&[u8], &[u8]); 1] = [(b"riak_search_kv_hook", b"precommit")];
@@ -97,7 +102,7 @@ pub struct BucketProps {
     pub sync_on_write: SyncOnWrite,
     /// Whether Riak would count the bucket's requests. It has no effect.
     pub stat_tracked: Option<bool>,
-    /// Properties that Ombak does not know, as JSON. They have no effect.
+    /// Further properties, as JSON. Only `expire_after_ms` has an effect.
     pub others: BTreeMap<String, String>,
 }
 
@@ -177,6 +182,11 @@ impl BucketProps {
         let precision = self.hll_precision.unwrap_or(HLL_PRECISION_DEFAULT);
         // Buckets of other data types may store any number.
         u8::try_from(precision).unwrap_or(u8::MAX).clamp(*hll::PRECISIONS.start(), *hll::PRECISIONS.end())
+    }
+
+    /// The age after which objects expire, if it is set. Zero means never.
+    pub(crate) fn expire_after(&self) -> Option<Duration> {
+        self.others.get(EXPIRE_AFTER_MS)?.parse().ok().map(Duration::from_millis)
     }
 
     /// The first precommit hook that would have to run for a write. Buckets that are written once run none.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::EXPIRE_AFTER_MS;
 use super::error::PropertyError;
 use crate::domain::quorum::Quorum;
 
@@ -41,7 +42,7 @@ pub enum Property {
     NodeConfirms(Quorum),
     SyncOnWrite(SyncOnWrite),
     StatTracked(bool),
-    /// A property that Ombak does not know: its name, and its value as JSON.
+    /// `expire_after_ms`, or a property that Ombak does not know: its name, and its value as JSON.
     Other(String, String),
     /// A property with a value that no bucket can have.
     Unfit(PropertyError),
@@ -66,6 +67,11 @@ impl Property {
             _ => 0,
         };
         OVERHEAD_BYTES + value_bytes
+    }
+
+    /// Whether Ombak does not know it, so that it has no effect.
+    pub(crate) fn is_unknown(&self) -> bool {
+        matches!(self, Self::Other(name, _) if name != EXPIRE_AFTER_MS)
     }
 
     /// Its name.

@@ -1,7 +1,7 @@
 //! Which changes of properties are refused, and for which reason.
 
 use super::error::{PropertyError, PropsError, Reason};
-use super::{BucketProps, HLL_PRECISION_DEFAULT, Property};
+use super::{BucketProps, EXPIRE_AFTER_MS, HLL_PRECISION_DEFAULT, Property};
 use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
@@ -176,6 +176,9 @@ fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
         }
         Property::NVal(0) | Property::OldVclock(0) | Property::BigVclock(0) | Property::SmallVclock(0) => {
             Reason::Atom("not_integer")
+        }
+        Property::Other(name, value) if name == EXPIRE_AFTER_MS && value.parse::<u64>().is_err() => {
+            Reason::Text(format!("{name} must be a whole number of milliseconds, or 0 for never"))
         }
         Property::R(quorum) | Property::W(quorum) | Property::Rw(quorum)
             if *quorum == Quorum::DEFAULT || quorum.0 == 0 =>

@@ -77,6 +77,8 @@ struct Shared {
     known: RwLock<Known>,
     // A change holds this lock from its first look at `known` until `known` has the change.
     changing: Arc<Mutex<()>>,
+    /// Tells that `known` has changed.
+    changed: watch::Sender<()>,
 }
 
 /// How often a change is tried, if other servers change something each time.
@@ -105,6 +107,7 @@ impl Shared {
         let _turn = self.turn().await;
         let known = Known::load(&*self.store).await?;
         *self.known_mut() = known;
+        self.changed.send_replace(());
         Ok(())
     }
 
@@ -120,6 +123,7 @@ impl Shared {
         let mut known = self.known_mut();
         known.take_in(change);
         known.version = version;
+        self.changed.send_replace(());
         Ok(())
     }
 }
@@ -158,7 +162,7 @@ impl Buckets {
         // This comes before the records are read, so that no change in between is missed.
         let changes = store.record_changes();
         let known = RwLock::new(Known::load(&*store).await?);
-        let shared = Arc::new(Shared { store, known, changing: Arc::default() });
+        let shared = Arc::new(Shared { store, known, changing: Arc::default(), changed: watch::Sender::new(()) });
         if let Some(changes) = changes {
             task::spawn("what follows the records", follow(changes, Arc::downgrade(&shared)));
         }
@@ -218,6 +222,20 @@ impl Buckets {
             return Some(self.default_props.clone());
         }
         known.types.get(bucket_type).filter(|record| record.active).map(|record| record.props.clone())
+    }
+
+    /// The properties of all active types, and of all buckets that have their own, each with the name of the type.
+    pub(super) fn all_props(&self) -> Vec<(Bytes, Arc<BucketProps>)> {
+        let known = self.shared.known();
+        let types = known.types.iter().filter(|(_, record)| record.active).map(|(name, record)| (name, &record.props));
+        let buckets = known.buckets.iter().map(|(name, props)| (&name.bucket_type, props));
+        let default = (Bytes::from_static(DEFAULT_TYPE), self.default_props.clone());
+        types.chain(buckets).map(|(name, props)| (name.clone(), props.clone())).chain([default]).collect()
+    }
+
+    /// Receives a note after each change of a type or a bucket.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.shared.changed.subscribe()
     }
 
     /// All types by name, and whether they are active. The default type is not among them.

@@ -19,7 +19,7 @@ const TERMS_MAX: usize = 10 * super::write::LINE_ELEMENTS_MAX;
 /// The greatest `map_depth_max`, which the exporting server may have had.
 const MAP_DEPTH_MAX: usize = 48;
 
-const NAMES: &str = "bucket_type, bucket, key, siblings, type, value, registers and continued";
+const NAMES: &str = "bucket_type, bucket, key, siblings, type, value, registers, last_modified_us and continued";
 
 /// Reads a line.
 ///
@@ -37,6 +37,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
     let term = json::parse_counting_all(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
     let (mut bucket_type, mut bucket, mut key, mut siblings) = (None, None, None, Vec::new());
     let (mut data_type, mut value, mut registers, mut is_continued) = (None, None, None, false);
+    let mut updated = None;
     shape::members(&term, |member, term| {
         match member {
             // Tools that treat the lines as a table give each of them all members.
@@ -52,6 +53,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
             }
             b"value" => value = Some(term),
             b"registers" => registers = Some(hll_registers(term)?),
+            b"last_modified_us" => updated = Some(content::time(term)?),
             b"continued" => is_continued = shape::boolean(term)?,
             // `ombak get` and `ombak fetch` print these.
             b"vclock" | b"context" => {}
@@ -75,12 +77,15 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
     if registers.is_some() != (data_type == Some(DataType::Hll)) {
         return Err("must have `registers` exactly if its type is hll".into());
     }
+    if updated.is_some() && data_type.is_none() {
+        return Err("has `last_modified_us`, but no `type`; the time of a plain value goes into its sibling".into());
+    }
     if is_continued
         && !(siblings.is_empty() && matches!(data_type, Some(DataType::Set | DataType::GSet | DataType::Map)))
     {
         return Err("is `continued`, so it must have a set or a map, and no siblings".into());
     }
-    Ok(Replacement { name, siblings, operation, registers, is_continued })
+    Ok(Replacement { name, siblings, operation, updated, registers, is_continued })
 }
 
 /// The operation that makes this value of an empty one.

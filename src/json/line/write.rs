@@ -8,6 +8,7 @@ use crate::domain::cell::FieldName;
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
+use crate::domain::dot::Time;
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::ObjectName;
 use crate::json::value::{JsonValue, base64, bytes};
@@ -41,6 +42,8 @@ pub(crate) struct ValueLines<'a> {
     name: &'a ObjectName,
     data_type: DataType,
     head: String,
+    /// The time of the last update, if each line is to have it.
+    pub(crate) updated: Option<Time>,
     value: JsonValue,
     /// The fields around the current position.
     open: Vec<FieldName>,
@@ -53,7 +56,17 @@ pub(crate) struct ValueLines<'a> {
 impl<'a> ValueLines<'a> {
     pub(crate) fn new(name: &'a ObjectName, siblings: &[&Content], data_type: DataType) -> Self {
         let (head, value, open, complete) = (head(name, siblings), empty(data_type), Vec::new(), Vec::new());
-        Self { name, data_type, head, value, open, elements: 0, elements_max: LINE_ELEMENTS_MAX, complete }
+        Self {
+            name,
+            data_type,
+            head,
+            updated: None,
+            value,
+            open,
+            elements: 0,
+            elements_max: LINE_ELEMENTS_MAX,
+            complete,
+        }
     }
 
     /// The remaining lines. A HyperLogLog comes with its registers, since they do not follow from its estimate.
@@ -67,7 +80,8 @@ impl<'a> ValueLines<'a> {
     }
 
     fn end_line(&mut self, tail: &str) {
-        let head = format!(r#"{},"type":"{}","value":"#, self.head, self.data_type.name());
+        let updated = self.updated.map_or_else(String::new, |time| format!(r#","last_modified_us":{}"#, time.0));
+        let head = format!(r#"{}{updated},"type":"{}","value":"#, self.head, self.data_type.name());
         let value = mem::replace(&mut self.value, empty(self.data_type)).finish();
         for part in [head.as_bytes(), &value, tail.as_bytes(), b"}\n"] {
             self.complete.extend_from_slice(part);

@@ -5,6 +5,7 @@ mod crash_points;
 mod data_types;
 mod dropped;
 mod durability;
+mod expiry;
 mod faults;
 mod fixtures;
 mod histories;

@@ -1,6 +1,7 @@
 //! `ombak export` and `ombak import jsonl`. `tests/cassandra` runs the tests of `any_store` too.
 
 mod any_store;
+mod expiry;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -33,6 +34,7 @@ fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() 
         (sibling(r#""charset":{"base64":"?"}"#), "`siblings.0.charset` `?` is not base64"),
         (sibling(r#""indexes":[["n_int","x"]]"#), "in _int if"),
         (sibling(r#""last_modified_us":9000000000000000000"#), "before the year 2106"),
+        (line("default", r#""siblings":[{"value":"a"}],"last_modified_us":1"#), "goes into its sibling"),
         (line("sets", r#""type":"counter","value":1"#), "is for a set"),
         (line("sets", r#""type":"set","value":[],"continued":true"#), "does not follow"),
         (line("sets", &long), "a member may have"),

@@ -1,0 +1,174 @@
+//! Searches the buckets whose objects expire, and removes the expired ones. No client waits for this: it only gives
+//! back their space. While no bucket has an expiry, the task does not run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::expiry::AGES_TOGETHER;
+use super::{DeleteMode, EngineError, Inner};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::receipt::{Receipt, StoreError};
+use crate::telemetry::task;
+
+/// An object stays this long after it has expired. Another server may have begun to renew it in its last moment, and
+/// this is more than the longest write deadline and clock skew together.
+const MARGIN: Duration = Duration::from_secs(120);
+
+// The pause between two searches of a bucket is a quarter of its greatest age, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_secs(60);
+const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
+
+/// The factor between the rests and the work that is spent on objects that stay.
+const REST_TIMES: u32 = 4;
+/// The number of names in a page of a listing.
+const PAGE_NAMES: usize = 512;
+
+/// Starts the task. It ends when the result is dropped.
+pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(task::spawn(
+        "the removal of expired objects",
+        run(Arc::downgrade(inner), inner.buckets.changes()),
+    ))
+}
+
+async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
+    // Buckets with the same greatest age are searched together. So a short one does not make all others be read often.
+    let mut due_at = BTreeMap::<Duration, Instant>::new();
+    while let Some(inner) = inner.upgrade() {
+        let ages: BTreeSet<_> =
+            inner.buckets.all_props().iter().filter_map(|(_, props)| inner.age_max(props)).collect();
+        let now = Instant::now();
+        due_at = ages.into_iter().map(|age| (age, due_at.get(&age).copied().unwrap_or(now + PAUSE_MIN))).collect();
+        let due: BTreeSet<_> = due_at.iter().filter(|(_, at)| **at <= now).map(|(age, _)| *age).collect();
+        if !due.is_empty() && inner.store.failure().is_none() {
+            let mut search = Search { inner: &inner, due: &due, failure: None };
+            search.all().await;
+            if let Some(error) = search.failure.filter(|error| !is_final(error)) {
+                tracing::warn!(%error, "some expired objects could not be removed");
+            }
+        }
+        drop(inner);
+        due_at.extend(due.into_iter().map(|age| (age, Instant::now() + (age / 4).clamp(PAUSE_MIN, PAUSE_MAX))));
+        // If the engine is gone, this ends at once.
+        match due_at.values().min() {
+            Some(&next) => drop(timeout_at(next, changes.changed()).await),
+            None => drop(changes.changed().await),
+        }
+    }
+}
+
+/// Whether the store takes no more writes.
+fn is_final(error: &EngineError) -> bool {
+    matches!(error, EngineError::Store(StoreError::Closed | StoreError::ReadOnly { .. }))
+}
+
+/// One search. It goes on behind an object or a bucket that fails, since that may be damaged for good.
+struct Search<'a> {
+    inner: &'a Inner,
+    /// The greatest ages of the buckets that are searched.
+    due: &'a BTreeSet<Duration>,
+    failure: Option<EngineError>,
+}
+
+impl Search<'_> {
+    async fn all(&mut self) {
+        let is_due = |age: Option<Duration>| age.is_some_and(|age| self.due.contains(&age));
+        let all = self.inner.buckets.all_props().into_iter();
+        let types: BTreeSet<_> =
+            all.filter(|(_, props)| is_due(self.inner.age_max(props))).map(|(name, _)| name).collect();
+        for bucket_type in types {
+            let searched = self.bucket_type(&bucket_type).await;
+            self.note(searched);
+        }
+        if self.inner.options.delete_mode == DeleteMode::Keep {
+            let searched = self.tombstones().await;
+            self.note(searched);
+        }
+    }
+
+    async fn bucket_type(&mut self, bucket_type: &Bytes) -> Result<(), EngineError> {
+        let mut after = None;
+        loop {
+            let mut receipt = Receipt::default();
+            let buckets = self.inner.store.buckets(bucket_type, after.as_ref(), PAGE_NAMES, &mut receipt).await?;
+            let Some(last) = buckets.last().cloned() else { return Ok(()) };
+            for bucket in buckets {
+                let searched = self.bucket(BucketName { bucket_type: bucket_type.clone(), bucket }).await;
+                self.note(searched);
+            }
+            after = Some(last);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn bucket(&mut self, bucket: BucketName) -> Result<(), EngineError> {
+        let mut after = None;
+        while self.is_due(&bucket) {
+            let began = Instant::now();
+            let keys = self.inner.store.keys(&bucket, after.as_ref(), PAGE_NAMES, &mut Receipt::default()).await?;
+            let Some(last) = keys.last().cloned() else { break };
+            self.page(keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect(), began).await;
+            after = Some(last);
+        }
+        Ok(())
+    }
+
+    /// No listing has deleted objects, and nothing else removes their tombstones.
+    async fn tombstones(&mut self) -> Result<(), EngineError> {
+        let mut after = None;
+        loop {
+            let began = Instant::now();
+            let (found, next) = self.inner.store.tombstones(after).await?;
+            let names = found.into_iter().map(|(name, _)| name).filter(|name| self.is_due(&name.bucket));
+            self.page(names.collect(), began).await;
+            if next.is_none() {
+                return Ok(());
+            }
+            after = next;
+        }
+    }
+
+    /// Removes the expired ones of these objects, and rests. Removals cause no rest, so that they keep up with writers.
+    async fn page(&mut self, names: Vec<ObjectName>, began: Instant) {
+        let mut removed = 0;
+        for together in names.chunks(AGES_TOGETHER) {
+            for outcome in join_all(together.iter().map(|name| sweep(self.inner, name))).await {
+                removed += usize::from(matches!(outcome, Ok(true)));
+                self.note(outcome.map(drop));
+            }
+            tokio::task::yield_now().await;
+        }
+        let share_left = 1.0 - removed as f64 / names.len().max(1) as f64;
+        sleep(began.elapsed().mul_f64(share_left) * REST_TIMES).await;
+    }
+
+    fn is_due(&self, bucket: &BucketName) -> bool {
+        !self.failure.as_ref().is_some_and(is_final)
+            && self.inner.age_max_in(bucket).is_some_and(|age| self.due.contains(&age))
+    }
+
+    fn note(&mut self, outcome: Result<(), EngineError>) {
+        self.failure = outcome.err().or(self.failure.take());
+    }
+}
+
+/// Removes an object if it has been expired for longer than the margin. Returns whether it had been.
+async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
+    let age_max = || inner.age_max_in(&name.bucket).map(|age| age.saturating_add(MARGIN));
+    let Some(before) = age_max() else { return Ok(false) };
+    if inner.is_younger(name, before, &mut Receipt::default()).await? {
+        return Ok(false);
+    }
+    let demand = inner.majority_in(&name.bucket);
+    let _permit = inner.bare_permit(name, 0, demand.timeout).await?;
+    // The property may have changed meanwhile.
+    let Some(age_max) = age_max() else { return Ok(false) };
+    inner.remove_expired(name, age_max, demand).await.map(|()| true)
+}
