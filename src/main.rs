@@ -58,6 +58,12 @@ fn run() -> anyhow::Result<ExitCode> {
         return finish(&small_runtime()?.block_on(command.run(&Settings::load(&sources(current_dir, env))?))?);
     }
     let cli = Cli::from_arg_matches(arguments)?;
+    // The configuration that is there may be the one to replace.
+    if let Command::Ask(command) = &cli.command
+        && let AskCommand::Config(ConfigCommand::Convert(args)) = &**command
+    {
+        return finish(&args.run()?);
+    }
     let effective = Settings::load(&cli.sources(current_dir, env))?;
     match &cli.command {
         Command::Serve(_) => serve(&effective),
@@ -128,7 +134,7 @@ fn ask(command: &AskCommand, effective: &Settings) -> anyhow::Result<ExitCode> {
         if matches!(command, ConfigCommand::Check) {
             small_runtime()?.block_on(ombak::server::check_config(effective))?.iter().for_each(ombak::cli::warn);
         }
-        return finish(&command.outcome(effective));
+        return finish(&command.outcome(effective)?);
     }
     finish(&small_runtime()?.block_on(ombak::cli::run(command, effective))?)
 }

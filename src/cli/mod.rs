@@ -9,6 +9,7 @@ mod bucket_type;
 mod call;
 mod cassandra;
 mod completions;
+mod config_convert;
 mod config_show;
 mod del;
 mod entry;
@@ -177,7 +178,7 @@ pub async fn run(command: &AskCommand, effective: &Effective) -> Result<Outcome,
     match command {
         AskCommand::Bench(args) => bench::run(args, config).await,
         AskCommand::BucketType(command) => bucket_type::run(command, &config.data_dir).await,
-        AskCommand::Config(command) => Ok(config_show::run(command, effective)),
+        AskCommand::Config(command) => config_show::run(command, effective),
         AskCommand::Security(command) => security::run(command, &config.data_dir).await,
         AskCommand::Status(args) => status::run(args, &config.data_dir).await,
         AskCommand::Get(args) => get::run(args, config).await,

@@ -1,45 +1,11 @@
 //! Says what was probably meant by an unknown key, or by a file that is no TOML.
 
 use super::keys::{SECTION, all_key_docs};
-
-/// The keys of riak.conf that have a counterpart, as in `riak-conf.md`. `NAME` stands for any last part.
-pub(super) const RIAK_KEYS: &[(&str, &str)] = &[
-    ("nodename", "node_name"),
-    ("platform_data_dir", "data_dir"),
-    ("ring_size", "ring_size"),
-    ("storage_backend", "store"),
-    ("listener.protobuf.NAME", "pbc_listen"),
-    ("listener.http.NAME", "http_listen"),
-    ("listener.https.NAME", "https_listen"),
-    ("ssl.certfile", "tls_certificate_file"),
-    ("ssl.keyfile", "tls_key_file"),
-    ("ssl.cacertfile", "tls_ca_file"),
-    ("check_crl", "tls_crl_files"),
-    ("log.console.level", "log"),
-    ("logger.level", "log"),
-    ("object.size.maximum", "object_size_bytes_max"),
-    ("object.size.warning_threshold", "object_size_bytes_warn"),
-    ("object.siblings.maximum", "siblings_max"),
-    ("object.siblings.warning_threshold", "siblings_warn"),
-    ("buckets.default.NAME", "bucket_defaults_NAME"),
-    ("max_concurrent_requests", "requests_in_flight_max"),
-    ("leveldb.maximum_memory", "store_memory_bytes_max"),
-    ("leveldb.sync_on_write", "durability"),
-    ("bitcask.sync.strategy", "durability"),
-    ("erlang.schedulers.total", "worker_threads"),
-    ("secure_referer_check", "http_allowed_origins"),
-    ("cluster.job.riak_kv.list_buckets", "list_buckets_enabled"),
-    ("cluster.job.riak_kv.stream_list_buckets", "stream_list_buckets_enabled"),
-    ("cluster.job.riak_kv.stream_list_keys", "stream_list_keys_enabled"),
-    ("cluster.job.riak_kv.secondary_index", "secondary_index_enabled"),
-    ("cluster.job.riak_kv.stream_secondary_index", "stream_secondary_index_enabled"),
-    ("cluster.job.riak_kv.map_reduce", "mapreduce_enabled"),
-    ("cluster.job.riak_kv.map_reduce_js", "mapreduce_javascript"),
-];
+use super::riak::keys::counterpart;
 
 /// What to write in place of an unknown key. The parts of a key inside a table are joined with dots.
 pub(super) fn for_unknown_key(key: &str) -> String {
-    if let Some(ours) = counterpart(key) {
+    if let Some((ours, _)) = counterpart(key) {
         return format!("that is a key of riak.conf, and Ombak's is `{ours}`");
     }
     let in_section = key.strip_prefix(SECTION).and_then(|rest| rest.strip_prefix('_')).map(|rest| (SECTION, rest));
@@ -59,10 +25,11 @@ pub(super) fn for_unknown_key(key: &str) -> String {
 pub(super) fn for_syntax(text: &str, line: usize, message: &str) -> String {
     let keys = text.lines().filter_map(assignment).map(|(key, _)| key).filter(|key| !is_known(key));
     let of_riak: Vec<_> =
-        keys.filter_map(|key| Some(format!("`{}` for `{}`", counterpart(key)?, key.escape_debug()))).collect();
+        keys.filter_map(|key| Some(format!("`{}` for `{}`", counterpart(key)?.0, key.escape_debug()))).collect();
     if !of_riak.is_empty() {
         return format!(
-            "this looks like a riak.conf, but Ombak reads TOML, with values in quotes and its own keys: {}",
+            "this looks like a riak.conf, but Ombak reads TOML, with values in quotes and its own keys: {}. \
+             `ombak config convert` converts the file",
             of_riak.join(", ")
         );
     }
@@ -88,13 +55,4 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
 
 fn is_known(key: &str) -> bool {
     all_key_docs().any(|(known, _)| known == key)
-}
-
-/// Ombak's key for one of riak.conf.
-pub(super) fn counterpart(key: &str) -> Option<String> {
-    let ours = RIAK_KEYS.iter().find_map(|(riak, ours)| match riak.strip_suffix("NAME") {
-        Some(start) => key.strip_prefix(start).map(|name| ours.replace("NAME", name)),
-        None => (*riak == key).then(|| (*ours).to_owned()),
-    });
-    ours.filter(|ours| is_known(ours))
 }

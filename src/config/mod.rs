@@ -13,6 +13,7 @@ mod keys;
 mod layers;
 mod normalize;
 mod proxies;
+mod riak;
 mod units;
 mod values;
 
@@ -31,6 +32,7 @@ pub(crate) use self::bucket_types::{Declaration, declarations};
 pub use self::error::{ConfigError, Origin};
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
+pub(crate) use self::riak::convert_riak_conf;
 pub(crate) use self::units::{parse_duration, parse_duration_in, parse_size};
 pub use self::values::{
     ConditionScope, DeleteMode, Durability, LogFormat, MapOpLayout, OFF, PasswordHash, Replicas, StoreKind,
@@ -73,8 +75,12 @@ impl Settings {
     /// # Errors
     /// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
     pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
+        Self::of_layers([file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?], sources)
+    }
+
+    /// Merges these layers over the defaults. `sources` only tells where paths begin.
+    fn of_layers(layers: impl IntoIterator<Item = Layer>, sources: &Sources) -> Result<Self, ConfigError> {
         let defaults = Layer::defaults();
-        let layers = [file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?];
         let mut origins: Vec<_> = KEY_DOCS.iter().map(|(key, _)| (*key, Origin::Default)).collect();
         let mut values = Dict::new();
         for layer in layers {

@@ -218,9 +218,9 @@ fn unknown_keys_name_their_layer() {
 fn the_keys_of_riak_conf_are_documented_and_lead_to_known_keys() {
     let rows = include_str!("../../docs/riak-conf.md").lines().filter(|line| line.starts_with("| `"));
     let documented: Vec<_> = rows.filter_map(|row| row.split('`').nth(1).zip(row.split('`').nth(3))).collect();
-    assert_eq!(documented, hints::RIAK_KEYS);
+    assert_eq!(documented, riak::keys::RIAK_KEYS.iter().map(|(riak, ours, _)| (*riak, *ours)).collect::<Vec<_>>());
     for (riak, ours) in documented {
-        assert_eq!(hints::counterpart(&riak.replace("NAME", "r")), Some(ours.replace("NAME", "r")));
+        assert_eq!(riak::keys::counterpart(&riak.replace("NAME", "r")).unwrap().0, ours.replace("NAME", "r"));
     }
 }
 

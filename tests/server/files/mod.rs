@@ -2,6 +2,7 @@
 
 mod certificates;
 mod configuration;
+mod riak_conf;
 mod secrets;
 
 use std::fs;

@@ -1,0 +1,60 @@
+//! Starts an engine and its tasks.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use super::clock::HybridClock;
+use super::large::LargeRequests;
+use super::object_locks::ObjectLocks;
+use super::reaper::Reaper;
+use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, sweeper};
+use crate::store::Store;
+
+impl Engine {
+    /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones and expired objects are
+    /// removed in the background.
+    ///
+    /// # Errors
+    /// When the store's records cannot be read, or the first bucket types cannot be written.
+    pub async fn start(store: Arc<dyn Store>, options: EngineOptions) -> Result<Self, EngineError> {
+        Self::start_with(store, options, ExpiryOptions::default()).await
+    }
+
+    /// Does the same as [`start`](Self::start), with options for objects that expire.
+    ///
+    /// # Errors
+    /// Those of `start`.
+    pub async fn start_with(
+        store: Arc<dyn Store>,
+        options: EngineOptions,
+        expiry: ExpiryOptions,
+    ) -> Result<Self, EngineError> {
+        let clock = HybridClock::with_wall(store.clone(), expiry.wall_clock)?;
+        let default_props = options.default_props()?;
+        let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
+        let buckets = buckets.await?;
+        if options.create_default_types {
+            buckets.create_default_types(&[]).await?;
+        }
+        let inner = Arc::new(Inner {
+            store,
+            clock,
+            locks: ObjectLocks::new(),
+            large: LargeRequests::new(),
+            buckets,
+            options,
+            expire_after_default: expiry.after_default,
+            objects_expired: AtomicU64::new(0),
+        });
+        let reaper = match inner.options.delete_mode {
+            DeleteMode::Keep => None,
+            DeleteMode::After(delay) => {
+                let reaping = inner.clone();
+                let remove = move |name, context| reaping.clone().reap(name, context);
+                Some(Reaper::start(inner.store.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
+            }
+        };
+        let _sweeper = expiry.sweeps.then(|| Arc::new(sweeper::start(&inner)));
+        Ok(Self { inner, reaper, _sweeper })
+    }
+}
