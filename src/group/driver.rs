@@ -1,6 +1,8 @@
 //! The tasks that give the state machine its inputs, and carry out what it wants.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::error::Error;
 use std::pin::Pin;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -12,10 +14,11 @@ use super::etcd::EtcdError;
 use super::lead::Route;
 use super::link::LinkError;
 use super::member::Group;
-use super::membership::Unfit;
+use super::membership::{Membership, Unfit};
 use super::peers::Link;
 use super::roster::Roster;
 use super::view::{Snapshot, Transaction};
+use crate::engine::atomix::MapError;
 use crate::telemetry::{clock, task};
 
 /// The pause between two reads of etcd.
@@ -38,6 +41,29 @@ pub(crate) struct Running {
     watching: AbortOnDropHandle<Unfit>,
     renewing: AbortOnDropHandle<()>,
     _others: [AbortOnDropHandle<Infallible>; 2],
+}
+
+/// What the task that reads etcd has stored last.
+struct Stored {
+    membership: Membership,
+    at: Instant,
+    version_floor: u64,
+    /// The last cause that was logged for each thing that could not be stored.
+    failures: BTreeMap<&'static str, String>,
+}
+
+impl Stored {
+    fn new(membership: Membership) -> Self {
+        Self { membership, at: Instant::now(), version_floor: 0, failures: BTreeMap::new() }
+    }
+
+    /// Logs a failure, unless it repeats itself. A store that has failed does so at each poll.
+    fn note_failure(&mut self, what: &'static str, error: &dyn Error) {
+        let error = error.to_string();
+        if self.failures.insert(what, error.clone()).as_ref() != Some(&error) {
+            tracing::error!(error, "this member cannot store {what}");
+        }
+    }
 }
 
 fn start<T: Send + 'static>(
@@ -74,8 +100,7 @@ impl Group {
 
     /// Reads etcd again and again, and tries the transactions of the state machine.
     async fn watch(self) -> Unfit {
-        let mut stored = (self.machine().membership.clone(), Instant::now());
-        let mut version_floor = 0;
+        let mut stored = Stored::new(self.machine().membership.clone());
         loop {
             let snapshot = self.0.etcd.read().await;
             self.note(snapshot.as_ref().err());
@@ -83,40 +108,14 @@ impl Group {
                 sleep(RETRY_INTERVAL).await;
                 continue;
             };
-            let (is_urgent, membership) = {
-                let machine = &mut *self.machine();
-                match machine.membership.see(&snapshot, &machine.rules.name, &self.0.maps.positions()) {
-                    Ok(is_urgent) => (is_urgent, machine.membership.clone()),
-                    Err(unfit) => return unfit,
-                }
-            };
-            if is_urgent || (membership != stored.0 && stored.1.elapsed() > MARKS_INTERVAL) {
-                // A store that fails here takes no further write, and the member leaves.
-                let is_saved = self.save().await.is_ok();
-                self.step(|machine, _| {
-                    if !is_saved {
-                        machine.leave()
-                    }
-                });
-                stored = (membership, Instant::now());
-            }
-            let floor = snapshot.view.as_ref().map_or(0, |view| view.version_floor);
-            if floor > version_floor && self.0.replica.raise_all(floor).await.is_ok() {
-                version_floor = floor;
-            }
-            self.log_changes(&snapshot);
-            let transaction = self.step(|machine, now| {
-                machine.observe(snapshot, now);
-                let roster = Roster::of(machine);
-                self.0.roster.send_if_modified(|old| std::mem::replace(old, roster.clone()) != roster);
-                machine.propose(now)
-            });
-            match transaction {
-                Some(transaction) => {
+            match self.take_in(snapshot, &mut stored).await {
+                Err(unfit) => return unfit,
+                Ok(Some(transaction)) => {
                     if matches!(transaction, Transaction::Change { .. }) {
                         // Backups seem lost if it is our disk that has stalled or failed.
                         let _waiting = self.0.disk_wait.lock().await;
-                        if self.0.replica.synced().await.is_err() {
+                        if let Err(error) = self.0.replica.synced().await {
+                            stored.note_failure("the last writes", &error);
                             sleep(RETRY_INTERVAL).await;
                             continue;
                         }
@@ -126,9 +125,50 @@ impl Group {
                         sleep(RETRY_INTERVAL).await;
                     }
                 }
-                None => drop(timeout(POLL_INTERVAL, self.0.wake.notified()).await),
+                Ok(None) => drop(timeout(POLL_INTERVAL, self.0.wake.notified()).await),
             }
         }
+    }
+
+    /// Stores what a snapshot demands, and gives it to the state machine. Returns the transaction to try next.
+    async fn take_in(&self, snapshot: Snapshot, stored: &mut Stored) -> Result<Option<Transaction>, Unfit> {
+        let unsaved = {
+            let machine = &mut *self.machine();
+            let is_urgent = machine.membership.see(&snapshot, &machine.rules.name, &self.0.maps.positions())?;
+            let is_due = stored.at.elapsed() > MARKS_INTERVAL && machine.membership != stored.membership;
+            (is_urgent || is_due).then(|| machine.membership.clone())
+        };
+        if let Some(membership) = unsaved {
+            if let Err(error) = self.save().await {
+                // A store that fails here takes no further write, and the member leaves.
+                stored.note_failure("the membership", &error);
+                self.step(|machine, _| machine.leave());
+            }
+            (stored.membership, stored.at) = (membership, Instant::now());
+        }
+        let floor = snapshot.view.as_ref().map_or(0, |view| view.version_floor);
+        if floor > stored.version_floor {
+            match self.0.replica.raise_all(floor).await {
+                Ok(()) => stored.version_floor = floor,
+                Err(error) => {
+                    stored.note_failure("the floor of versions", &error);
+                    // A busy store may take it with the next snapshot.
+                    if !matches!(error, MapError::Busy) {
+                        self.step(|machine, _| machine.leave());
+                    }
+                }
+            }
+        }
+        self.log_changes(&snapshot);
+        Ok(self.step(|machine, now| {
+            let (is_new, was_ahead) = (snapshot != machine.seen, machine.is_ahead);
+            machine.observe(snapshot, now);
+            if is_new || machine.is_ahead != was_ahead {
+                let roster = Roster::of(machine);
+                self.0.roster.send_if_modified(|old| std::mem::replace(old, roster) != *old);
+            }
+            if floor > stored.version_floor { None } else { machine.propose(now) }
+        }))
     }
 
     fn log_changes(&self, snapshot: &Snapshot) {
@@ -224,5 +264,72 @@ impl Group {
             }
             sleep(RETRY_INTERVAL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZeroU32;
+
+    use super::*;
+    use crate::domain::atomix::Partitions;
+    use crate::domain::dot::ActorId;
+    use crate::engine::atomix::{MapOptions, Maps};
+    use crate::group::view::{Member, Presence, View};
+    use crate::group::{EtcdOptions, GroupOptions, Rules};
+    use crate::store::StoreBase;
+    use crate::store::memory::MemoryStore;
+
+    /// A member with a lease, which has not registered yet, and has no etcd.
+    async fn member(store: Arc<MemoryStore>) -> (Group, Stored) {
+        let long = Duration::from_secs(3600);
+        let options = MapOptions {
+            partitions: Partitions::new(NonZeroU32::MIN),
+            protocols: Vec::new(),
+            key_size_bytes_max: 16,
+            value_size_bytes_max: 16,
+            name_size_bytes_max: 16,
+            tombstone_retention: long,
+            request_timeout: long,
+        };
+        let rules = Rules { name: "a".into(), address: "a:1".into(), tls: false, in_sync_min: 0, lag_max: long };
+        let etcd = EtcdOptions { endpoints: Vec::new(), login: None, tls: Default::default(), socket_dir: "".into() };
+        let maps = Maps::start(store, options).await.unwrap();
+        let group = Group::open(maps, GroupOptions { name: "g".into(), rules, lease: long, etcd }).await.unwrap();
+        group.step(|machine, now| machine.renew(Some((1, now + long))));
+        let stored = Stored::new(group.machine().membership.clone());
+        (group, stored)
+    }
+
+    fn snapshot(version_floor: u64) -> Snapshot {
+        let members = vec![Member { name: "b".into(), incarnation: 2, in_sync: true }];
+        let view = View { group: 7, partitions: 1, term: 1, seq: 0, primary: "b".into(), members, version_floor };
+        Snapshot { view: Some(view), revision: 1, ..Snapshot::default() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_cannot_store_the_floor_proposes_nothing_and_tells_why() {
+        let store = Arc::new(MemoryStore::new(ActorId(1)));
+        let (group, mut stored) = member(store.clone()).await;
+        assert!(matches!(group.take_in(snapshot(5), &mut stored).await, Ok(Some(Transaction::Register { .. }))));
+        store.close();
+        assert!(matches!(group.take_in(snapshot(9), &mut stored).await, Ok(None)));
+        assert_eq!(stored.failures.keys().collect::<Vec<_>>(), [&"the floor of versions"]);
+        // It has left for good.
+        assert!(matches!(group.take_in(snapshot(5), &mut stored).await, Ok(None)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_roster_follows_a_member_that_comes_without_a_new_view() {
+        let (group, mut stored) = member(Arc::new(MemoryStore::new(ActorId(1)))).await;
+        let mut snapshot = snapshot(0);
+        group.take_in(snapshot.clone(), &mut stored).await.unwrap();
+        let mut roster = group.roster();
+        assert_eq!(*roster.borrow_and_update(), Roster { term: 1, ..Roster::default() });
+        let presence = Presence { incarnation: 2, address: "b:1".into(), tls: false, has_seen_view: true };
+        snapshot.present.insert("b".into(), (presence, 3));
+        group.take_in(snapshot, &mut stored).await.unwrap();
+        assert!(roster.has_changed().unwrap());
+        assert_eq!(roster.borrow().members, [("b".to_owned(), "b:1".to_owned())]);
     }
 }

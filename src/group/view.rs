@@ -83,7 +83,7 @@ pub(crate) struct Presence {
 }
 
 /// The keys of a group at one moment.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Snapshot {
     pub(super) view: Option<View>,
     /// The revision of the view's last change, or 0.
