@@ -24,6 +24,7 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Binds the socket of a directory. This replaces the socket of a crashed server: the lock on the directory guarantees
 /// that nobody uses it any more.
 pub(super) fn bind(data_dir: &Path) -> Result<UnixListener, ControlError> {
+    // Only the error matters: a file that is no socket must not be replaced.
     exists(data_dir)?;
     let bound = SocketPath::new(data_dir, SOCKET_NAME).and_then(|path| path.bind());
     bound.map_err(|cause| ControlError::Bind { data_dir: data_dir.to_owned(), cause })
