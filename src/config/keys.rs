@@ -298,7 +298,7 @@ config_keys! {
     cache_size_bytes: u64 = 0,
         "The part of store_memory_bytes_max that caches blocks read from disk, in bytes. 0 means what the other parts leave.";
     log: String = "info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,scylla=warn,scylla::client::session_builder=error,scylla::cluster::metadata=off".to_owned(),
-        "What is logged: a level, or directives such as \"info,ombak::session=debug\". The default leaves out the routine work of the tables.";
+        "What is logged: a level, or directives such as \"info,ombak::session=debug\". Without a bare level, other modules keep the default, which leaves out the routine work of the tables.";
     log_format: LogFormat = LogFormat::Text,
         "How a log line looks: \"text\" or \"json\".";
     otlp_endpoint: String = String::new(),

@@ -49,7 +49,7 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
     Ok(match default {
         _ if WORD_KEYS.contains(&key) => text.to_lowercase().into(),
         _ if key == "log" && text.is_empty() => default.clone(),
-        _ if key == "log" => log_filter(text)?.into(),
+        _ if key == "log" => log_filter(text, default.as_str().unwrap_or_default())?.into(),
         Value::Bool(..) => parse_switch(text)?.into(),
         Value::Num(..) if has("bytes") => parse_size(text)?.into(),
         Value::Num(_, Num::U32(_)) if has("ms") => {
@@ -77,8 +77,9 @@ fn paths(value: Value, sources: &Sources) -> Result<Value, String> {
     })
 }
 
-/// Translates Riak's levels. The library takes any other word for a module, and then logs nothing but that module.
-fn log_filter(text: &str) -> Result<String, String> {
+/// Translates Riak's levels. The library takes any other word for a module, and then logs nothing but that module. So
+/// without a level for all modules, the default holds for those that are not named.
+fn log_filter(text: &str, default: &str) -> Result<String, String> {
     let translate = |directive: &str| {
         let (target, level) = directive.split_at(directive.rfind('=').map_or(0, |at| at + 1));
         target.to_owned()
@@ -93,8 +94,16 @@ fn log_filter(text: &str) -> Result<String, String> {
     let directives: Vec<_> = text.split(',').map(str::trim).filter(|one| !one.is_empty()).map(translate).collect();
     let has_level = directives.iter().any(|one| one.parse::<LevelFilter>().is_ok());
     let is_module = |one: &str| one == "ombak" || one.contains("::") || one.contains(['=', '[', ']']);
-    match directives.iter().find(|one| !has_level && !is_module(one)) {
-        Some(word) => Err(format!("{word:?} is no level: use off, error, warn, info, debug or trace, or MODULE=LEVEL")),
-        None => Ok(directives.join(",")),
+    if has_level {
+        return Ok(directives.join(","));
     }
+    if let Some(word) = directives.iter().find(|one| !is_module(one)) {
+        return Err(format!("{word:?} is no level: use off, error, warn, info, debug or trace, or MODULE=LEVEL"));
+    }
+    let is_named = |of_default: &str| {
+        let mut modules = directives.iter().map(|one| one.split('=').next().unwrap_or_default());
+        of_default.contains('=') && modules.any(|module| of_default.starts_with(module))
+    };
+    let others = default.split(',').filter(|one| !is_named(one));
+    Ok(others.chain(directives.iter().map(String::as_str)).collect::<Vec<_>>().join(","))
 }

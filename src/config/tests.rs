@@ -225,6 +225,14 @@ fn the_keys_of_riak_conf_are_documented_and_lead_to_known_keys() {
 }
 
 #[test]
+fn a_level_for_one_module_does_not_silence_the_others() {
+    let log = |given: &str| loaded(None, &[("OMBAK_LOG", given)]).log;
+    assert_eq!(log("ombak::session=debug"), Config::default().log + ",ombak::session=debug");
+    assert_eq!(log("scylla=debug,lsm_tree=info"), "info,fjall=warn,scylla=debug,lsm_tree=info");
+    assert_eq!(log("off,ombak=debug"), "off,ombak=debug");
+}
+
+#[test]
 fn wrong_types_name_key_and_layer() {
     assert_eq!(
         refused(Some("ring_size = 'many'"), &[]),
