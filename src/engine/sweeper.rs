@@ -34,7 +34,7 @@ const PAGE_NAMES: usize = 512;
 pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(task::spawn(
         "the removal of expired objects",
-        run(Arc::downgrade(inner), inner.buckets.changes()),
+        run(Arc::downgrade(inner), inner.buckets.expiry_changes()),
     ))
 }
 
@@ -150,7 +150,9 @@ impl Search<'_> {
     }
 
     fn is_due(&self, bucket: &BucketName) -> bool {
-        !self.failure.as_ref().is_some_and(is_final)
+        // Another server may have turned the expiry off.
+        self.inner.store.knows_records()
+            && !self.failure.as_ref().is_some_and(is_final)
             && self.inner.age_max_in(bucket).is_some_and(|age| self.due.contains(&age))
     }
 

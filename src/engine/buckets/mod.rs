@@ -77,7 +77,7 @@ struct Shared {
     known: RwLock<Known>,
     // A change holds this lock from its first look at `known` until `known` has the change.
     changing: Arc<Mutex<()>>,
-    /// Tells that `known` has changed.
+    /// Tells that `known` may have a new `expire_after_ms`.
     changed: watch::Sender<()>,
 }
 
@@ -120,10 +120,15 @@ impl Shared {
         let mut receipt = Receipt::default();
         let version = self.store.put_record(change.key(), change.value(), Some(since), &mut receipt).await?;
         receipt.await?;
+        let props = match &change {
+            Change::Type(_, record) => Some(&record.props),
+            Change::Bucket(_, props) => props.as_ref(),
+        };
+        let expires = props.is_some_and(|props| props.expire_after().is_some());
         let mut known = self.known_mut();
         known.take_in(change);
         known.version = version;
-        self.changed.send_replace(());
+        self.changed.send_if_modified(|()| expires);
         Ok(())
     }
 }
@@ -233,8 +238,8 @@ impl Buckets {
         types.chain(buckets).map(|(name, props)| (name.clone(), props.clone())).chain([default]).collect()
     }
 
-    /// Receives a note after each change of a type or a bucket.
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
+    /// Receives a note after each change that may have set `expire_after_ms`.
+    pub(super) fn expiry_changes(&self) -> watch::Receiver<()> {
         self.shared.changed.subscribe()
     }
 
