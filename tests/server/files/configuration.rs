@@ -52,7 +52,14 @@ fn values_have_units_and_words_in_the_file_and_the_environment() {
         ("log_format", "JSON", "\"json\""),
         ("log", "warning", "\"warn\""),
         ("log", "Notice, ombak::http=critical", "\"info,ombak::http=error\""),
-        ("log", "ombak::session", "\"ombak::session\""),
+        (
+            "log",
+            "ombak::session",
+            concat!(
+                "\"info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,scylla=warn,",
+                "scylla::client::session_builder=error,scylla::cluster::metadata=off,ombak::session\""
+            ),
+        ),
         ("log", "info,hyper", "\"info,hyper\""),
         ("grpc_protocols", "", "[]"),
         ("tls_crl_files", " ", "[]"),
