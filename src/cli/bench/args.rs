@@ -9,24 +9,29 @@ use crate::cli::CliError;
 use crate::cli::entry::ServerArgs;
 use crate::config::{parse_duration_in, parse_size};
 
+/// One update stores all members of a set that is to be fetched.
+const STORED_MEMBERS_MAX: u64 = 100_000;
+
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Workloads:
-  ping     nothing but the way there and back
-  get      plain objects, which are stored first
-  put      plain objects, each put replacing what is there
-  counter  adds one to a counter of type `counters`
-  set      adds one of 100 members to a set of type `sets`
-  map      counter, register, flag and set member of a map of type `maps`, in one update
-  bigset   adds members to the one set of all connections
-  mixed    half gets, the rest puts, counters, sets and maps
-  fsync    no server: appends --value-bytes to a file in --dir and waits until the disk has them, one after the other
+  ping       nothing but the way there and back
+  get        plain objects, which are stored first
+  put        plain objects, each put replacing what is there
+  counter    adds one to a counter of type `counters`
+  set        adds one of 100 members to a set of type `sets`
+  map        counter, register, flag and one of 10 set members of a map of type `maps`, in one update
+  fetch-set  such sets with all their members, which are stored first
+  fetch-map  such maps with all their members, which are stored first
+  bigset     adds members to the one set of all connections
+  mixed      half gets, the rest puts, counters, sets and maps
+  fsync      no server: appends --value-bytes to a file in --dir and waits until the disk has them, one after the other
 
 Each connection waits for replies before it sends more, so a slow server is asked less. With --rate requests are due at even
 intervals whatever the server does, and count from when they were due.
 
 --each-once loads data: it asks for each key (of a bigset: adds each member) once, in an order that jumps about, and ends with
-the last. What is in then is measured with --filled, which keeps get and mixed from storing their objects first.
+the last. What is in then is measured with --filled, which keeps the reading workloads from storing their objects first.
 
 --series writes a line for each whole second: when it began (milliseconds since 1970), how many requests were answered in it,
 and the latencies of those. The first begins with a second of the clock, so the lines of runs side by side can be compared.
@@ -38,6 +43,7 @@ Examples:
   ombak bench put --value-bytes 1024
   ombak bench counter --connections 256 --pipeline 16 --seconds 30
   ombak bench counter --rate 10000
+  ombak bench fetch-map --members 200
   ombak bench mixed --host riak.example:8087 --json
   ombak bench put --keys 4000000 --pipeline 16 --each-once
   ombak bench get --keys 4000000 --filled --seconds 600 --series gets.csv
@@ -69,7 +75,7 @@ pub struct BenchArgs {
     /// Use each key once and then end, without a warm-up
     #[arg(long, conflicts_with_all = ["seconds", "requests_min", "warm_up_ms"])]
     pub(super) each_once: bool,
-    /// Do not store objects before get or mixed, because they exist already
+    /// Do not store objects before get, mixed or a fetch, because they exist already
     #[arg(long)]
     pub(super) filled: bool,
     /// Number of distinct keys, or of members for bigset
@@ -78,6 +84,9 @@ pub struct BenchArgs {
     /// Members that one update of set or bigset adds; some may be equal
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) elements: u32,
+    /// Number of distinct members of each set [default: 100, and 10 in a map]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..=NUMBERS))]
+    pub(super) members: Option<u64>,
     /// Size of a value or register in bytes (at most 64 in a map)
     #[arg(long, default_value_t = 1024, value_parser = |text: &str| within(parse_size(text)?, 0, 16_777_216))]
     pub(super) value_bytes: u32,
@@ -118,6 +127,8 @@ pub(super) enum Workload {
     Counter,
     Set,
     Map,
+    FetchSet,
+    FetchMap,
     Bigset,
     Mixed,
     Fsync,
@@ -137,6 +148,15 @@ pub(super) fn check(args: &BenchArgs) -> Result<(), CliError> {
         Workload::Fsync | Workload::Ping | Workload::Mixed if args.each_once => {
             refuse("--each-once", "this workload goes through no keys")
         }
+        Workload::FetchSet | Workload::FetchMap if !args.filled && args.members > Some(STORED_MEMBERS_MAX) => {
+            refuse("--members", &format!("at most {STORED_MEMBERS_MAX} are stored first; larger sets need --filled"))
+        }
+        Workload::Ping | Workload::Get | Workload::Put | Workload::Counter | Workload::Fsync
+            if args.members.is_some() =>
+        {
+            refuse("--members", "this workload has no sets")
+        }
+        Workload::Bigset if args.members.is_some() => refuse("--members", "the members of bigset are set by --keys"),
         Workload::Set | Workload::Bigset => Ok(()),
         _ if args.elements > 1 => refuse("--elements", "this workload adds no members, or only one"),
         _ => Ok(()),

@@ -9,13 +9,15 @@ use fastrand::Rng;
 use super::args::{BenchArgs, Workload};
 use super::numbers::{EachOnce, NUMBERS};
 use crate::client::{
-    ClientError, DtUpdateReq, Request, RpbContent, RpbGetReq, RpbPutReq, data_type_update, encode_request,
+    ClientError, DtFetchReq, DtUpdateReq, Request, RpbContent, RpbGetReq, RpbPutReq, data_type_update, encode_request,
 };
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 
-/// The numbers of members in a set of the workload `set`, and in a set inside a map.
+/// The default numbers of members in a set of the workload `set`, and in a set inside a map.
 const SET_MEMBERS: u64 = 100;
 const MAP_MEMBERS: u64 = 10;
+const SETS: &str = "sets";
+const MAPS: &str = "maps";
 const REGISTER_BYTES_MAX: usize = 64;
 /// The part of a value that is not random. It repeats, so it compresses as well as usual JSON does.
 const TEXT: &[u8] = br#"{"name":"Ombak","state":"active","visits":1024,"tags":["a","b"]},"#;
@@ -29,15 +31,34 @@ pub(super) struct Templates {
 }
 
 impl Templates {
-    pub(super) fn new(args: &BenchArgs, workload: Workload) -> Result<Self, ClientError> {
-        let keys = args.keys;
+    /// The requests that store what a workload reads, one for each key. `None` if it reads nothing.
+    pub(super) fn filling(args: &BenchArgs) -> Result<Option<Self>, ClientError> {
+        let all = |default| SetOperation {
+            adds: (0..args.members.unwrap_or(default)).map(name_of_member).collect(),
+            removes: Vec::new(),
+        };
+        let request: &dyn Fn(&Maker, u64, u64) -> Request = match args.workload {
+            Workload::Get | Workload::Mixed => &|make, key, _| make.put(key),
+            Workload::FetchSet => {
+                &|make, key, _| make.update(SETS, name_of_key(key), &Operation::Set(all(SET_MEMBERS)))
+            }
+            Workload::FetchMap => &|make, key, _| make.map_with(key, all(MAP_MEMBERS)),
+            _ => return Ok(None),
+        };
+        let template = Template::new(args, args.keys, 1, request)?;
+        Ok(Some(Self { are_keys_members: false, choices: vec![Arc::new(template)] }))
+    }
+
+    pub(super) fn new(args: &BenchArgs) -> Result<Self, ClientError> {
+        let (workload, keys) = (args.workload, args.keys);
+        let members = |default| args.members.unwrap_or(default);
         let template =
             |keys, members, request: fn(&Maker, u64, u64) -> Request| Template::new(args, keys, members, request);
         let get = || template(keys, 1, |make, key, _| make.get(key));
         let put = || template(keys, 1, |make, key, _| make.put(key));
         let counter = || template(keys, 1, |make, key, _| make.counter(key));
-        let set = || template(keys, SET_MEMBERS, |make, key, member| make.set(name_of_key(key), member));
-        let map = || template(keys, MAP_MEMBERS, |make, key, member| make.map(key, member));
+        let set = || template(keys, members(SET_MEMBERS), |make, key, member| make.set(name_of_key(key), member));
+        let map = || template(keys, members(MAP_MEMBERS), |make, key, member| make.map(key, member));
         let bigset = || template(1, keys, |make, _, member| make.set(Bytes::from_static(b"bigset"), member));
         let weighted = match workload {
             // Fsync sends no requests.
@@ -47,6 +68,8 @@ impl Templates {
             Workload::Counter => vec![(1, counter()?)],
             Workload::Set => vec![(1, set()?)],
             Workload::Map => vec![(1, map()?)],
+            Workload::FetchSet => vec![(1, template(keys, 1, |make, key, _| make.fetch(SETS, key))?)],
+            Workload::FetchMap => vec![(1, template(keys, 1, |make, key, _| make.fetch(MAPS, key))?)],
             Workload::Bigset => vec![(1, bigset()?)],
             Workload::Mixed => vec![(5, get()?), (2, put()?), (1, counter()?), (1, set()?), (1, map()?)],
         };
@@ -212,19 +235,28 @@ impl Maker {
     }
 
     fn set(&self, key: Bytes, member: u64) -> Request {
-        self.update("sets", key, &Operation::Set(add(member, self.elements)))
+        self.update(SETS, key, &Operation::Set(add(member, self.elements)))
+    }
+
+    fn fetch(&self, bucket_type: &'static str, key: u64) -> Request {
+        let (bucket, key) = (Some(self.bucket.clone()), Some(name_of_key(key)));
+        Request::DtFetch(DtFetchReq { bucket, key, r#type: Some(bucket_type.into()), ..DtFetchReq::default() })
     }
 
     fn map(&self, key: u64, member: u64) -> Request {
+        self.map_with(key, add(member, 1))
+    }
+
+    fn map_with(&self, key: u64, tags: SetOperation) -> Request {
         let field = |name: &'static str, operation| FieldUpdate { name: name.into(), operation };
         let register = Some(self.value.slice(..self.value.len().min(REGISTER_BYTES_MAX)));
         let updates = vec![
             field("visits", FieldOperation::Counter(1)),
             field("name", FieldOperation::Register(register)),
             field("active", FieldOperation::Flag(true)),
-            field("tags", FieldOperation::Set(add(member, 1))),
+            field("tags", FieldOperation::Set(tags)),
         ];
-        self.update("maps", name_of_key(key), &Operation::Map(MapOperation { updates, ..MapOperation::default() }))
+        self.update(MAPS, name_of_key(key), &Operation::Map(MapOperation { updates, ..MapOperation::default() }))
     }
 
     fn update(&self, bucket_type: &'static str, key: Bytes, operation: &Operation) -> Request {
@@ -242,8 +274,12 @@ fn name_of_key(number: u64) -> Bytes {
     format!("key-{number:012}").into()
 }
 
+fn name_of_member(number: u64) -> Bytes {
+    format!("member-{number:012}").into()
+}
+
 fn add(member: u64, times: usize) -> SetOperation {
-    SetOperation { adds: vec![format!("member-{member:012}").into(); times], removes: Vec::new() }
+    SetOperation { adds: vec![name_of_member(member); times], removes: Vec::new() }
 }
 
 #[cfg(test)]
@@ -262,7 +298,7 @@ mod tests {
 
     fn load(line: &str, each_once: Option<Arc<EachOnce>>) -> Load {
         let args = args(line);
-        Load::new(Arc::new(Templates::new(&args, args.workload).unwrap()), 1, each_once)
+        Load::new(Arc::new(Templates::new(&args).unwrap()), 1, each_once)
     }
 
     fn next(load: &mut Load) -> Option<Vec<u8>> {

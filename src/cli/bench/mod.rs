@@ -98,29 +98,32 @@ fn taken(args: &BenchArgs, run: &Mutex<Measured>) -> Measured {
 
 async fn load_server(args: &BenchArgs, server: &Server, progress: &ProgressBar) -> Result<Measured, CliError> {
     raise_file_limit(args.connections)?;
-    if matches!(args.workload, Workload::Get | Workload::Mixed) && !args.filled && !args.each_once {
+    if !args.filled
+        && !args.each_once
+        && let Some(templates) = Templates::filling(args)?
+    {
         progress.set_message("storing objects");
-        fill(args, server, progress).await?;
+        fill(args, templates, server, progress).await?;
     }
     progress.set_message(args.workload.name());
     let each_once = args.each_once.then(|| args.each_once());
-    let part = Part { workload: args.workload, each_once, rate: args.rate, depth: args.pipeline };
+    let part = Part { templates: Templates::new(args)?, each_once, rate: args.rate, depth: args.pipeline };
     load_with(args, part, server, progress).await
 }
 
 /// The work that all connections share.
 struct Part {
-    workload: Workload,
+    templates: Templates,
     each_once: Option<EachOnce>,
     rate: Option<u32>,
     /// The number of requests in flight on each connection.
     depth: u32,
 }
 
-/// Stores every object that gets will read.
-async fn fill(args: &BenchArgs, server: &Server, progress: &ProgressBar) -> Result<(), CliError> {
+/// Stores every object that the workload will read.
+async fn fill(args: &BenchArgs, templates: Templates, server: &Server, progress: &ProgressBar) -> Result<(), CliError> {
     let each_once = Some(EachOnce::new(args.keys, 1));
-    let part = Part { workload: Workload::Put, each_once, rate: None, depth: FILL_PIPELINE };
+    let part = Part { templates, each_once, rate: None, depth: FILL_PIPELINE };
     let filled = load_with(args, part, server, progress).await?;
     match filled.first_refusal() {
         Some(reason) => Err(ClientError::Refused { reason: reason.to_owned() }.into()),
@@ -135,7 +138,7 @@ async fn load_with(
     server: &Server,
     progress: &ProgressBar,
 ) -> Result<Measured, CliError> {
-    let templates = Arc::new(Templates::new(args, part.workload)?);
+    let templates = Arc::new(part.templates);
     // All connections are opened first. Otherwise the first ones would have the server to themselves.
     let mut pipelines = Vec::new();
     for _ in 0..args.connections {
@@ -281,7 +284,7 @@ mod tests {
             }
         };
         // The test server knows only pings. Each counts as a turn.
-        let load = Load::new(Arc::new(Templates::new(&args, Workload::Ping).unwrap()), 1, each_once);
+        let load = Load::new(Arc::new(Templates::new(&self::args("ping")).unwrap()), 1, each_once);
         let run = Arc::new(Mutex::new(Measured::new(&args, window)));
         let pace = paces(args.rate, args.connections, &run).and_then(|mut paces| paces.pop());
         connection(pipeline, load, pace, args.pipeline as usize, run.clone()).await.unwrap();

@@ -1,5 +1,6 @@
 //! The commands of start scripts and operators.
 
+mod bench;
 mod bucket_types;
 mod data;
 mod escapes;
