@@ -2,10 +2,10 @@
 //! a hundred in memory.
 
 use prost::DecodeError;
-use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use super::code::{Code, Direction};
 use super::error::MessageError;
+use super::fields;
 use super::generated::{Field, SCHEMA};
 
 /// An element has at least a tag and a length.
@@ -41,17 +41,14 @@ fn count(fields: &'static [Field], payload: &[u8], max: usize) -> Result<usize, 
             open.pop();
             continue;
         }
-        let (number, wire_type) = decode_key(rest)?;
-        let mut value = *rest;
-        skip_field(wire_type, number, rest, DecodeContext::default())?;
-        let Some(&(_, is_repeated, nested)) = fields.iter().find(|field| field.0 == number) else { continue };
+        let field = fields::Field::take(rest)?;
+        let Some(&(_, is_repeated, nested)) = fields.iter().find(|known| known.0 == field.number) else { continue };
         elements += usize::from(is_repeated);
         if elements > max {
             break;
         }
-        if let (Some((_, fields)), WireType::LengthDelimited) = (nested.and_then(|at| SCHEMA.get(at)), wire_type) {
-            let length = decode_varint(&mut value)? as usize;
-            open.push((fields, value.get(..length).unwrap_or_default()));
+        if let (Some((_, fields)), Ok(message)) = (nested.and_then(|at| SCHEMA.get(at)), field.bytes()) {
+            open.push((fields, message));
         }
     }
     Ok(elements)

@@ -6,6 +6,7 @@
 pub mod code;
 mod elements;
 mod error;
+mod fields;
 pub mod generated;
 pub mod map_op;
 mod payload;

@@ -3,6 +3,7 @@
 mod error;
 mod layout;
 mod operation;
+mod parts;
 mod read;
 mod wire;
 

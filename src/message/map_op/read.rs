@@ -1,11 +1,12 @@
 //! Parses map operations and detects their layout.
 
 use bytes::Bytes;
-use prost::Message;
+use prost::{DecodeError, Message};
 
 use super::error::{MapOpDefect, MapOpError};
 use super::layout::MapOpLayout;
 use super::operation::{FieldName, FieldOperation, FieldUpdate, MapOperation};
+use super::parts::{FieldParts, UpdateParts};
 use super::wire::MapOp;
 use crate::message::generated::map_field::MapFieldType;
 use crate::message::generated::map_update::FlagOp;
@@ -26,23 +27,32 @@ impl Reader {
         }
         let mut operation = MapOperation::default();
         for element in &map_op.first {
-            operation.adds.push(field_name(decode(element)?)?);
+            operation.adds.push(field_name(
+                element,
+                FieldParts::decode(element).map_err(|error| named::<MapField>(element, error))?,
+            )?);
         }
         for element in &map_op.second {
-            match second_element(element)? {
-                SecondElement::Field(field) => {
-                    self.note(MapOpLayout::Preview)?;
-                    operation.removes.push(field_name(field)?);
-                }
-                SecondElement::Update(update) => {
+            // At number 2, a `MapField` has a varint, and a `MapUpdate` has a message.
+            let mut update = UpdateParts::default();
+            match update.merge(element) {
+                Ok(()) => {
                     self.note(MapOpLayout::Released)?;
-                    operation.updates.push(self.update(update, depth)?);
+                    operation.updates.push(self.update(element, &mut update, depth)?);
+                }
+                Err(error) => {
+                    let field = FieldParts::decode(element).ok().filter(|field| field.kind.is_some());
+                    let field = field.ok_or_else(|| named::<MapUpdate>(element, error))?;
+                    self.note(MapOpLayout::Preview)?;
+                    operation.removes.push(field_name(element, field)?);
                 }
             }
         }
         for element in &map_op.third {
             self.note(MapOpLayout::Preview)?;
-            operation.updates.push(self.update(decode(element)?, depth)?);
+            let mut update = UpdateParts::default();
+            update.merge(element).map_err(|error| named::<MapUpdate>(element, error))?;
+            operation.updates.push(self.update(element, &mut update, depth)?);
         }
         Ok(operation)
     }
@@ -55,20 +65,25 @@ impl Reader {
     }
 
     /// Parses the update of a field. Like Riak, it ignores operations for other types than the field's.
-    fn update(&mut self, update: MapUpdate, depth: usize) -> Result<FieldUpdate, MapOpError> {
+    fn update(
+        &mut self,
+        element: &Bytes,
+        update: &mut UpdateParts<'_>,
+        depth: usize,
+    ) -> Result<FieldUpdate, MapOpError> {
         let field = update.field.ok_or(MapOpDefect::FieldMissing)?;
-        let FieldName { name, kind } = field_name(field)?;
+        let FieldName { name, kind } = field_name(element, field)?;
         let missing = MapOpDefect::OperationMissing { kind };
         let operation = match kind {
-            MapFieldType::Counter => FieldOperation::Counter(update.counter_op.ok_or(missing)?.increment),
+            MapFieldType::Counter => FieldOperation::Counter(update.increment.ok_or(missing)?),
             MapFieldType::Set => {
-                let set_op = update.set_op.ok_or(missing)?;
-                FieldOperation::Set { adds: set_op.adds, removes: set_op.removes }
+                let (adds, removes) = update.adds_and_removes.take().ok_or(missing)?;
+                FieldOperation::Set { adds, removes }
             }
             // Only this operation may be missing: clients leave it out for a null value.
-            MapFieldType::Register => FieldOperation::Register(update.register_op),
+            MapFieldType::Register => FieldOperation::Register(update.register.map(|value| element.slice_ref(value))),
             MapFieldType::Flag => {
-                let number = update.flag_op.ok_or(missing)?;
+                let number = update.flag.ok_or(missing)?;
                 match FlagOp::try_from(number) {
                     Ok(FlagOp::Enable) => FieldOperation::Flag(true),
                     Ok(FlagOp::Disable) => FieldOperation::Flag(false),
@@ -76,7 +91,7 @@ impl Reader {
                 }
             }
             MapFieldType::Map => {
-                let nested = update.map_op.ok_or(missing)?;
+                let nested = update.map_op.take().ok_or(missing)?;
                 FieldOperation::Map(self.map_op(&nested, depth + 1)?)
             }
         };
@@ -84,30 +99,16 @@ impl Reader {
     }
 }
 
-/// An element of field 2.
-enum SecondElement {
-    Field(MapField),
-    Update(MapUpdate),
-}
-
-/// Detects which message an element of field 2 is. At number 2, a `MapField` has a varint, and a `MapUpdate` has a
-/// message.
-fn second_element(element: &Bytes) -> Result<SecondElement, MapOpDefect> {
-    if let Ok(field) = MapField::decode(element.clone())
-        && field.r#type.is_some()
-    {
-        return Ok(SecondElement::Field(field));
-    }
-    Ok(SecondElement::Update(decode(element)?))
-}
-
-fn field_name(field: MapField) -> Result<FieldName, MapOpDefect> {
+#[inline]
+fn field_name(element: &Bytes, field: FieldParts<'_>) -> Result<FieldName, MapOpDefect> {
     let name = field.name.ok_or(MapOpDefect::NameMissing)?;
-    let number = field.r#type.ok_or(MapOpDefect::TypeMissing)?;
+    let number = field.kind.ok_or(MapOpDefect::TypeMissing)?;
     let kind = MapFieldType::try_from(number).map_err(|_| MapOpDefect::TypeUnknown { number })?;
-    Ok(FieldName { name, kind })
+    Ok(FieldName { name: element.slice_ref(name), kind })
 }
 
-fn decode<M: Message + Default>(element: &Bytes) -> Result<M, MapOpDefect> {
-    Ok(M::decode(element.clone())?)
+/// The error of an element in the words of the generated decoder, which name the field.
+#[cold]
+fn named<M: Message + Default>(element: &Bytes, error: DecodeError) -> MapOpDefect {
+    M::decode(element.clone()).err().unwrap_or(error).into()
 }

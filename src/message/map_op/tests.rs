@@ -248,3 +248,9 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn an_element_that_does_not_decode_names_its_field() {
+    let error = interpret("1204 0a02 0805").unwrap_err().to_string();
+    assert!(error.contains("MapField.name: MapUpdate.field: invalid wire type"), "{error}");
+}
