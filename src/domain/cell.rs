@@ -51,7 +51,27 @@ impl Path {
 
     /// The path of a field of the map at this path.
     pub fn child(&self, field: FieldName) -> Self {
-        Self(Some(self.fields().iter().cloned().chain([field]).collect()))
+        match &self.0 {
+            None => Self(Some(Arc::new([field]))),
+            Some(outer) => Self(Some(outer.iter().cloned().chain([field]).collect())),
+        }
+    }
+
+    /// The path of a field inside other fields.
+    pub(crate) fn of(outer: Vec<FieldName>, field: FieldName) -> Self {
+        if outer.is_empty() {
+            Self::root().child(field)
+        } else {
+            Self(Some(outer.into_iter().chain([field]).collect()))
+        }
+    }
+
+    /// Whether one path is a clone of the other. Then they are equal, and no names need to be compared.
+    pub(crate) fn is_clone_of(&self, other: &Path) -> bool {
+        match (&self.0, &other.0) {
+            (Some(own), Some(others)) => Arc::ptr_eq(own, others),
+            (own, others) => own.is_none() && others.is_none(),
+        }
     }
 
     /// The fields, from the root on.

@@ -188,9 +188,8 @@ impl ObjectIdentity {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         for part in parts {
             let length = (part.len() as u64).to_be_bytes();
-            for &byte in length.iter().chain(part) {
-                hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
-            }
+            let add = |hash: u64, &byte: &u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+            hash = length.iter().chain(part).fold(hash, add);
         }
         Self(hash)
     }

@@ -95,6 +95,9 @@ impl Floors {
 
     /// All floors as a list, by place.
     pub fn into_list(self) -> Vec<Floor> {
+        if self.is_empty() {
+            return Vec::new();
+        }
         self.0.into_iter().map(|(target, context)| Floor { target, context }).collect()
     }
 }

@@ -5,6 +5,9 @@ use super::content::Content;
 use super::context::CausalContext;
 use super::dot::{Dot, Time};
 
+/// Up to this number, cells are searched one by one.
+const FEW_CELLS_MAX: usize = 4;
+
 /// The live cells that a store has read for an operation, sorted by key and then by actor.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LiveCells(Vec<Cell>);
@@ -27,8 +30,12 @@ impl LiveCells {
 
     /// The cells at one key. There is at most one of each actor.
     pub fn at(&self, key: &CellKey) -> &[Cell] {
-        let start = self.0.partition_point(|cell| cell.key < *key);
-        let count = self.0[start..].partition_point(|cell| cell.key == *key);
+        let start = match self.0.len() {
+            // It is quicker to tell keys apart than to order them.
+            ..=FEW_CELLS_MAX => self.0.iter().take_while(|cell| cell.key != *key).count(),
+            _ => self.0.partition_point(|cell| cell.key < *key),
+        };
+        let count = self.0[start..].iter().take_while(|cell| cell.key == *key).count();
         &self.0[start..start + count]
     }
 

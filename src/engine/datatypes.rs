@@ -203,7 +203,7 @@ impl Engine {
 }
 
 /// Sends the value of data type content to a sink while the content is read. Returns the client's context for this
-/// value. Other requests get their turn between two pages.
+/// value.
 ///
 /// # Errors
 /// [`EngineError::ValueTooLarge`] when the sink takes no more.
@@ -212,14 +212,21 @@ pub(super) async fn send_value(
     mut pages: Box<dyn CellPages>,
     sink: &mut (dyn ValueSink + Send),
 ) -> Result<CausalContext, EngineError> {
-    let mut folder = Folder::new(data_type, sink);
-    loop {
-        let page = pages.next().await?;
-        if page.is_empty() {
-            folder.finish().map_err(|Full| EngineError::ValueTooLarge)?;
-            return Ok(pages.seen());
-        }
-        page.iter().try_for_each(|cell| folder.push(cell)).map_err(|Full| EngineError::ValueTooLarge)?;
+    fold(&mut *pages, Folder::new(data_type, sink)).await?;
+    Ok(pages.seen())
+}
+
+/// Gives all cells to a folder, and ends its value. Other requests get their turn between two pages.
+///
+/// # Errors
+/// [`EngineError::ValueTooLarge`] when the sink takes no more.
+pub(super) async fn fold(
+    pages: &mut dyn CellPages,
+    mut folder: Folder<'_, dyn ValueSink + Send + '_>,
+) -> Result<(), EngineError> {
+    let too_large = |Full| EngineError::ValueTooLarge;
+    while pages.fold(&mut folder).await?.map_err(too_large)? {
         tokio::task::yield_now().await;
     }
+    folder.finish().map_err(too_large)
 }

@@ -9,7 +9,7 @@ use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path};
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
-use crate::domain::datatype::value::{Folder, Full, Kind, ValueSink};
+use crate::domain::datatype::value::{Folder, Kind, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::quorum::Level;
@@ -196,12 +196,7 @@ impl Engine {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         let mut pages =
             self.inner.store.open_object(name, path.clone(), None, self.demand_of_part(name)?, receipt).await?.pages;
-        let mut folder = Folder::at(path, kind, sink);
-        let full = |Full| EngineError::ValueTooLarge;
-        while let Some(page) = next_page(&mut pages).await? {
-            page.iter().try_for_each(|cell| folder.push(cell)).map_err(full)?;
-        }
-        folder.finish().map_err(full)?;
+        super::datatypes::fold(&mut *pages, Folder::at(path, kind, sink)).await?;
         Ok(kind)
     }
 

@@ -73,6 +73,10 @@ impl JsonValue {
         }
     }
 
+    fn check_size(&self) -> Result<(), Full> {
+        if self.written.len() > self.size_bytes_max { Err(Full) } else { Ok(()) }
+    }
+
     pub(super) fn size_bytes(&self) -> usize {
         self.written.len()
     }
@@ -103,10 +107,7 @@ impl ValueSink for JsonValue {
             Part::Flag(enabled) => self.written.extend_from_slice(if enabled { b"true" } else { b"false" }),
             Part::Register(Some(value)) => self.push_bytes(value),
             Part::Register(None) => self.written.extend_from_slice(b"null"),
-            Part::Member(member) => {
-                self.separate();
-                self.push_bytes(member);
-            }
+            Part::Member(member) => return self.take_member(member),
             Part::FieldStart(field) => {
                 self.separate();
                 push_text(&mut self.written, &field::text(field, self.dialect));
@@ -115,7 +116,13 @@ impl ValueSink for JsonValue {
             }
             Part::FieldEnd => self.end(),
         }
-        if self.written.len() > self.size_bytes_max { Err(Full) } else { Ok(()) }
+        self.check_size()
+    }
+
+    fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
+        self.separate();
+        self.push_bytes(member);
+        self.check_size()
     }
 }
 

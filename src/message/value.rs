@@ -1,12 +1,13 @@
 //! Encodes the value of a data type into a reply while it is read, so that a large value is in memory only once.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use smallvec::SmallVec;
 
 use super::code::Code;
 use super::generated::map_field::MapFieldType;
-use super::generated::{DtFetchResp, DtUpdateResp, MapField};
+use super::generated::{DtFetchResp, DtUpdateResp};
 
 /// The value is larger than a reply may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +42,12 @@ const ENTRY_SET: u32 = 3;
 const ENTRY_REGISTER: u32 = 4;
 const ENTRY_FLAG: u32 = 5;
 const ENTRY_MAP: u32 = 6;
+// The fields of `MapField`.
+const FIELD_NAME: u32 = 1;
+const FIELD_TYPE: u32 = 2;
+
+/// The first capacity for fields and members, in bytes. Small values never outgrow it.
+const FIRST_BYTES: usize = 512;
 
 /// Encodes a value part by part. A map field has a begin and an end. Every other part belongs to the innermost open
 /// field, or to the value itself if none is open.
@@ -48,15 +55,15 @@ const ENTRY_MAP: u32 = 6;
 pub struct ValueEncoder {
     reply: ValueReply,
     size_bytes_max: usize,
-    encoded: BytesMut,
-    /// For each open entry, the position behind its tag.
-    entries: Vec<usize>,
+    encoded: Vec<u8>,
+    /// For each open entry, the position of its content. The byte before it is kept for the length.
+    entries: SmallVec<[usize; 4]>,
 }
 
 impl ValueEncoder {
     /// An encoder for values of up to `size_bytes_max` bytes.
     pub fn new(reply: ValueReply, size_bytes_max: usize) -> Self {
-        Self { reply, size_bytes_max, encoded: BytesMut::new(), entries: Vec::new() }
+        Self { reply, size_bytes_max, encoded: Vec::new(), entries: SmallVec::new() }
     }
 
     /// Adds the value of a counter.
@@ -120,10 +127,15 @@ impl ValueEncoder {
     /// When the value is too large for the reply.
     pub fn begin_field(&mut self, name: &Bytes, kind: MapFieldType) -> Result<(), ValueTooLarge> {
         let number = self.number(|numbers| numbers.map, ENTRY_MAP);
-        encode_key(number, WireType::LengthDelimited, &mut self.encoded);
+        self.begin(number);
+        self.encoded.push(0);
         self.entries.push(self.encoded.len());
-        let field = MapField { name: Some(name.clone()), r#type: Some(kind.into()) };
-        prost::encoding::message::encode(ENTRY_FIELD, &field, &mut self.encoded);
+        // The type and its key have a byte each.
+        let field_bytes = prost::encoding::bytes::encoded_len(FIELD_NAME, name) + 2;
+        self.begin(ENTRY_FIELD);
+        self.varint(field_bytes);
+        self.bytes(FIELD_NAME, name)?;
+        self.encoded.extend_from_slice(&[(FIELD_TYPE << 3 | WireType::Varint as u32) as u8, kind as u8]);
         self.check_size()
     }
 
@@ -135,16 +147,20 @@ impl ValueEncoder {
     pub fn end_field(&mut self) -> Result<(), ValueTooLarge> {
         let Some(start) = self.entries.pop() else { return Ok(()) };
         let length = self.encoded.len() - start;
-        let prefix = encoded_len_varint(length as u64);
-        self.encoded.put_bytes(0, prefix);
-        self.encoded.copy_within(start..start + length, start + prefix);
-        encode_varint(length as u64, &mut &mut self.encoded[start..start + prefix]);
+        if let Ok(small @ ..0x80) = u8::try_from(length) {
+            self.encoded[start - 1] = small;
+            return Ok(());
+        }
+        let more = encoded_len_varint(length as u64) - 1;
+        self.encoded.resize(start + more + length, 0);
+        self.encoded.copy_within(start..start + length, start + more);
+        encode_varint(length as u64, &mut &mut self.encoded[start - 1..start + more]);
         self.check_size()
     }
 
     /// Returns the encoded value.
     pub fn finish(self) -> EncodedValue {
-        EncodedValue { reply: self.reply, encoded: self.encoded.freeze() }
+        EncodedValue { reply: self.reply, encoded: self.encoded.into() }
     }
 
     fn top(&self) -> Numbers {
@@ -158,10 +174,29 @@ impl ValueEncoder {
         if self.entries.is_empty() { at_top(self.top()) } else { in_entry }
     }
 
+    /// Begins a protobuf field that has a length.
+    #[inline(always)]
+    fn begin(&mut self, number: u32) {
+        if self.encoded.is_empty() {
+            self.encoded.reserve(FIRST_BYTES);
+        }
+        // All numbers here are below 16, so a key has one byte.
+        self.encoded.push((number << 3 | WireType::LengthDelimited as u32) as u8);
+    }
+
+    #[inline(always)]
+    fn varint(&mut self, number: usize) {
+        match u8::try_from(number) {
+            Ok(small @ ..0x80) => self.encoded.push(small),
+            _ => encode_varint(number as u64, &mut self.encoded),
+        }
+    }
+
+    #[inline]
     fn bytes(&mut self, number: u32, value: &[u8]) -> Result<(), ValueTooLarge> {
-        encode_key(number, WireType::LengthDelimited, &mut self.encoded);
-        encode_varint(value.len() as u64, &mut self.encoded);
-        self.encoded.put_slice(value);
+        self.begin(number);
+        self.varint(value.len());
+        self.encoded.extend_from_slice(value);
         self.check_size()
     }
 
@@ -189,10 +224,11 @@ impl EncodedReply {
     /// The reply to a fetch. The value must have been encoded for [`ValueReply::Fetch`].
     pub fn fetch(reply: &DtFetchResp, value: EncodedValue) -> Self {
         debug_assert_eq!(value.reply, ValueReply::Fetch);
-        let mut head = BytesMut::from(&reply.encode_to_vec()[..]);
+        let mut head = Vec::with_capacity(reply.encoded_len() + 1 + encoded_len_varint(value.encoded.len() as u64));
+        reply.encode_raw(&mut head);
         encode_key(3, WireType::LengthDelimited, &mut head);
         encode_varint(value.encoded.len() as u64, &mut head);
-        Self { code: Code::DtFetchResp, head: head.freeze(), value: value.encoded }
+        Self { code: Code::DtFetchResp, head: head.into(), value: value.encoded }
     }
 
     /// The reply to an update. The value must have been encoded for [`ValueReply::Update`].
@@ -215,7 +251,7 @@ impl EncodedReply {
 mod tests {
     use super::*;
     use crate::message::Reply;
-    use crate::message::generated::{DtValue, MapEntry};
+    use crate::message::generated::{DtValue, MapEntry, MapField};
 
     fn write(encoder: &mut ValueEncoder) -> Result<(), ValueTooLarge> {
         let name = Bytes::from_static(b"f");

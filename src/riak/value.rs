@@ -79,13 +79,20 @@ impl ValueSink for ReplyValue {
         let encoder = &mut self.encoder;
         let taken = match part {
             Part::Counter(sum) => encoder.counter(sum),
-            Part::Member(member) if self.data_type == DataType::GSet => encoder.gset_member(member),
-            Part::Member(member) => encoder.set_member(member),
+            Part::Member(member) => return self.take_member(member),
             Part::Register(value) => encoder.register(value.map(|value| &value[..])),
             Part::Flag(enabled) => encoder.flag(enabled),
             Part::Hll(estimate) => encoder.hll(estimate),
             Part::FieldStart(field) => encoder.begin_field(&field.name, kind_number(field.kind)),
             Part::FieldEnd => encoder.end_field(),
+        };
+        taken.map_err(|ValueTooLarge| Full)
+    }
+
+    fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
+        let taken = match self.data_type {
+            DataType::GSet => self.encoder.gset_member(member),
+            _ => self.encoder.set_member(member),
         };
         taken.map_err(|ValueTooLarge| Full)
     }

@@ -66,6 +66,7 @@ use tokio::sync::watch;
 
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
+use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::index::{IndexRange, Posting};
@@ -458,6 +459,22 @@ pub trait CellPages: Send {
     /// # Errors
     /// When they cannot be read.
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>>;
+
+    /// Gives the next cells to a folder instead. Returns whether more may follow. A store can do this without making
+    /// the cells.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    #[doc(hidden)]
+    fn fold<'a>(
+        &'a mut self,
+        folder: &'a mut Folder<'_, dyn ValueSink + Send + '_>,
+    ) -> StoreFuture<'a, Result<bool, Full>> {
+        Box::pin(async move {
+            let page = self.next().await?;
+            Ok(page.iter().try_for_each(|cell| folder.push(cell)).map(|()| !page.is_empty()))
+        })
+    }
 
     /// The context for the client, once all pages have been read.
     fn seen(&self) -> CausalContext;

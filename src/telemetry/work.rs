@@ -57,9 +57,9 @@ pub(super) fn is_listened_to() -> bool {
     span_enabled!(target: REQUEST, Level::DEBUG)
 }
 
-/// Counts a row that was read.
-pub(crate) fn note_read() {
-    ROWS_READ.set(ROWS_READ.get() + 1);
+/// Counts rows that were read.
+pub(crate) fn note_read(rows: u64) {
+    ROWS_READ.set(ROWS_READ.get() + rows);
 }
 
 /// Counts rows that were written or deleted.
@@ -178,7 +178,7 @@ mod tests {
     #[tokio::test]
     async fn what_others_do_meanwhile_is_not_counted() {
         let request = counted(Span::none(), None, async {
-            note_read();
+            note_read(1);
             tokio::task::yield_now().await;
             let ((), work) = std::thread::spawn(for_another(|| note_written(2))).join().unwrap();
             take(work);
@@ -187,7 +187,7 @@ mod tests {
             7
         });
         let other = async {
-            note_read();
+            note_read(1);
             note_written(1);
         };
         let ((result, work), ()) = tokio::join!(request, other);

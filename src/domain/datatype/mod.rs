@@ -4,6 +4,7 @@
 //! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#what-each-operation-writes` has the rules.
 
 pub mod limits;
+mod puts;
 pub mod update;
 pub mod value;
 
@@ -156,15 +157,15 @@ impl Operation {
     /// The cells that [`update::resolve`] needs. Adding and enabling needs none, and neither does removing with a
     /// context. The siblings are always among them, because an update replaces tombstones.
     pub fn plan(&self, with_context: bool) -> Vec<Selection> {
-        let mut selections = Vec::with_capacity(2);
+        let mut selections = Vec::with_capacity(4);
         selections.push(Selection::Siblings);
         let mut plan = Plan { with_context, selections };
         let root = Path::root();
         match self {
-            Self::Counter(_) => plan.see(&root, Element::Counter),
+            Self::Counter(_) => plan.see(root, Element::Counter),
             Self::Set(operation) => plan.set(&root, operation),
             Self::GSet(_) => {}
-            Self::Hll(_) => plan.see(&root, Element::Hll),
+            Self::Hll(_) => plan.see(root, Element::Hll),
             Self::Map(operation) => plan.map(&root, operation),
         }
         plan.selections.sort();
@@ -208,34 +209,35 @@ struct Plan {
 }
 
 impl Plan {
-    fn see(&mut self, path: &Path, element: Element) {
-        self.selections.push(Selection::Key(CellKey { path: path.clone(), element }));
+    fn see(&mut self, path: Path, element: Element) {
+        self.selections.push(Selection::Key(CellKey { path, element }));
     }
 
     fn set(&mut self, path: &Path, operation: &SetOperation) {
         if !self.with_context {
             self.selections.reserve(operation.removes.len());
-            operation.removes.iter().for_each(|member| self.see(path, Element::Member(member.clone())));
+            operation.removes.iter().for_each(|member| self.see(path.clone(), Element::Member(member.clone())));
         }
     }
 
     fn map(&mut self, path: &Path, operation: &MapOperation) {
         if !self.with_context {
-            operation.removes.iter().for_each(|field| self.see(&path.child(field.clone()), Element::Presence));
+            operation.removes.iter().for_each(|field| self.see(path.child(field.clone()), Element::Presence));
         }
         // To add a counter is to write its total again under a new dot.
         for field in operation.adds.iter().filter(|field| field.kind == FieldKind::Counter) {
-            self.see(&path.child(field.clone()), Element::Counter);
+            self.see(path.child(field.clone()), Element::Counter);
         }
         for update in &operation.updates {
-            let path = path.child(update.field());
+            let path = || path.child(update.field());
             match &update.operation {
-                FieldOperation::Counter(_) => self.see(&path, Element::Counter),
-                FieldOperation::Set(operation) => self.set(&path, operation),
-                FieldOperation::Register(_) => self.see(&path, Element::Register),
-                FieldOperation::Flag(false) if !self.with_context => self.see(&path, Element::Flag),
+                FieldOperation::Counter(_) => self.see(path(), Element::Counter),
+                FieldOperation::Set(operation) if operation.removes.is_empty() => {}
+                FieldOperation::Set(operation) => self.set(&path(), operation),
+                FieldOperation::Register(_) => self.see(path(), Element::Register),
+                FieldOperation::Flag(false) if !self.with_context => self.see(path(), Element::Flag),
                 FieldOperation::Flag(_) => {}
-                FieldOperation::Map(operation) => self.map(&path, operation),
+                FieldOperation::Map(operation) => self.map(&path(), operation),
             }
         }
     }

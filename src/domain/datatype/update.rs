@@ -1,12 +1,11 @@
 //! Turns an update, and the cells that it needs, into a delta.
 
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
-use std::iter;
 
 use bytes::Bytes;
 use thiserror::Error;
 
+use super::puts::Puts;
 use super::{FieldOperation, MapOperation, Operation, SetOperation};
 use crate::domain::cell::{Cell, CellKey, CounterShare, Element, FieldKind, FieldName, Path, Payload, RegisterValue};
 use crate::domain::context::CausalContext;
@@ -55,7 +54,10 @@ pub fn resolve(
     request: Request<'_>,
     seen: impl Borrow<LiveCells>,
 ) -> Result<Delta, UpdateError> {
-    let mut update = Update { request, seen: seen.borrow(), puts: BTreeMap::new(), floors: Floors::default() };
+    // Most fields get their presence and one more cell.
+    let expected = if let Operation::Map(map) = operation.borrow() { 2 * map.updates.len() } else { 1 };
+    let puts = Puts::new(request.dot, expected);
+    let mut update = Update { request, seen: seen.borrow(), puts, floors: Floors::default() };
     let root = Path::root();
     match operation.borrow() {
         Operation::Counter(amount) => update.increment(&root, *amount)?,
@@ -67,21 +69,14 @@ pub fn resolve(
     update.replace_tombstones();
     let Update { puts, floors, .. } = update;
     drop((operation, seen));
-    let dot = request.dot;
-    // Every update writes the presence of the root, and no operation removes it.
-    let presence = (CellKey { path: root, element: Element::Presence }, Payload::Mark);
-    let puts = iter::once(presence).chain(puts).map(|(key, payload)| Cell { key, dot, payload }).collect();
-    Ok(Delta { dot, puts, floors: floors.into_list() })
+    Ok(Delta { dot: request.dot, puts: puts.into_cells(), floors: floors.into_list() })
 }
 
-/// From this number on, members are sorted before they are added.
-const MANY_MEMBERS_MIN: usize = 1024;
-
-/// The writes of the request so far, without the presence of the root. Its later operations build on them.
+/// The writes of the request so far. Its later operations build on them.
 struct Update<'a> {
     request: Request<'a>,
     seen: &'a LiveCells,
-    puts: BTreeMap<CellKey, Payload>,
+    puts: Puts,
     floors: Floors,
 }
 
@@ -120,14 +115,8 @@ impl Update<'_> {
     }
 
     fn add(&mut self, path: &Path, members: &[Bytes]) {
-        let cell =
-            |member: &Bytes| (CellKey { path: path.clone(), element: Element::Member(member.clone()) }, Payload::Mark);
-        if members.len() < MANY_MEMBERS_MIN {
-            return self.puts.extend(members.iter().map(cell));
-        }
-        // A map that is built at once takes two thirds of the memory that it takes when members are inserted in order.
-        let mut many: BTreeMap<_, _> = members.iter().map(cell).collect();
-        self.puts.append(&mut many);
+        let key = |member: &Bytes| CellKey { path: path.clone(), element: Element::Member(member.clone()) };
+        self.puts.mark(members.iter().map(key));
     }
 
     /// Adds elements to a HyperLogLog. This changes only the actor's own registers.
@@ -201,7 +190,7 @@ impl Update<'_> {
             return true;
         }
         let there: CausalContext = self.live(&key).map(|cell| cell.dot).collect();
-        let pending = self.puts.remove(&key).is_some();
+        let pending = self.puts.remove(&key);
         let found = pending || !there.is_empty();
         self.floors.raise(FloorTarget::Element(key), &there);
         found
@@ -215,16 +204,12 @@ impl Update<'_> {
         }
         let presence = CellKey { path: path.clone(), element: Element::Presence };
         let there: CausalContext = self.live(&presence).map(|cell| cell.dot).collect();
-        if there.is_empty() && !self.puts.contains_key(&presence) {
+        if there.is_empty() && self.puts.get(&presence).is_none() {
             return Err(UpdateError::FieldNotPresent(field.clone()));
         }
         // The floor removes everything from before the request. The request's own earlier writes are dropped here,
-        // because a floor that covers its dot would also remove its later writes. All keys within a path are
-        // neighbours, and the first of them is the presence of the path.
-        let within = self.puts.range(presence..).map(|(key, _)| key).take_while(|key| key.path.is_within(&path));
-        for key in within.cloned().collect::<Vec<_>>() {
-            self.puts.remove(&key);
-        }
+        // because a floor that covers its dot would also remove its later writes.
+        self.puts.remove_field(&path);
         self.floors.raise(FloorTarget::Subtree(path), &there);
         Ok(())
     }

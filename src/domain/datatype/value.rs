@@ -38,6 +38,15 @@ pub trait ValueSink {
     /// # Errors
     /// When there is no room for it.
     fn take(&mut self, part: Part<'_>) -> Result<(), Full>;
+
+    /// Takes a [member](Part::Member) that is only borrowed. A sink that does not keep it can save the copy.
+    ///
+    /// # Errors
+    /// When there is no room for it.
+    #[doc(hidden)]
+    fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
+        self.take(Part::Member(&Bytes::copy_from_slice(member)))
+    }
 }
 
 /// The type of a value: that of an object, or that of a field of a map.
@@ -64,8 +73,12 @@ impl Kind {
 /// Turns live cells into the parts of a value. The cells must come in the order of their keys.
 pub struct Folder<'a, S: ?Sized> {
     sink: &'a mut S,
-    /// The fields around the last cell.
-    open: Vec<FieldName>,
+    /// The path of the last field that has begun.
+    open: Path,
+    /// The number of its fields that have not ended.
+    open_count: usize,
+    /// The last member of the innermost field, if it has one.
+    last_member: Vec<u8>,
     /// The number of fields on the path to the requested value.
     depth: usize,
     /// The value of the innermost field, or of the root, as far as it is known.
@@ -79,7 +92,7 @@ enum Shown {
     Counter(CounterShare),
     Register(Option<RegisterValue>),
     Flag(bool),
-    Set { last: Option<Bytes> },
+    Set { is_empty: bool },
     Hll(Option<Sketch>),
     Map,
 }
@@ -90,7 +103,7 @@ impl Shown {
             FieldKind::Counter => Self::Counter(CounterShare::default()),
             FieldKind::Register => Self::Register(None),
             FieldKind::Flag => Self::Flag(false),
-            FieldKind::Set => Self::Set { last: None },
+            FieldKind::Set => Self::Set { is_empty: true },
             FieldKind::Map => Self::Map,
         }
     }
@@ -98,7 +111,7 @@ impl Shown {
     fn of_root(data_type: DataType) -> Self {
         match data_type {
             DataType::Counter => Self::Counter(CounterShare::default()),
-            DataType::Set | DataType::GSet => Self::Set { last: None },
+            DataType::Set | DataType::GSet => Self::Set { is_empty: true },
             DataType::Hll => Self::Hll(None),
             DataType::Map => Self::Map,
         }
@@ -117,7 +130,8 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             Kind::Root(data_type) => Shown::of_root(data_type),
             Kind::Field(kind) => Shown::of_field(kind),
         };
-        Self { sink, open: path.fields().to_vec(), depth: path.fields().len(), shown, absent: None }
+        let depth = path.fields().len();
+        Self { sink, open: path.clone(), open_count: depth, last_member: Vec::new(), depth, shown, absent: None }
     }
 
     pub(crate) fn sink(&mut self) -> &mut S {
@@ -129,23 +143,65 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
     /// # Errors
     /// When the sink has no room for more.
     pub fn push(&mut self, cell: &Cell) -> Result<(), Full> {
-        let path = cell.key.path.fields();
-        if self.absent.as_ref().is_some_and(|absent| path.starts_with(absent)) {
-            return Ok(());
+        match &cell.key.element {
+            Element::Member(member) => self.push_member(&cell.key.path, member),
+            element => self.push_element(&cell.key.path, element, &cell.payload),
         }
-        let common = path.iter().zip(&self.open).take_while(|(a, b)| a == b).count();
+    }
+
+    /// Takes the next cell, which is a member of a set.
+    #[inline]
+    pub(crate) fn push_member(&mut self, path: &Path, member: &[u8]) -> Result<(), Full> {
+        if self.enter(path, false)?
+            && let Shown::Set { is_empty } = &mut self.shown
+            // Several actors may have added the same member.
+            && (*is_empty || self.last_member != member)
+        {
+            *is_empty = false;
+            self.last_member.clear();
+            self.last_member.extend_from_slice(member);
+            self.sink.take_member(member)?;
+        }
+        Ok(())
+    }
+
+    /// Takes the next cell, which is no member.
+    pub(crate) fn push_element(&mut self, path: &Path, element: &Element, payload: &Payload) -> Result<(), Full> {
+        if self.enter(path, matches!(element, Element::Presence))? {
+            self.show(element, payload);
+        }
+        Ok(())
+    }
+
+    /// Goes to the field of the next cell. Returns whether that field exists.
+    #[inline(always)]
+    fn enter(&mut self, path: &Path, is_presence: bool) -> Result<bool, Full> {
+        let is_open = self.open_count == path.fields().len() && path.is_clone_of(&self.open);
+        if is_open { Ok(true) } else { self.enter_another(path, is_presence) }
+    }
+
+    #[inline(never)]
+    fn enter_another(&mut self, path: &Path, is_presence: bool) -> Result<bool, Full> {
+        let fields = path.fields();
+        if self.absent.as_ref().is_some_and(|absent| fields.starts_with(absent)) {
+            return Ok(false);
+        }
+        let common = fields.iter().zip(&self.open.fields()[..self.open_count]).take_while(|(a, b)| a == b).count();
         self.close_to(common)?;
-        for depth in common..path.len() {
+        match &fields[common..] {
+            [] => {}
             // A field exists exactly while it has a presence cell, which is its first one.
-            if depth + 1 < path.len() || cell.key.element != Element::Presence {
-                self.absent = Some(path[..=depth].to_vec());
-                return Ok(());
+            [field] if is_presence => {
+                self.sink.take(Part::FieldStart(field))?;
+                (self.open, self.open_count) = (path.clone(), fields.len());
+                self.shown = Shown::of_field(field.kind);
             }
-            self.sink.take(Part::FieldStart(&path[depth]))?;
-            self.open.push(path[depth].clone());
-            self.shown = Shown::of_field(path[depth].kind);
+            _ => {
+                self.absent = Some(fields[..=common].to_vec());
+                return Ok(false);
+            }
         }
-        self.show(cell)
+        Ok(true)
     }
 
     /// Ends the value. All its cells must have been taken.
@@ -157,8 +213,8 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         self.end()
     }
 
-    fn show(&mut self, cell: &Cell) -> Result<(), Full> {
-        match (&mut self.shown, &cell.key.element, &cell.payload) {
+    fn show(&mut self, element: &Element, payload: &Payload) {
+        match (&mut self.shown, element, payload) {
             (Shown::Counter(sum), _, Payload::Counter(share)) => *sum = sum.and(*share),
             (Shown::Register(winner), _, Payload::Register(value))
                 if winner.as_ref().is_none_or(|winner| winner < value) =>
@@ -166,24 +222,18 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
                 *winner = Some(value.clone());
             }
             (Shown::Flag(enabled), Element::Flag, _) => *enabled = true,
-            // Several actors may have added the same member.
-            (Shown::Set { last }, Element::Member(member), _) if last.as_ref() != Some(member) => {
-                self.sink.take(Part::Member(member))?;
-                *last = Some(member.clone());
-            }
             (Shown::Hll(union), _, Payload::Hll(registers)) => {
                 union.get_or_insert_with(|| Sketch::new(registers.precision())).take_in(registers);
             }
             _ => {}
         }
-        Ok(())
     }
 
     fn close_to(&mut self, depth: usize) -> Result<(), Full> {
-        while self.open.len() > depth {
+        while self.open_count > depth {
             self.end()?;
             self.sink.take(Part::FieldEnd)?;
-            self.open.pop();
+            self.open_count -= 1;
             // Only maps have fields inside.
             self.shown = Shown::Map;
         }

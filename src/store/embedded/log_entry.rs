@@ -6,6 +6,8 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+use std::ptr;
+
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
 
@@ -95,7 +97,7 @@ impl LogEntry {
                     put_text(out, part);
                 }
                 put_dot(out, delta.dot);
-                let mut before = Before::default();
+                let mut before = Written::default();
                 put_count(out, delta.floors.len());
                 delta.floors.iter().for_each(|floor| put_floor(out, floor, &mut before));
                 put_count(out, delta.puts.len());
@@ -187,7 +189,16 @@ fn decompressed(bytes: &[u8]) -> Option<Bytes> {
     (entry.len() == size_bytes).then(|| entry.into())
 }
 
+#[inline(always)]
 fn put_count(out: &mut Vec<u8>, count: usize) {
+    match u8::try_from(count) {
+        Ok(small @ ..0x80) => out.push(small),
+        _ => put_large_count(out, count),
+    }
+}
+
+#[inline(never)]
+fn put_large_count(out: &mut Vec<u8>, count: usize) {
     encode_varint(count as u64, out);
 }
 
@@ -208,6 +219,7 @@ fn take_so_many<T>(bytes: &mut Bytes, count: usize, mut take: impl FnMut(&mut By
     (0..count).map(|_| take(bytes)).collect()
 }
 
+#[inline]
 fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     put_count(out, text.len());
     out.extend_from_slice(text);
@@ -234,7 +246,14 @@ struct Before {
     context: CausalContext,
 }
 
-fn put_floor(out: &mut Vec<u8>, floor: &Floor, before: &mut Before) {
+/// The same while an entry is encoded.
+#[derive(Default)]
+struct Written<'a> {
+    path: &'a [FieldName],
+    context: CausalContext,
+}
+
+fn put_floor<'a>(out: &mut Vec<u8>, floor: &'a Floor, before: &mut Written<'a>) {
     match &floor.target {
         FloorTarget::Subtree(path) => {
             out.put_u8(SUBTREE);
@@ -275,15 +294,20 @@ fn take_floor(bytes: &mut Bytes, mut before: Option<&mut Before>) -> Option<Floo
     Some(Floor { target, context })
 }
 
-fn put_path(out: &mut Vec<u8>, path: &Path, before: &mut Before) {
-    let shared = path.fields().iter().zip(before.path.fields()).take_while(|(a, b)| a == b).count();
+#[inline(always)]
+fn put_path<'a>(out: &mut Vec<u8>, path: &'a Path, before: &mut Written<'a>) {
+    let fields = path.fields();
+    let shared = match ptr::eq(fields, before.path) {
+        true => fields.len(),
+        false => fields.iter().zip(before.path).take_while(|(a, b)| a == b).count(),
+    };
     put_count(out, shared);
-    put_count(out, path.fields().len() - shared);
-    for field in path.fields().iter().skip(shared) {
-        out.put_u8(kind_byte(field.kind));
+    put_count(out, fields.len() - shared);
+    for field in fields.iter().skip(shared) {
+        out.push(kind_byte(field.kind));
         put_text(out, &field.name);
     }
-    before.path = path.clone();
+    before.path = fields;
 }
 
 fn take_path(bytes: &mut Bytes, before: Option<&mut Before>) -> Option<Path> {
@@ -301,7 +325,8 @@ fn take_field(bytes: &mut Bytes) -> Option<FieldName> {
     Some(FieldName { name: take_text(bytes)?, kind })
 }
 
-fn put_key(out: &mut Vec<u8>, key: &CellKey, before: &mut Before) {
+#[inline(always)]
+fn put_key<'a>(out: &mut Vec<u8>, key: &'a CellKey, before: &mut Written<'a>) {
     put_path(out, &key.path, before);
     match &key.element {
         Element::Presence => out.put_u8(PRESENCE),
@@ -336,7 +361,7 @@ fn take_key(bytes: &mut Bytes, before: Option<&mut Before>) -> Option<CellKey> {
 }
 
 /// Appends a cell without its dot. Most cells have the dot of their delta.
-fn put_cell(out: &mut Vec<u8>, cell: &Cell, before: &mut Before) {
+fn put_cell<'a>(out: &mut Vec<u8>, cell: &'a Cell, before: &mut Written<'a>) {
     put_key(out, &cell.key, before);
     put_count(out, payload_bytes(&cell.payload));
     encode_payload(&cell.payload, out);

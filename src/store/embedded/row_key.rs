@@ -24,6 +24,8 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
@@ -33,8 +35,10 @@ use crate::domain::dot::{ActorId, Dot};
 use crate::domain::index::{Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
-use crate::store::encoding::parts::{part_bytes, put_part, put_term, take_part, take_term};
-use crate::store::encoding::place::{element_bytes, path_bytes, put_element, put_path, take_element, take_path};
+use crate::store::encoding::parts::{PART_END_BYTES, put_part, put_term, take_part, take_term};
+use crate::store::encoding::place::{
+    self, BorrowedElement, borrow_element, element_bytes, path_bytes, put_element, put_path, take_path,
+};
 
 /// The greatest length of a key, in bytes. The crate for the tables allows 65,535 bytes. But long keys make every index
 /// larger.
@@ -44,7 +48,7 @@ const RECORDS: u8 = b'm';
 const OWN: u8 = b'o';
 const NAMES: u8 = b'n';
 pub(super) const SIBLINGS: u8 = b's';
-const CELLS: u8 = b'c';
+pub(super) const CELLS: u8 = b'c';
 const INDEXES: u8 = b'i';
 const QUEUE: u8 = b'q';
 const MAPS: u8 = b'p';
@@ -58,6 +62,8 @@ const MAP_NUMBERS: u8 = b'm';
 pub(super) const PREFIX_BYTES: usize = 1 + 16;
 /// The size of an actor at the end of a key, in bytes.
 const ACTOR_BYTES: usize = 8;
+/// The size of the key and the value of most cells, in bytes.
+const CELL_ROW_BYTES: usize = 256;
 
 /// The tag of a floor. It sorts before the tags of all elements at the same path, and before the fields inside the
 /// path. So a scan finds the floor first.
@@ -271,6 +277,44 @@ pub(super) fn cell(id: RowId, key: &CellKey, actor: ActorId) -> RowKey {
     RowKey::of(bytes)
 }
 
+/// Makes the keys of one data type's cells in a buffer. Cells that follow each other at a path share its encoding.
+#[derive(Default)]
+pub(super) struct CellKeys<'a> {
+    buffer: Vec<u8>,
+    /// The last path, and where it ends in the buffer.
+    path: Option<(&'a Path, usize)>,
+}
+
+impl<'a> CellKeys<'a> {
+    /// The buffer with the whole key of a cell. The caller may append to it.
+    #[inline(always)]
+    pub(super) fn whole(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> &mut Vec<u8> {
+        match self.path {
+            Some((path, end)) if path.is_clone_of(&key.path) => self.buffer.truncate(end),
+            _ => self.begin(id, &key.path),
+        }
+        put_element(&mut self.buffer, &key.element);
+        self.buffer.extend_from_slice(&actor.0.to_be_bytes());
+        &mut self.buffer
+    }
+
+    fn begin(&mut self, id: RowId, path: &'a Path) {
+        if self.path.is_none() {
+            self.buffer = Vec::with_capacity(CELL_ROW_BYTES);
+            self.buffer.extend_from_slice(&table_of(CELLS, id));
+        }
+        self.buffer.truncate(PREFIX_BYTES);
+        put_path(&mut self.buffer, path);
+        self.path = Some((path, self.buffer.len()));
+    }
+
+    /// The key of a cell's row.
+    pub(super) fn row(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> Cow<'_, [u8]> {
+        let whole = self.whole(id, key, actor);
+        if is_cut(whole) { Cow::Owned(RowKey::of(whole.clone()).row.into()) } else { Cow::Borrowed(whole) }
+    }
+}
+
 /// The prefix of all actors' cells at a key. It has enough capacity to add an actor.
 pub(super) fn cells(id: RowId, key: &CellKey) -> Vec<u8> {
     let mut bytes = subtree_with(id, &key.path, element_bytes(&key.element) + ACTOR_BYTES);
@@ -309,18 +353,36 @@ pub(super) enum CellRow {
 
 /// Parses a whole key in the table of cells.
 pub(super) fn parse_cell(key: &[u8]) -> Result<CellRow, StoreError> {
-    try_parse_cell(key).ok_or(StoreError::Damaged { what: "cell key" })
+    let (path, rest) = key.get(PREFIX_BYTES..).and_then(take_path).ok_or(DAMAGED_CELL)?;
+    Ok(match parse_after_path(rest, &mut Vec::new())? {
+        (None, actor) => CellRow::Floor(path, actor),
+        (Some(element), actor) => CellRow::Cell(CellKey { path, element: element.to_element() }, actor),
+    })
 }
 
-fn try_parse_cell(key: &[u8]) -> Option<CellRow> {
-    let (path, rest) = take_path(key.get(PREFIX_BYTES..)?)?;
-    let actor = |rest: &[u8]| Some(ActorId(u64::from_be_bytes(rest.try_into().ok()?)));
-    if let Some(rest) = rest.strip_prefix(&[FLOOR]) {
-        return Some(CellRow::Floor(path, actor(rest)?));
+/// Parses what follows the path in such a key: the element, which a floor does not have, and the actor.
+#[inline(always)]
+pub(super) fn parse_after_path<'a>(
+    rest: &'a [u8],
+    unescaped: &'a mut Vec<u8>,
+) -> Result<(Option<BorrowedElement<'a>>, ActorId), StoreError> {
+    let parsed = match rest.strip_prefix(&[FLOOR]) {
+        Some(rest) => Some((None, rest)),
+        None => borrow_element(rest, unescaped).map(|(element, rest)| (Some(element), rest)),
+    };
+    match parsed.map(|(element, actor)| (element, actor.try_into())) {
+        Some((element, Ok(actor))) => Ok((element, ActorId(u64::from_be_bytes(actor)))),
+        _ => Err(DAMAGED_CELL),
     }
-    let (element, rest) = take_element(rest)?;
-    Some(CellRow::Cell(CellKey { path, element }, actor(rest)?))
 }
+
+/// The member in what follows the path in such a key, if there is one and it has no escaped bytes.
+#[inline(always)]
+pub(super) fn plain_member(rest: &[u8]) -> Option<&[u8]> {
+    place::plain_member(rest.split_last_chunk::<ACTOR_BYTES>()?.0)
+}
+
+pub(super) const DAMAGED_CELL: StoreError = StoreError::Damaged { what: "cell key" };
 
 /// The key in the sweep's queue for a path of a data type. If the whole data type was removed, the path is the root.
 pub(super) fn queue(id: RowId, path: &Path) -> RowKey {
@@ -438,7 +500,8 @@ fn map_table(table: u8, partition: Partition) -> Vec<u8> {
     [&[MAPS, table][..], &partition.number().to_be_bytes()].concat()
 }
 
-fn table_of(table: u8, id: RowId) -> [u8; PREFIX_BYTES] {
+/// The beginning of the keys with an id.
+pub(super) fn table_of(table: u8, id: RowId) -> [u8; PREFIX_BYTES] {
     let mut key = [table; PREFIX_BYTES];
     key[1..].copy_from_slice(&id.0);
     key
@@ -446,9 +509,11 @@ fn table_of(table: u8, id: RowId) -> [u8; PREFIX_BYTES] {
 
 /// A key that consists of parts. Every request makes keys, so this allocates exactly the bytes that a key needs.
 fn parts(table: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(1 + parts.iter().map(|part| part_bytes(part)).sum::<usize>());
+    // Few parts have escaped bytes, so these are not counted first.
+    let mut key = Vec::with_capacity(1 + parts.iter().map(|part| part.len() + PART_END_BYTES).sum::<usize>());
     key.push(table);
     parts.iter().for_each(|part| put_part(&mut key, part));
+    key.shrink_to_fit();
     key
 }
 

@@ -3,7 +3,7 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 
 use super::row_key::RowKey;
 use super::tree::view::View;
@@ -20,9 +20,9 @@ const VERSION_WITH_KEY: u8 = 2;
 const VERSION_LACKING: u8 = 3;
 
 /// Begins a value with its version, and with the whole key if it was cut.
-pub(super) fn begin(key: Option<&RowKey>, reserve: usize) -> BytesMut {
+pub(super) fn begin(key: Option<&RowKey>, reserve: usize) -> Vec<u8> {
     let whole = key.and_then(|key| key.whole.as_ref());
-    let mut out = BytesMut::with_capacity(1 + reserve + whole.map_or(0, |whole| 4 + whole.len()));
+    let mut out = Vec::with_capacity(1 + reserve + whole.map_or(0, |whole| 4 + whole.len()));
     match whole {
         None => out.put_u8(VERSION),
         Some(whole) => {
@@ -41,32 +41,32 @@ pub(super) fn begin(key: Option<&RowKey>, reserve: usize) -> BytesMut {
 /// # Errors
 /// When the value is damaged, or when its object lacks a write.
 pub(super) fn open(row: &Bytes, value: Bytes) -> Result<(Bytes, Bytes), StoreError> {
-    let (whole, value) = split(value)?;
-    Ok((whole.unwrap_or_else(|| row.clone()), value))
+    let whole = split(&value)?.0.map_or_else(|| row.clone(), |whole| value.slice_ref(whole));
+    Ok((whole, content(value)?))
 }
 
 /// The value of a row without the version, for a caller that knows the key. This is cheaper, since it copies no key.
 ///
 /// # Errors
 /// The same as those of [`open`].
-pub(super) fn content(value: Bytes) -> Result<Bytes, StoreError> {
-    split(value).map(|(_, value)| value)
+pub(super) fn content(mut value: Bytes) -> Result<Bytes, StoreError> {
+    value.advance(value.len() - split(&value)?.1.len());
+    Ok(value)
 }
 
 /// The whole key in a value, if the key of its row was cut, and the rest of the value.
-fn split(mut value: Bytes) -> Result<(Option<Bytes>, Bytes), StoreError> {
-    let damaged = StoreError::Damaged { what: "row version" };
-    match value.try_get_u8() {
-        Ok(VERSION) => Ok((None, value)),
-        Ok(VERSION_WITH_KEY) => {
-            let length = value.try_get_u32().map_err(|_| damaged.clone())? as usize;
-            if value.len() < length {
-                return Err(damaged);
-            }
-            Ok((Some(value.split_to(length)), value))
+#[inline(always)]
+pub(super) fn split(value: &[u8]) -> Result<(Option<&[u8]>, &[u8]), StoreError> {
+    const DAMAGED: StoreError = StoreError::Damaged { what: "row version" };
+    match value {
+        [VERSION, rest @ ..] => Ok((None, rest)),
+        [VERSION_WITH_KEY, rest @ ..] => {
+            let (&length, rest) = rest.split_first_chunk().ok_or(DAMAGED)?;
+            let (whole, rest) = rest.split_at_checked(u32::from_be_bytes(length) as usize).ok_or(DAMAGED)?;
+            Ok((Some(whole), rest))
         }
-        Ok(VERSION_LACKING) => Err(StoreError::Damaged { what: LACKING }),
-        _ => Err(damaged),
+        [VERSION_LACKING, ..] => Err(StoreError::Damaged { what: LACKING }),
+        _ => Err(DAMAGED),
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) fn before_lacking(value: &Bytes) -> Option<Bytes> {
 pub(super) fn encode_time(key: &RowKey, time: Time) -> Bytes {
     let mut out = begin(Some(key), 8);
     out.put_u64(time.0);
-    out.freeze()
+    out.into()
 }
 
 /// The time at the beginning of a value.
@@ -100,7 +100,18 @@ pub(super) fn encode_time(key: &RowKey, time: Time) -> Bytes {
 /// # Errors
 /// When it is too short.
 pub(super) fn take_time(value: &mut Bytes) -> Result<Time, StoreError> {
-    value.try_get_u64().map(Time).map_err(|_| StoreError::Damaged { what: "row time" })
+    let (time, _) = split_time(value)?;
+    value.advance(size_of::<u64>());
+    Ok(time)
+}
+
+/// The same time, and the rest of the value.
+#[inline(always)]
+pub(super) fn split_time(value: &[u8]) -> Result<(Time, &[u8]), StoreError> {
+    match value.split_first_chunk() {
+        Some((&time, rest)) => Ok((Time(u64::from_be_bytes(time)), rest)),
+        None => Err(StoreError::Damaged { what: "row time" }),
+    }
 }
 
 /// The time in the value of a row.
@@ -122,21 +133,33 @@ pub(super) fn time_at(view: &dyn View, key: &RowKey) -> Result<Option<Time>, Sto
 /// The value of a cell: its time, then its payload.
 pub(super) fn encode_cell(key: Option<&RowKey>, cell: &Cell) -> Bytes {
     let mut out = begin(key, 8 + payload_bytes(&cell.payload));
+    put_time_and_payload(&mut out, cell);
+    out.into()
+}
+
+/// Appends the same value, for a key that is not cut.
+#[inline]
+pub(super) fn put_cell(out: &mut Vec<u8>, cell: &Cell) {
+    out.put_u8(VERSION);
+    put_time_and_payload(out, cell);
+}
+
+#[inline]
+fn put_time_and_payload(out: &mut Vec<u8>, cell: &Cell) {
     out.put_u64(cell.dot.time.0);
-    encode_payload(&cell.payload, &mut out);
-    out.freeze()
+    encode_payload(&cell.payload, out);
 }
 
 /// The value of an index entry. It is empty, because the key has everything.
 pub(super) fn encode_posting(key: &RowKey) -> Bytes {
-    begin(Some(key), 0).freeze()
+    begin(Some(key), 0).into()
 }
 
 /// The value of a record.
 pub(super) fn encode_record(key: &RowKey, value: &[u8]) -> Bytes {
     let mut out = begin(Some(key), value.len());
     out.put_slice(value);
-    out.freeze()
+    out.into()
 }
 
 /// The value of a row in the sweep's queue: the key of the object's header, which counts the floors.
@@ -147,7 +170,7 @@ pub(super) fn encode_queue(key: &RowKey, name: &RowKey) -> Bytes {
     out.put_u32(length);
     out.put_slice(&name.row);
     out.put_slice(name.whole.as_deref().unwrap_or_default());
-    out.freeze()
+    out.into()
 }
 
 /// Decodes a value that [`encode_queue`] wrote, without its version.

@@ -690,7 +690,7 @@ fn a_damaged_row_does_not_stop_a_replay_and_its_object_tells_of_it() {
     // The former value of the row is still there, and only once.
     let row = bench.tree.view().get(&row_key::name(&damaged).row).unwrap().unwrap();
     assert_eq!(row.iter().take_while(|&&byte| byte == 3).count(), 1);
-    assert!(Header::of_row(row.slice(1..)).is_ok());
+    assert!(Header::of_row(&row.slice(1..)).is_ok());
 }
 
 #[test]

@@ -12,37 +12,82 @@ const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xff;
 const END_OF_PART: u8 = 0x01;
 
+/// The size of the mark at the end of a part, in bytes.
+pub(crate) const PART_END_BYTES: usize = 2;
+
 /// The size of an encoded part, in bytes.
 pub(crate) fn part_bytes(part: &[u8]) -> usize {
-    part.len() + part.iter().filter(|&&byte| byte == ESCAPE).count() + 2
+    part.len() + part.iter().filter(|&&byte| byte == ESCAPE).count() + PART_END_BYTES
 }
 
 /// Appends a part.
+#[inline(always)]
 pub(crate) fn put_part(key: &mut Vec<u8>, part: &[u8]) {
+    if find_escape(part).is_none() {
+        key.extend_from_slice(part)
+    } else {
+        put_escaped(key, part)
+    }
+    key.extend_from_slice(&[ESCAPE, END_OF_PART]);
+}
+
+fn put_escaped(key: &mut Vec<u8>, part: &[u8]) {
     let mut rest = part;
-    while let Some(zero) = rest.iter().position(|&byte| byte == ESCAPE) {
+    while let Some(zero) = find_escape(rest) {
         let (before, after) = rest.split_at(zero + 1);
         key.extend_from_slice(before);
         key.push(ESCAPED_ZERO);
         rest = after;
     }
     key.extend_from_slice(rest);
-    key.extend_from_slice(&[ESCAPE, END_OF_PART]);
+}
+
+/// The index of the first zero byte. Most parts are too short for `memchr` to pay, so this tests eight bytes at a time.
+#[inline(always)]
+fn find_escape(bytes: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, rest) = bytes.as_chunks();
+    for (number, &word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(word);
+        // The lowest bit of this is in the first zero byte.
+        let zeros = word.wrapping_sub(ONES) & !word & ONES << 7;
+        if zeros != 0 {
+            return Some(8 * number + zeros.trailing_zeros() as usize / 8);
+        }
+    }
+    rest.iter().position(|&byte| byte == ESCAPE).map(|at| 8 * words.len() + at)
 }
 
 /// The part at the beginning of the bytes, and the rest.
 pub(crate) fn take_part(bytes: &[u8]) -> Option<(Bytes, &[u8])> {
-    let mut part = Vec::new();
-    let mut rest = bytes;
+    borrow_part(bytes, &mut Vec::new()).map(|(part, rest)| (Bytes::copy_from_slice(part), rest))
+}
+
+/// The same without a copy. Only a part with escaped bytes is put together, in `unescaped`.
+#[inline(always)]
+pub(crate) fn borrow_part<'a: 'b, 'b>(bytes: &'a [u8], unescaped: &'b mut Vec<u8>) -> Option<(&'b [u8], &'a [u8])> {
+    match bytes.split_at_checked(find_escape(bytes)?)? {
+        (part, [_, END_OF_PART, rest @ ..]) => Some((part, rest)),
+        _ => unescape(bytes, unescaped).map(|rest| (&unescaped[..], rest)),
+    }
+}
+
+/// The part that the bytes are, if it has no escaped bytes.
+#[inline(always)]
+pub(crate) fn plain_part(bytes: &[u8]) -> Option<&[u8]> {
+    bytes.strip_suffix(&[ESCAPE, END_OF_PART]).filter(|part| find_escape(part).is_none())
+}
+
+fn unescape<'a>(mut rest: &'a [u8], part: &mut Vec<u8>) -> Option<&'a [u8]> {
+    part.clear();
     loop {
-        let zero = rest.iter().position(|&byte| byte == ESCAPE)?;
-        let (piece, marked) = rest.split_at_checked(zero)?;
+        let (piece, marked) = rest.split_at_checked(find_escape(rest)?)?;
         part.extend_from_slice(piece);
         let (&[_, mark], after) = marked.split_first_chunk()?;
         rest = after;
         match mark {
             ESCAPED_ZERO => part.push(ESCAPE),
-            END_OF_PART => return Some((part.into(), rest)),
+            END_OF_PART => return Some(rest),
             _ => return None,
         }
     }
@@ -112,6 +157,21 @@ fn turned(digit: &u8) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_zero_is_found_at_every_place_among_any_bytes() {
+        for other in [0x01, 0x7f, 0x80, 0xff] {
+            for length in 0..20 {
+                let mut bytes = vec![other; length];
+                assert_eq!(find_escape(&bytes), None);
+                for at in (0..length).rev() {
+                    bytes[at] = 0;
+                    assert_eq!(find_escape(&bytes), Some(at));
+                    bytes[at] = if at % 3 == 0 { 0 } else { other };
+                }
+            }
+        }
+    }
 
     #[test]
     fn an_integer_is_encoded_in_one_way() {

@@ -17,6 +17,7 @@ const HLL_SPARSE: u8 = 1;
 const HLL_DENSE: u8 = 2;
 
 /// The size of an encoded payload, in bytes.
+#[inline]
 pub(crate) fn payload_bytes(payload: &Payload) -> usize {
     match payload {
         Payload::Mark => 0,
@@ -28,7 +29,15 @@ pub(crate) fn payload_bytes(payload: &Payload) -> usize {
 }
 
 /// Appends a payload.
+#[inline(always)]
 pub(crate) fn encode_payload(payload: &Payload, out: &mut impl BufMut) {
+    // Most cells are marks.
+    if !matches!(payload, Payload::Mark) {
+        encode_any_payload(payload, out);
+    }
+}
+
+fn encode_any_payload(payload: &Payload, out: &mut impl BufMut) {
     match payload {
         Payload::Mark => {}
         Payload::Counter(share) => {

@@ -1,7 +1,9 @@
 //! The encoding of a cell's place in its object: the fields on its path, then its element. Encoded keys have the order
 //! in which a fetch returns the cells.
 
-use super::parts::{part_bytes, put_part, take_part};
+use bytes::Bytes;
+
+use super::parts::{borrow_part, part_bytes, plain_part, put_part};
 use crate::domain::cell::{Element, FieldKind, FieldName, Path};
 
 // The tags are in the order of `Element`, and the tag of a field is the last one. So rows are in the order of a fetch.
@@ -19,6 +21,7 @@ pub(crate) fn path_bytes(path: &Path) -> usize {
 }
 
 /// Appends a path.
+#[inline]
 pub(crate) fn put_path(key: &mut Vec<u8>, path: &Path) {
     for field in path.fields() {
         key.push(FIELD);
@@ -29,15 +32,29 @@ pub(crate) fn put_path(key: &mut Vec<u8>, path: &Path) {
 
 /// The path at the beginning of a key, and the rest.
 pub(crate) fn take_path(key: &[u8]) -> Option<(Path, &[u8])> {
-    let mut rest = key;
-    let mut fields = Vec::new();
+    take_path_with(key, Bytes::copy_from_slice)
+}
+
+/// The same, where `keep` gives each name memory of its own, or a share of the key's.
+#[inline]
+pub(crate) fn take_path_with(key: &[u8], keep: impl Fn(&[u8]) -> Bytes) -> Option<(Path, &[u8])> {
+    let (mut rest, mut unescaped) = (key, Vec::new());
+    let (mut outer, mut last) = (Vec::new(), None);
     while let Some(after) = rest.strip_prefix(&[FIELD]) {
-        let (name, after) = take_part(after)?;
+        let (name, after) = borrow_part(after, &mut unescaped)?;
         let (&kind, after) = after.split_first()?;
-        fields.push(FieldName { name, kind: kind_of(kind)? });
+        if let Some(before) = last.replace(FieldName { name: keep(name), kind: kind_of(kind)? }) {
+            outer.push(before);
+        }
         rest = after;
     }
-    Some((Path::from(fields), rest))
+    Some((last.map_or_else(Path::root, |last| Path::of(outer, last)), rest))
+}
+
+/// The rest of a key whose path is exactly the encoded one.
+#[inline]
+pub(crate) fn after_path<'a>(key: &'a [u8], path: &[u8]) -> Option<&'a [u8]> {
+    key.strip_prefix(path).filter(|rest| rest.first() != Some(&FIELD))
 }
 
 /// The size of an encoded element, in bytes.
@@ -49,6 +66,7 @@ pub(crate) fn element_bytes(element: &Element) -> usize {
 }
 
 /// Appends an element of a data type. Siblings are never passed in, since every store has other rows for them.
+#[inline(always)]
 pub(crate) fn put_element(key: &mut Vec<u8>, element: &Element) {
     match element {
         Element::Presence => key.push(PRESENCE),
@@ -64,18 +82,49 @@ pub(crate) fn put_element(key: &mut Vec<u8>, element: &Element) {
     }
 }
 
+/// An element whose member is not copied out of its key.
+pub(crate) enum BorrowedElement<'a> {
+    Member(&'a [u8]),
+    Other(Element),
+}
+
+impl BorrowedElement<'_> {
+    pub(crate) fn to_element(&self) -> Element {
+        match self {
+            Self::Member(member) => Element::Member(Bytes::copy_from_slice(member)),
+            Self::Other(element) => element.clone(),
+        }
+    }
+}
+
 /// The element at the beginning of a key, and the rest.
 pub(crate) fn take_element(key: &[u8]) -> Option<(Element, &[u8])> {
+    borrow_element(key, &mut Vec::new()).map(|(element, rest)| (element.to_element(), rest))
+}
+
+/// The same without a copy. Only a member with escaped bytes is put together, in `unescaped`.
+#[inline(always)]
+pub(crate) fn borrow_element<'a: 'b, 'b>(
+    key: &'a [u8],
+    unescaped: &'b mut Vec<u8>,
+) -> Option<(BorrowedElement<'b>, &'a [u8])> {
     let (&tag, rest) = key.split_first()?;
-    Some(match tag {
-        PRESENCE => (Element::Presence, rest),
-        COUNTER => (Element::Counter, rest),
-        REGISTER => (Element::Register, rest),
-        FLAG => (Element::Flag, rest),
-        HLL => (Element::Hll, rest),
-        MEMBER => take_part(rest).map(|(member, rest)| (Element::Member(member), rest))?,
+    let element = match tag {
+        PRESENCE => Element::Presence,
+        COUNTER => Element::Counter,
+        REGISTER => Element::Register,
+        FLAG => Element::Flag,
+        HLL => Element::Hll,
+        MEMBER => return borrow_part(rest, unescaped).map(|(member, rest)| (BorrowedElement::Member(member), rest)),
         _ => return None,
-    })
+    };
+    Some((BorrowedElement::Other(element), rest))
+}
+
+/// The member that an encoded element is, if it has no escaped bytes.
+#[inline(always)]
+pub(crate) fn plain_member(element: &[u8]) -> Option<&[u8]> {
+    plain_part(element.strip_prefix(&[MEMBER])?)
 }
 
 /// The byte for a kind of field.

@@ -37,7 +37,7 @@ impl StoredEntry {
         out.put_u64(self.position);
         out.put_u64(self.written_ms);
         put_entry(&mut out, &self.entry);
-        out.freeze()
+        out.into()
     }
 
     /// Decodes the value of a row without its version.
@@ -86,7 +86,7 @@ fn take_digest(bytes: &mut Bytes) -> Option<Digest> {
 pub(crate) fn encode_pointer(whole: &Bytes) -> Bytes {
     let mut out = row_value::begin(None, whole.len());
     out.put_slice(whole);
-    out.freeze()
+    out.into()
 }
 
 /// The key that a row refers to.
@@ -104,7 +104,7 @@ pub(crate) fn encode_state(state: &PartitionState) -> Bytes {
     out.put_u32(state.partitions.count());
     put_numbers(&mut out, &state.numbers);
     out.put_u64(state.keys);
-    out.freeze()
+    out.into()
 }
 
 /// Decodes a partition's row.

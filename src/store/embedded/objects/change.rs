@@ -7,8 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::floors;
-use super::header::{Header, SiblingEntry};
-use super::packed::PackedRows;
+use super::header::{Header, ObjectRows, SiblingEntry};
 use super::read::{self, StoredObject};
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
@@ -19,11 +18,12 @@ use crate::domain::index::IndexEntry;
 use crate::domain::key::ObjectName;
 use crate::receipt::StoreError;
 use crate::store::embedded::options::RowLimits;
-use crate::store::embedded::row_key::{self, RowId, RowKey};
+use crate::store::embedded::row_key::{self, CellKeys, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::changes::ROWS_ONE_BY_ONE_MAX;
 use crate::store::embedded::tree::view::{Range, View};
+use crate::store::encoding::payload::payload_bytes;
 
 /// Turns a delta into changed rows of one object.
 pub(crate) struct ObjectChange<'a> {
@@ -40,8 +40,6 @@ pub(crate) struct ObjectChange<'a> {
     ended: BTreeSet<IndexEntry>,
     /// Index entries of the values that are added.
     begun: BTreeSet<IndexEntry>,
-    /// The bytes of the cells that were put into the packed rows.
-    packed_bytes: usize,
 }
 
 /// Shortens the contexts in a delta. Only actors that have written the object stay in them. There is one writer, so the
@@ -70,6 +68,9 @@ pub(crate) fn cut_contexts(delta: &mut Delta, header: Option<&Header>) {
 
 /// If the names of fields in all rows together take more bytes than this, the rows are written in bulk.
 const NAMES_BYTES_MAX: usize = 64 * 1024;
+
+/// The size of a short payload, in bytes.
+const SHORT_PAYLOAD_BYTES_MAX: usize = 512;
 
 /// Whether a delta has very many rows, or very long ones because of the fields around them.
 fn is_many(delta: &Delta) -> bool {
@@ -106,7 +107,7 @@ impl<'a> ObjectChange<'a> {
         let StoredObject { name, row: stored, header } = *found;
         let header = header.unwrap_or_else(|| Header::new(RowId::of(dot)));
         let (ended, begun) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self { batch, limits, object, dot, name, header, stored, ended, begun, packed_bytes: 0 })
+        Ok(Self { batch, limits, object, dot, name, header, stored, ended, begun })
     }
 
     /// Adds the changed rows to the batch.
@@ -124,17 +125,15 @@ impl<'a> ObjectChange<'a> {
             // The object has no content left. So it is packed again.
             self.header.packed.get_or_insert_default();
         }
+        let mut keys = CellKeys::default();
         for cell in &delta.puts {
-            self.put(cell)?;
-            // This check comes after every cell. Packed rows are sorted and are written as a whole, which would be slow
-            // for very many or very long cells.
-            let Some(packed) = &self.header.packed else { continue };
-            if packed.count() > self.limits.packed_cells_max || self.packed_bytes > self.limits.packed_size_bytes_max {
-                self.spread_when_large();
-            }
+            self.put(cell, &mut keys)?;
+            // This check comes after every cell. Packed rows are written as a whole, which would be slow for very many
+            // or very long cells.
+            self.spread_when_large()?;
         }
         self.write_index()?;
-        self.spread_when_large();
+        self.spread_when_large()?;
         let header = (!self.header.is_empty()).then(|| self.header.encode(&self.name));
         if let (Some(before), Some(after)) = (&self.stored, &header) {
             self.batch.garbage().note_replaced(before.len(), after.len());
@@ -146,62 +145,88 @@ impl<'a> ObjectChange<'a> {
     }
 
     /// The view for reads of the object's own rows.
-    fn view(&self) -> &dyn View {
+    fn view(&self) -> ObjectRows<'_> {
         self.header.rows(self.batch)
     }
 
-    fn put_row(&mut self, key: Bytes, value: Bytes) {
-        match &mut self.header.packed {
-            Some(packed) => packed.put(key, value),
-            None => self.batch.put(key, value),
+    /// Puts the row of a sibling or of another cell. Nobody may read the latter before it is written.
+    fn put_row(&mut self, key: Bytes, value: Bytes, is_read: bool) -> Result<(), StoreError> {
+        // A large value is not copied.
+        if value.len() > self.limits.packed_size_bytes_max {
+            self.spread()?;
         }
-    }
-
-    fn delete_row(&mut self, key: Bytes) {
         match &mut self.header.packed {
-            Some(packed) => packed.delete(&key),
-            None => self.batch.delete(key),
-        }
-    }
-
-    /// Puts the row of a cell. Nobody may read it before it is written.
-    fn put_cell(&mut self, key: Bytes, value: Bytes) {
-        match &mut self.header.packed {
-            Some(packed) => {
-                self.packed_bytes += key.len() + value.len();
-                packed.put(key, value);
-            }
+            Some(packed) => packed.put(&key, &value)?,
+            None if is_read => self.batch.put(key, value),
             None => self.batch.write_unread(key, Some(value)),
         }
+        Ok(())
+    }
+
+    fn delete_row(&mut self, key: Bytes) -> Result<(), StoreError> {
+        match &mut self.header.packed {
+            Some(packed) => packed.delete(&key)?,
+            None => self.batch.delete(key),
+        }
+        Ok(())
+    }
+
+    /// Puts the row of a data type's cell.
+    #[inline]
+    fn put_cell<'c>(&mut self, data_type: RowId, cell: &'c Cell, keys: &mut CellKeys<'c>) -> Result<(), StoreError> {
+        // A short row goes into the packed rows without memory of its own.
+        if let Some(packed) = &mut self.header.packed
+            && payload_bytes(&cell.payload) <= SHORT_PAYLOAD_BYTES_MAX
+            && let row = keys.whole(data_type, &cell.key, cell.dot.actor)
+            && !row_key::is_cut(row)
+        {
+            let key_bytes = row.len();
+            row_value::put_cell(row, cell);
+            let (key, value) = row.split_at(key_bytes);
+            return packed.put(key, value);
+        }
+        let row = row_key::cell(data_type, &cell.key, cell.dot.actor);
+        let value = row_value::encode_cell(Some(&row), cell);
+        self.put_row(row.row, value, false)
     }
 
     /// Deletes the row of a cell. It may be deleted more than once.
-    fn delete_cell(&mut self, key: Bytes) {
+    fn delete_cell(&mut self, key: Bytes) -> Result<(), StoreError> {
         match &mut self.header.packed {
-            Some(packed) => packed.delete(&key),
+            Some(packed) => packed.delete(&key)?,
             None => self.batch.write_unread(key, None),
         }
+        Ok(())
     }
 
     /// Makes a packed object spread if it has become too large.
-    fn spread_when_large(&mut self) {
-        let is_large = |packed: &mut PackedRows| {
-            packed.count() > self.limits.packed_cells_max || packed.size_bytes() > self.limits.packed_size_bytes_max
-        };
-        if let Some(packed) = self.header.packed.take_if(is_large) {
-            packed.into_rows().into_iter().for_each(|(key, value)| self.batch.put(key, value));
+    #[inline]
+    fn spread_when_large(&mut self) -> Result<(), StoreError> {
+        let Some(packed) = &self.header.packed else { return Ok(()) };
+        if packed.count()? > self.limits.packed_cells_max || packed.encoded().len() > self.limits.packed_size_bytes_max
+        {
+            self.spread()?;
         }
+        Ok(())
     }
 
-    fn put(&mut self, cell: &Cell) -> Result<(), StoreError> {
+    /// Gives each packed row a row in the store.
+    fn spread(&mut self) -> Result<(), StoreError> {
+        let Some(packed) = self.header.packed.take() else { return Ok(()) };
+        packed.scan(&Range::all(), |table| self.header.id_in(table), &mut |key, value| {
+            self.batch.put(key, value);
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+
+    fn put<'c>(&mut self, cell: &'c Cell, keys: &mut CellKeys<'c>) -> Result<(), StoreError> {
         // The cells of this request are later than all stored cells of its actor. But cells of other actors may arrive
         // late, or again.
         if cell.dot != self.dot && self.is_overtaken(cell)? {
             return Ok(());
         }
         if let Element::Sibling(_) = cell.key.element {
-            self.put_sibling(cell);
-            return Ok(());
+            return self.put_sibling(cell);
         }
         let data_type = *self.header.data_type.get_or_insert(RowId::of(self.dot));
         if cell.key.is_root_presence() {
@@ -211,10 +236,7 @@ impl<'a> ObjectChange<'a> {
         if self.header.actors.iter().all(|(actor, _)| *actor != cell.dot.actor) {
             self.header.actors.push((cell.dot.actor, None));
         }
-        let row = row_key::cell(data_type, &cell.key, cell.dot.actor);
-        let value = row_value::encode_cell(Some(&row), cell);
-        self.put_cell(row.row, value);
-        Ok(())
+        self.put_cell(data_type, cell, keys)
     }
 
     /// Whether the object already has the cell or a later one of its actor, or has a floor that covers it.
@@ -228,28 +250,28 @@ impl<'a> ObjectChange<'a> {
             return Ok(self.header.presence().any(|stored| stored.actor == dot.actor && stored.time >= dot.time));
         }
         let row = row_key::cell(data_type, key, dot.actor);
-        if row_value::time_at(self.view(), &row)?.is_some_and(|stored| stored >= dot.time) {
+        if row_value::time_at(&self.view(), &row)?.is_some_and(|stored| stored >= dot.time) {
             return Ok(true);
         }
-        let floors = floors::floors_above(self.view(), &self.header, data_type, &key.path)?;
+        let floors = floors::floors_above(&self.view(), &self.header, data_type, &key.path)?;
         Ok(floors.iter().any(|floor| floor.covers(key, *dot)))
     }
 
-    fn put_sibling(&mut self, cell: &Cell) {
+    fn put_sibling(&mut self, cell: &Cell) -> Result<(), StoreError> {
         let siblings = &mut self.header.siblings;
         siblings.retain(|sibling| sibling.dot != cell.dot);
         let mut taken: Vec<u32> = siblings.iter().map(|sibling| sibling.slot).collect();
         taken.sort_unstable();
         // The slot is the first free number.
         let slot = (0..).zip(&taken).take_while(|(slot, taken)| slot == *taken).count() as u32;
-        let Payload::Content(content) = &cell.payload else { return };
+        let Payload::Content(content) = &cell.payload else { return Ok(()) };
         let mut indexed = false;
         for entry in content.index_entries() {
             indexed = true;
             self.begun.insert(entry);
         }
         siblings.push(SiblingEntry { dot: cell.dot, slot, deleted: content.deleted, indexed });
-        self.put_row(row_key::sibling(self.header.id, slot), row_value::encode_cell(None, cell));
+        self.put_row(row_key::sibling(self.header.id, slot), row_value::encode_cell(None, cell), true)
     }
 
     /// Removes the cells that a floor covers.
@@ -269,10 +291,10 @@ impl<'a> ObjectChange<'a> {
         let gone: Vec<SiblingEntry> = self.header.siblings.extract_if(.., |sibling| ended(sibling.dot)).collect();
         for sibling in gone {
             if sibling.indexed {
-                let content = read::plain_value(self.view(), self.header.id, &sibling)?;
+                let content = read::plain_value(&self.view(), self.header.id, &sibling)?;
                 self.ended.extend(content.index_entries());
             }
-            self.delete_row(row_key::sibling(self.header.id, sibling.slot));
+            self.delete_row(row_key::sibling(self.header.id, sibling.slot))?;
         }
         Ok(())
     }
@@ -294,7 +316,7 @@ impl<'a> ObjectChange<'a> {
             return Ok(());
         }
         for sibling in self.header.siblings.iter().filter(|sibling| sibling.indexed) {
-            let content = read::plain_value(self.view(), self.header.id, sibling)?;
+            let content = read::plain_value(&self.view(), self.header.id, sibling)?;
             content.index_entries().for_each(|entry| {
                 ended.remove(&entry);
             });
@@ -314,8 +336,8 @@ impl<'a> ObjectChange<'a> {
                 continue;
             }
             let row = row_key::cell(data_type, key, actor);
-            if row_value::time_at(self.view(), &row)?.is_some_and(|time| context.covers(Dot { actor, time })) {
-                self.delete_cell(row.row);
+            if row_value::time_at(&self.view(), &row)?.is_some_and(|time| context.covers(Dot { actor, time })) {
+                self.delete_cell(row.row)?;
             }
         }
         Ok(())
@@ -334,7 +356,7 @@ impl<'a> ObjectChange<'a> {
         }
         let ends_all = is_root && self.header.presence().next().is_none();
         match self.rows_ended(data_type, path, (!ends_all).then_some(context))? {
-            Some(rows) => rows.into_iter().for_each(|row| self.delete_cell(row)),
+            Some(rows) => rows.into_iter().try_for_each(|row| self.delete_cell(row))?,
             None => {
                 let raised = ends_all || self.put_floors(data_type, path, context)?;
                 if raised {

@@ -12,7 +12,7 @@ use crate::domain::dot::{ActorId, Dot, Time};
 use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::view::View;
+use crate::store::embedded::tree::view::{Borrowed, Range, View, Visitor};
 use crate::store::encoding::payload::take_bool;
 
 /// The description of an object.
@@ -59,15 +59,17 @@ impl Header {
     /// # Errors
     /// When the row cannot be read.
     pub(crate) fn find(view: &dyn View, name: &RowKey) -> Result<Option<Self>, StoreError> {
-        view.get(&name.row)?.map(Self::of_row).transpose()
+        view.get(&name.row)?.as_ref().map(Self::of_row).transpose()
     }
 
     /// The view for reads of the object's rows: the header if it is packed, or else the store.
-    pub(crate) fn rows<'a>(&'a self, store: &'a dyn View) -> &'a dyn View {
-        match &self.packed {
-            Some(packed) => packed,
-            None => store,
-        }
+    pub(crate) fn rows<'a>(&'a self, store: &'a dyn View) -> ObjectRows<'a> {
+        ObjectRows { header: self, store }
+    }
+
+    /// The id in the keys of its rows in a table.
+    pub(crate) fn id_in(&self, table: u8) -> Option<RowId> {
+        if table == row_key::SIBLINGS { Some(self.id) } else { self.data_type }
     }
 
     /// Whether the object has no content left.
@@ -99,7 +101,7 @@ impl Header {
         #[expect(clippy::expect_used, reason = "a request has fewer bytes than that")]
         let count = |items: usize| u32::try_from(items).expect("a header has counts of four bytes");
         let listed_bytes = self.actors.len() * ACTOR_BYTES + self.siblings.len() * SIBLING_BYTES;
-        let packed_bytes = self.packed.as_ref().map_or(0, PackedRows::size_bytes);
+        let packed_bytes = self.packed.as_ref().map_or(0, |packed| packed.encoded().len());
         let mut out = row_value::begin(Some(key), FIXED_BYTES + listed_bytes + packed_bytes);
         out.put_slice(&self.id.0);
         match self.data_type {
@@ -126,31 +128,36 @@ impl Header {
         out.put_u8(u8::from(self.packed.is_some()));
         if let Some(packed) = &self.packed {
             out.put_u32(count(packed_bytes));
-            packed.encode(&mut out);
+            debug_assert_eq!(packed.check(|table| self.id_in(table)), Ok(()));
+            out.put_slice(&packed.encoded());
         }
-        out.freeze()
+        out.into()
     }
 
-    /// Decodes the value of a row.
+    /// Decodes the value of a row for a request. Packed rows are not looked at before they are used.
     ///
     /// # Errors
     /// When the value is damaged.
-    pub(crate) fn of_row(value: Bytes) -> Result<Self, StoreError> {
-        Self::decode(row_value::content(value)?)
+    pub(crate) fn of_row(value: &Bytes) -> Result<Self, StoreError> {
+        Self::decode_part(value, row_value::split(value)?.1)
     }
 
-    /// Decodes the value of a row without its version.
+    /// Decodes the value of a row without its version, and checks all of it.
     ///
     /// # Errors
     /// When the value is damaged.
     pub(crate) fn decode(value: Bytes) -> Result<Self, StoreError> {
-        let damaged = StoreError::Damaged { what: "object header" };
-        let (mut header, packed) = Self::try_decode(value).ok_or(damaged)?;
+        let header = Self::decode_part(&value, &value)?;
+        header.packed.iter().try_for_each(|packed| packed.check(|table| header.id_in(table)))?;
+        Ok(header)
+    }
+
+    fn decode_part(whole: &Bytes, part: &[u8]) -> Result<Self, StoreError> {
+        let Some((mut header, packed)) = Self::try_decode(part) else {
+            return Err(StoreError::Damaged { what: "object header" });
+        };
         if let Some(packed) = packed {
-            header.packed = Some(PackedRows::decode(packed, |table| match table {
-                row_key::SIBLINGS => Some(header.id),
-                _ => header.data_type,
-            })?);
+            header.packed = Some(PackedRows::new(whole.slice_ref(packed)));
         }
         Ok(header)
     }
@@ -182,9 +189,7 @@ impl Header {
     }
 
     /// The header without its packed rows, and their bytes.
-    fn try_decode(whole: Bytes) -> Option<(Self, Option<Bytes>)> {
-        // Reads from a slice are faster than from `Bytes`.
-        let mut value = &whole[..];
+    fn try_decode(mut value: &[u8]) -> Option<(Self, Option<&[u8]>)> {
         let id = take_id(&mut value)?;
         let data_type = if take_bool(&mut value)? { Some(take_id(&mut value)?) } else { None };
         let floors = value.try_get_u32().ok()?;
@@ -213,8 +218,30 @@ impl Header {
         if value.len() != packed_bytes {
             return None;
         }
-        let packed = is_packed.then(|| whole.slice_ref(value));
+        let packed = is_packed.then_some(value);
         Some((Self { id, data_type, floors, actors, siblings, packed: None }, packed))
+    }
+}
+
+/// The rows of one object.
+pub(crate) struct ObjectRows<'a> {
+    header: &'a Header,
+    store: &'a dyn View,
+}
+
+impl View for ObjectRows<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        match &self.header.packed {
+            Some(packed) => Ok(packed.get(key)?.map(Borrowed::to_bytes)),
+            None => self.store.get(key),
+        }
+    }
+
+    fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
+        match &self.header.packed {
+            Some(packed) => packed.scan(&range, |table| self.header.id_in(table), visit),
+            None => self.store.scan(range, visit),
+        }
     }
 }
 
@@ -270,7 +297,7 @@ mod tests {
             if let Some(rows) = rows {
                 let packed = header.packed.insert(PackedRows::default());
                 for (suffix, value) in rows {
-                    packed.put([&[row_key::SIBLINGS], &id.0[..], &suffix].concat().into(), value);
+                    packed.put(&[&[row_key::SIBLINGS], &id.0[..], &suffix].concat(), &value).unwrap();
                 }
             }
             header

@@ -3,155 +3,328 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+use std::cell::{Cell, OnceCell};
 use std::cmp::Ordering;
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use prost::encoding::{decode_varint, encode_varint};
+use prost::length_delimiter_len;
 
 use crate::receipt::StoreError;
-use crate::store::embedded::row_key::{PREFIX_BYTES, RowId};
-use crate::store::embedded::tree::view::{Range, View, Visitor};
+use crate::store::embedded::row_key::{self, PREFIX_BYTES, RowId};
+use crate::store::embedded::tree::view::{Borrowed, Flow, Range, Visitor, bound_key, is_before};
 
-/// The keys of rows begin with the table and an id. Packed rows leave out the id, since the header has it.
-const TABLE_BYTES: usize = 1;
+const DAMAGED: StoreError = StoreError::Damaged { what: "packed rows" };
+/// The first capacity of an index is one entry for so many bytes, up to this number of entries.
+const ROW_BYTES: usize = 24;
+const FIRST_ENTRIES_MAX: usize = 256;
+/// The room for rows that a change adds, in bytes.
+const SPARE_BYTES: usize = 128;
 
-/// Rows in the order of their keys. They keep these keys when the object becomes spread.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PackedRows(Vec<(Bytes, Bytes)>);
+/// Rows in the order of their keys. They stay encoded: a read borrows from them, and a change is spliced in. So damage
+/// shows only when the rows are used.
+///
+/// The keys of rows begin with the table and an id. Packed rows leave out the id, since the header has it. They get the
+/// whole keys when the object becomes spread.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PackedRows {
+    /// The rows as they were read.
+    stored: Bytes,
+    /// A copy of them from the first change on.
+    changed: Option<Vec<u8>>,
+    /// An entry for each row, from the first look-up on.
+    index: OnceCell<Vec<Entry>>,
+    /// The index after the row that was found last. A search begins there, since the cells of a field are neighbours.
+    after_found: Cell<usize>,
+}
+
+/// The offset of a row, and the [head](Key::head) of its key.
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    head: u64,
+    start: usize,
+}
+
+/// The key of a packed row.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key<'a> {
+    table: u8,
+    /// The key after the id.
+    suffix: &'a [u8],
+}
+
+impl<'a> Key<'a> {
+    fn of(whole: &'a [u8]) -> Self {
+        Self {
+            table: whole.first().copied().unwrap_or_default(),
+            suffix: whole.get(PREFIX_BYTES..).unwrap_or_default(),
+        }
+    }
+
+    /// The first eight bytes as a number. If the heads of two keys differ, they decide the order.
+    #[inline(always)]
+    fn head(self) -> u64 {
+        let suffix = match self.suffix.first_chunk() {
+            Some(&first) => u64::from_be_bytes(first),
+            None => self.suffix.iter().rev().fold(0, |head, &byte| head >> 8 | u64::from(byte) << 56),
+        };
+        u64::from(self.table) << 56 | suffix >> 8
+    }
+}
+
+/// The key and the value of the first row, and the rest.
+#[inline(always)]
+fn take_row(packed: &[u8]) -> Option<(Key<'_>, &[u8], &[u8])> {
+    let (key, rest) = take_key(packed)?;
+    let (value, rest) = take_part(rest)?;
+    Some((key, value, rest))
+}
+
+#[inline(always)]
+fn take_key(packed: &[u8]) -> Option<(Key<'_>, &[u8])> {
+    let (&table, rest) = packed.split_first()?;
+    take_part(rest).map(|(suffix, rest)| (Key { table, suffix }, rest))
+}
+
+#[inline(always)]
+fn take_part(packed: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (&length, rest) = packed.split_first()?;
+    if length < 0x80 {
+        return rest.split_at_checked(length.into());
+    }
+    let (length, length_bytes) = long_length(packed);
+    packed.get(length_bytes..)?.split_at_checked(length)
+}
+
+/// A length of several bytes, and their number. If it is damaged, no part is so long.
+#[cold]
+fn long_length(packed: &[u8]) -> (usize, usize) {
+    let mut rest = packed;
+    let length = decode_varint(&mut rest).ok().and_then(|length| usize::try_from(length).ok());
+    (length.unwrap_or(usize::MAX), packed.len() - rest.len())
+}
+
+/// The result of a search: the index of a row and the size of its value, or else the index at which to insert it.
+type Found = Result<(usize, usize), usize>;
 
 impl PackedRows {
-    pub(crate) fn put(&mut self, key: Bytes, value: Bytes) {
-        match self.position(&key) {
-            Ok(at) => {
-                if let Some((_, stored)) = self.0.get_mut(at) {
-                    *stored = value;
-                }
-            }
-            Err(at) => self.0.insert(at, (key, value)),
-        }
+    /// The rows that [`encoded`](Self::encoded) has returned.
+    pub(crate) fn new(stored: Bytes) -> Self {
+        Self { stored, ..Self::default() }
     }
 
-    pub(crate) fn delete(&mut self, key: &[u8]) {
-        if let Ok(at) = self.position(key) {
-            self.0.remove(at);
-        }
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    /// The size of the rows inside a header, in bytes.
-    pub(crate) fn size_bytes(&self) -> usize {
-        let row = |(key, value): &(Bytes, Bytes)| {
-            let suffix = key.len().saturating_sub(PREFIX_BYTES);
-            TABLE_BYTES
-                + prost::length_delimiter_len(suffix)
-                + suffix
-                + prost::length_delimiter_len(value.len())
-                + value.len()
-        };
-        self.0.iter().map(row).sum()
-    }
-
-    /// The rows of a range.
-    pub(crate) fn range(&self, range: &Range) -> Vec<(Bytes, Bytes)> {
-        let before = |(key, _): &(Bytes, Bytes)| match &range.start {
-            Bound::Included(start) => key[..].cmp(start) == Ordering::Less,
-            Bound::Excluded(start) => key[..].cmp(start) != Ordering::Greater,
-            Bound::Unbounded => false,
-        };
-        let inside = |(key, _): &&(Bytes, Bytes)| match &range.end {
-            Bound::Included(end) => key[..].cmp(end) != Ordering::Greater,
-            Bound::Excluded(end) => key[..].cmp(end) == Ordering::Less,
-            Bound::Unbounded => true,
-        };
-        self.0.iter().skip(self.0.partition_point(before)).take_while(inside).cloned().collect()
-    }
-
-    pub(crate) fn into_rows(self) -> Vec<(Bytes, Bytes)> {
-        self.0
-    }
-
-    /// Appends the rows.
-    pub(crate) fn encode(&self, out: &mut BytesMut) {
-        for (key, value) in &self.0 {
-            let (prefix, suffix) = key.split_at(PREFIX_BYTES.min(key.len()));
-            out.extend(prefix.first());
-            encode_varint(suffix.len() as u64, out);
-            out.put_slice(suffix);
-            encode_varint(value.len() as u64, out);
-            out.put_slice(value);
-        }
-    }
-
-    /// Decodes what [`encode`](Self::encode) wrote. `id_of` returns the id in the keys of a table.
+    /// Checks that the rows decode and are in order, and that `id_of` has an id for the table of each.
     ///
     /// # Errors
-    /// When the bytes are damaged.
-    pub(crate) fn decode(packed: Bytes, id_of: impl Fn(u8) -> Option<RowId>) -> Result<Self, StoreError> {
-        Self::try_decode(packed, id_of).ok_or(StoreError::Damaged { what: "packed rows" })
-    }
-
-    fn try_decode(mut packed: Bytes, id_of: impl Fn(u8) -> Option<RowId>) -> Option<Self> {
-        // One buffer has all keys. The first pass computes its size.
-        let (mut count, mut keys_bytes) = (0, 0);
-        let mut rest = packed.clone();
-        while rest.has_remaining() {
-            rest.advance(TABLE_BYTES);
-            keys_bytes += PREFIX_BYTES + skip_part(&mut rest)?;
-            skip_part(&mut rest)?;
-            count += 1;
+    /// When they are damaged.
+    pub(crate) fn check(&self, id_of: impl Fn(u8) -> Option<RowId>) -> Result<(), StoreError> {
+        let (mut rest, mut before) = (self.bytes(), None);
+        while !rest.is_empty() {
+            let row = take_row(rest).filter(|(key, ..)| before < Some(*key) && id_of(key.table).is_some());
+            let (key, _, after) = row.ok_or(DAMAGED)?;
+            (rest, before) = (after, Some(key));
         }
-        let mut rows = Vec::with_capacity(count);
-        let mut keys = BytesMut::with_capacity(keys_bytes);
-        while packed.has_remaining() {
-            let table = packed.get_u8();
-            keys.put_u8(table);
-            keys.put_slice(&id_of(table)?.0);
-            keys.put_slice(&take_part(&mut packed)?);
-            rows.push((keys.split().freeze(), take_part(&mut packed)?));
+        Ok(())
+    }
+
+    /// The rows as they are inside a header.
+    pub(crate) fn encoded(&self) -> Borrowed<'_> {
+        Borrowed::from(&self.stored).part(self.bytes())
+    }
+
+    #[inline]
+    pub(crate) fn count(&self) -> Result<usize, StoreError> {
+        self.index().map(<[_]>::len)
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Borrowed<'_>>, StoreError> {
+        let Ok((at, value_bytes)) = self.find(Key::of(key))? else { return Ok(None) };
+        let end = self.start(at + 1);
+        Ok(self.bytes().get(end - value_bytes..end).map(|value| self.encoded().part(value)))
+    }
+
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+        let key = Key::of(key);
+        match self.find(key)? {
+            // Most cells are written again with nothing but another time.
+            Ok((at, value_bytes)) if value_bytes == value.len() => {
+                let end = self.start(at + 1);
+                self.changed().get_mut(end - value_bytes..end).ok_or(DAMAGED)?.copy_from_slice(value);
+            }
+            Ok((at, _)) => self.splice(at..at + 1, Some((key, value))),
+            Err(at) => self.splice(at..at, Some((key, value))),
         }
-        rows.is_sorted_by(|(a, _), (b, _)| a < b).then_some(Self(rows))
+        Ok(())
     }
 
-    fn position(&self, key: &[u8]) -> Result<usize, usize> {
-        self.0.binary_search_by(|(other, _)| other[..].cmp(key))
-    }
-}
-
-/// Skips a part. Returns its length.
-fn skip_part(packed: &mut Bytes) -> Option<usize> {
-    let length = usize::try_from(decode_varint(packed).ok()?).ok().filter(|length| *length <= packed.len())?;
-    packed.advance(length);
-    Some(length)
-}
-
-fn take_part(packed: &mut Bytes) -> Option<Bytes> {
-    let length = usize::try_from(decode_varint(packed).ok()?).ok()?;
-    (packed.len() >= length).then(|| packed.split_to(length))
-}
-
-impl View for PackedRows {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let row = self.position(key).ok().and_then(|at| self.0.get(at));
-        Ok(row.map(|(_, value)| value.clone()))
+    pub(crate) fn delete(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        if let Ok((at, _)) = self.find(Key::of(key))? {
+            self.splice(at..at + 1, None);
+        }
+        Ok(())
     }
 
-    fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
-        for (key, value) in self.range(&range) {
-            if visit(key, value)?.is_break() {
-                return Ok(());
+    /// Visits the rows of a range, with their whole keys.
+    ///
+    /// # Errors
+    /// When a row is damaged or has no id, or when the visitor returns an error.
+    pub(crate) fn scan(
+        &self,
+        range: &Range,
+        id_of: impl Fn(u8) -> Option<RowId>,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), StoreError> {
+        let (Ok((first, _)) | Err(first)) = self.find(Key::of(bound_key(&range.start).unwrap_or_default()))?;
+        let mut rest = self.bytes().get(self.start(first)..).unwrap_or_default();
+        while let Some((Key { table, suffix }, value, after)) = take_row(rest) {
+            rest = after;
+            let key = [&row_key::table_of(table, id_of(table).ok_or(DAMAGED)?), suffix].concat();
+            if matches!(&range.start, Bound::Excluded(start) if *start == key) {
+                continue;
+            }
+            if !is_before(&key, range.bounds().1)
+                || visit(key.into(), self.encoded().part(value).to_bytes())?.is_break()
+            {
+                break;
             }
         }
         Ok(())
+    }
+
+    #[inline]
+    fn bytes(&self) -> &[u8] {
+        self.changed.as_deref().unwrap_or(&self.stored)
+    }
+
+    #[inline]
+    fn changed(&mut self) -> &mut Vec<u8> {
+        self.changed.get_or_insert_with(|| {
+            let mut copy = Vec::with_capacity(self.stored.len() + SPARE_BYTES);
+            copy.extend_from_slice(&self.stored);
+            copy
+        })
+    }
+
+    #[inline]
+    fn index(&self) -> Result<&[Entry], StoreError> {
+        match self.index.get() {
+            Some(index) => Ok(index),
+            None => self.make_index(),
+        }
+    }
+
+    fn make_index(&self) -> Result<&[Entry], StoreError> {
+        let bytes = self.bytes();
+        let mut index = Vec::with_capacity(FIRST_ENTRIES_MAX.min(1 + bytes.len() / ROW_BYTES));
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            let Some((key, _, after)) = take_row(rest) else { return Err(DAMAGED) };
+            index.push(Entry { head: key.head(), start: bytes.len() - rest.len() });
+            rest = after;
+        }
+        Ok(self.index.get_or_init(|| index))
+    }
+
+    /// The offset of the row at an index, or else the end.
+    #[inline]
+    fn start(&self, at: usize) -> usize {
+        self.index.get().and_then(|index| index.get(at)).map_or_else(|| self.bytes().len(), |entry| entry.start)
+    }
+
+    #[inline(always)]
+    fn find(&self, key: Key<'_>) -> Result<Found, StoreError> {
+        let (index, bytes, head) = (self.index()?, self.bytes(), key.head());
+        let (mut from, mut to) = (0_usize, index.len());
+        let mut at = self.after_found.get().min(to.saturating_sub(1));
+        while let Some(entry) = index.get(at).filter(|_| from < to) {
+            let mut order = entry.head.cmp(&head);
+            if order.is_eq() {
+                let Some((other, rest)) = bytes.get(entry.start..).and_then(take_key) else { return Err(DAMAGED) };
+                order = other.suffix.cmp(key.suffix);
+                if order.is_eq() {
+                    self.after_found.set(at + 1);
+                    return take_part(rest).map(|(value, _)| Ok((at, value.len()))).ok_or(DAMAGED);
+                }
+            }
+            if order == Ordering::Less {
+                from = at + 1
+            } else {
+                to = at
+            }
+            at = from.midpoint(to);
+        }
+        Ok(Err(from))
+    }
+
+    /// Replaces the rows at some indexes by at most one other.
+    #[expect(clippy::indexing_slicing, reason = "the offsets are those of the rows")]
+    fn splice(&mut self, replaced: std::ops::Range<usize>, row: Option<(Key<'_>, &[u8])>) {
+        let part_bytes = |part: &[u8]| length_delimiter_len(part.len()) + part.len();
+        let (start, end) = (self.start(replaced.start), self.start(replaced.end));
+        let new_end = start + row.map_or(0, |(key, value)| 1 + part_bytes(key.suffix) + part_bytes(value));
+        let bytes = self.changed();
+        let following_bytes = bytes.len() - end;
+        bytes.resize(new_end.max(end) + following_bytes, 0);
+        bytes.copy_within(end..end + following_bytes, new_end);
+        bytes.truncate(new_end + following_bytes);
+        if let Some((key, value)) = row {
+            let mut out = &mut bytes[start..new_end];
+            out.put_u8(key.table);
+            for part in [key.suffix, value] {
+                encode_varint(part.len() as u64, &mut out);
+                out.put_slice(part);
+            }
+        }
+        if let Some(index) = self.index.get_mut() {
+            index[replaced.end..].iter_mut().for_each(|entry| entry.start = entry.start - end + new_end);
+            index.splice(replaced, row.map(|(key, _)| Entry { head: key.head(), start }));
+        }
+    }
+}
+
+impl PartialEq for PackedRows {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes() == other.bytes()
+    }
+}
+
+impl Eq for PackedRows {}
+
+/// The rows of the cells among packed rows, which come first.
+pub(crate) struct PackedCells {
+    encoded: Bytes,
+    /// The offset of the next row.
+    start: usize,
+}
+
+impl PackedCells {
+    pub(crate) fn new(rows: &PackedRows) -> Self {
+        Self { encoded: rows.encoded().to_bytes(), start: 0 }
+    }
+
+    /// Lends the next rows to a visitor, until it breaks. It gets the keys without their tables and ids.
+    #[inline]
+    pub(crate) fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        let encoded = Borrowed::from(&self.encoded);
+        while let Some(rest @ [row_key::CELLS, ..]) = encoded.bytes().get(self.start..) {
+            let Some((key, value, after)) = take_row(rest) else { return Err(DAMAGED) };
+            self.start = encoded.len() - after.len();
+            if visit(encoded.part(key.suffix), encoded.part(value))?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
+        }
+        Ok(ControlFlow::Continue(()))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::ops::ControlFlow;
+    use std::collections::BTreeMap;
+
+    use proptest::collection::vec;
+    use proptest::option;
+    use proptest::prelude::*;
 
     use super::*;
 
@@ -164,55 +337,93 @@ mod tests {
     fn rows() -> PackedRows {
         let mut rows = PackedRows::default();
         for (suffix, value) in [(&b"b"[..], "2"), (b"", ""), (b"a", "1"), (&[0xff; 200], "3"), (b"b", "4")] {
-            rows.put(key(suffix), Bytes::from_static(value.as_bytes()));
+            rows.put(&key(suffix), value.as_bytes()).unwrap();
         }
         rows
     }
 
     fn encoded() -> Bytes {
-        let mut out = BytesMut::new();
-        rows().encode(&mut out);
-        assert_eq!(out.len(), rows().size_bytes());
-        out.freeze()
+        rows().encoded().to_bytes()
+    }
+
+    fn checked(encoded: Bytes, id: Option<RowId>) -> Result<PackedRows, StoreError> {
+        let rows = PackedRows::new(encoded);
+        rows.check(|_| id).map(|()| rows)
+    }
+
+    fn scanned(rows: &PackedRows, range: Range) -> Vec<(Bytes, Bytes)> {
+        let mut seen = Vec::new();
+        let mut visit = |key, value| {
+            seen.push((key, value));
+            Ok(ControlFlow::Continue(()))
+        };
+        rows.scan(&range, |_| Some(ID), &mut visit).unwrap();
+        seen
+    }
+
+    fn keys(rows: &PackedRows, range: Range) -> Vec<Bytes> {
+        scanned(rows, range).into_iter().map(|(key, _)| key).collect()
     }
 
     #[test]
     fn rows_come_back_in_the_order_of_their_keys() {
-        let decoded = PackedRows::decode(encoded(), |_| Some(ID)).unwrap();
+        let decoded = checked(encoded(), Some(ID)).unwrap();
         assert_eq!(decoded, rows());
-        assert_eq!(decoded.get(&key(b"b")), Ok(Some("4".into())));
-        assert_eq!(decoded.get(&key(b"c")), Ok(None));
-        let keys: Vec<_> = decoded.into_rows().into_iter().map(|(key, _)| key).collect();
-        assert_eq!(keys, [key(b""), key(b"a"), key(b"b"), key(&[0xff; 200])]);
+        assert_eq!(decoded.get(&key(b"b")).unwrap().as_deref(), Some(&b"4"[..]));
+        assert!(decoded.get(&key(b"c")).unwrap().is_none());
+        assert_eq!(keys(&decoded, Range::all()), [key(b""), key(b"a"), key(b"b"), key(&[0xff; 200])]);
     }
 
     #[test]
     fn a_cut_or_strange_encoding_is_damage_and_no_panic() {
         for end in 1..encoded().len() {
-            let cut = encoded().slice(..end);
-            if let Ok(fewer) = PackedRows::decode(cut, |_| Some(ID)) {
+            let cut = PackedRows::new(encoded().slice(..end));
+            let visited = PackedCells::new(&cut).visit(|_, _| Ok(ControlFlow::Continue(())));
+            assert_eq!((visited.is_ok(), cut.check(|_| Some(ID)).is_ok()), (cut.count().is_ok(), cut.count().is_ok()));
+            if let Ok(fewer) = cut.count() {
                 // If the cut is between two rows, only the length in the header shows it.
-                assert!(fewer.count() < rows().count());
+                assert!(fewer < rows().count().unwrap());
             }
         }
-        assert!(PackedRows::decode(encoded(), |_| None).is_err());
+        assert!(checked(encoded(), None).is_err());
         let twice = [&encoded()[..], &encoded()[..]].concat();
-        assert!(PackedRows::decode(twice.into(), |_| Some(ID)).is_err());
+        assert!(checked(twice.into(), Some(ID)).is_err());
     }
 
     #[test]
     fn scans_keep_to_their_range() {
-        let scanned = |range: Range| {
-            let mut seen = Vec::new();
-            rows()
-                .scan(range, &mut |key, _| {
-                    seen.push(key);
-                    Ok(ControlFlow::Continue(()))
-                })
-                .unwrap();
-            seen
-        };
-        assert_eq!(scanned(Range::prefix(&key(b"b"))), [key(b"b")]);
-        assert_eq!(scanned(Range::prefix(&key(b"")).after(&key(b"a"))), [key(b"b"), key(&[0xff; 200])]);
+        assert_eq!(keys(&rows(), Range::prefix(&key(b"b"))), [key(b"b")]);
+        assert_eq!(keys(&rows(), Range::prefix(&key(b"")).after(&key(b"a"))), [key(b"b"), key(&[0xff; 200])]);
+    }
+
+    /// Keys that are short or long, and differ early or late.
+    fn suffix() -> impl Strategy<Value = Vec<u8>> {
+        (prop_oneof![Just(0), Just(6), Just(126)], vec(0..2_u8, 0..3))
+            .prop_map(|(same, end)| [vec![0; same], end].concat())
+    }
+
+    proptest! {
+        /// Values grow and shrink across the sizes at which their lengths take another byte.
+        #[test]
+        fn spliced_rows_are_those_of_a_map(steps in vec((suffix(), option::of(0..300_usize), any::<bool>()), 0..40)) {
+            let (mut rows, mut model) = (PackedRows::default(), BTreeMap::new());
+            for (number, (suffix, length, is_stored)) in steps.into_iter().enumerate() {
+                if let Some(length) = length {
+                    rows.put(&key(&suffix), &vec![number as u8; length]).unwrap();
+                    model.insert(key(&suffix), Bytes::from(vec![number as u8; length]));
+                } else {
+                    rows.delete(&key(&suffix)).unwrap();
+                    model.remove(&key(&suffix));
+                }
+                if is_stored {
+                    rows = checked(rows.encoded().to_bytes(), Some(ID)).unwrap();
+                }
+                prop_assert_eq!(rows.count().unwrap(), model.len());
+                prop_assert_eq!(scanned(&rows, Range::all()), Vec::from_iter(model.clone()));
+                for (key, value) in &model {
+                    prop_assert_eq!(&rows.get(key).unwrap().unwrap().to_bytes(), value);
+                }
+            }
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Reads objects: their live cells, and their state in the store.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 
 use super::floors::floors_above;
@@ -11,10 +13,10 @@ use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{content, object};
 use crate::receipt::StoreError;
-use crate::store::embedded::row_key::{self, RowId, RowKey};
+use crate::store::embedded::row_key::{self, CellKeys, RowId, RowKey};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::layers::{TreeRows, TreeView};
-use crate::store::embedded::tree::view::{Range, View};
+use crate::store::embedded::tree::layers::TreeView;
+use crate::store::embedded::tree::view::View;
 use crate::store::encoding::payload::decode_payload;
 use crate::store::{Layout, ObjectState, OpenObject, Seen};
 
@@ -37,7 +39,7 @@ impl StoredObject {
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
         let name = row_key::name(name);
         let row = view.get(&name.row)?;
-        let header = row.clone().map(Header::of_row).transpose()?;
+        let header = row.as_ref().map(Header::of_row).transpose()?;
         Ok(Box::new(Self { name, row, header }))
     }
 }
@@ -59,7 +61,7 @@ pub(crate) fn read(
 ) -> Result<(Box<StoredObject>, LiveCells), StoreError> {
     let object = StoredObject::find(view, name)?;
     let cells = match &object.header {
-        Some(header) => live_cells(view, header, selections, |range| view.iter(range))?,
+        Some(header) => live_cells(view, header, selections)?,
         None => LiveCells::default(),
     };
     Ok((object, cells))
@@ -85,11 +87,10 @@ pub(crate) fn opened(
     path: Path,
     from: Option<CellKey>,
 ) -> Result<OpenObject, StoreError> {
-    let stored = |range| view.iter(range);
-    let values = live_cells(view, header, &Selection::values(), stored)?;
+    let values = live_cells(view, header, &Selection::values())?;
     // Every write of the object also writes its header. So a reader of the header already depends on all of these
     // writes.
-    let scan = LiveScan::new(view, header, path, from, stored)?;
+    let scan = LiveScan::new(view, header, path, from)?;
     let pages = LivePages { scan, seen: object::context_of(&values) };
     Ok(OpenObject { values, pages: Box::new(pages) })
 }
@@ -105,32 +106,27 @@ fn header_or_empty(view: &TreeView, name: &ObjectName) -> Result<Header, StoreEr
 /// When a row cannot be read.
 pub(crate) fn inspect(view: &TreeView, name: &ObjectName) -> Result<ObjectState, StoreError> {
     let header = header_or_empty(view, name)?;
-    let values = live_cells(view, &header, &Selection::values(), |range| view.iter(range))?;
+    let values = live_cells(view, &header, &Selection::values())?;
     let values = Seen::at_one_moment(values);
     let layout = if header.packed.is_some() { Layout::Packed } else { Layout::Spread };
     Ok(ObjectState { values, layout, floors: header.floors })
 }
 
 /// The selected live cells.
-fn live_cells(
-    store: &dyn View,
-    header: &Header,
-    selections: &[Selection],
-    stored: impl Fn(Range) -> TreeRows,
-) -> Result<LiveCells, StoreError> {
-    let view = header.rows(store);
-    let mut cells = Vec::with_capacity(selections.len());
+fn live_cells(store: &TreeView, header: &Header, selections: &[Selection]) -> Result<LiveCells, StoreError> {
+    let view = &header.rows(store);
+    let (mut cells, mut keys) = (Vec::with_capacity(selections.len()), CellKeys::default());
     for selection in selections {
         match selection {
             Selection::Key(CellKey { element: Element::Sibling(_), .. }) | Selection::Siblings => {
                 siblings(view, header, selection, &mut cells)?;
             }
-            Selection::Key(key) => cells_at(view, header, key, &mut cells)?,
+            Selection::Key(key) => cells_at(view, header, key, &mut keys, &mut cells)?,
             Selection::Subtree(path) => {
-                let mut scan = LiveScan::new(store, header, path.clone(), None, &stored)?;
-                while let Some(cell) = scan.next_cell()? {
-                    cells.push(cell);
-                }
+                let _all = LiveScan::new(store, header, path.clone(), None)?.visit(|cell| {
+                    cells.push(cell.to_cell()?);
+                    Ok(ControlFlow::Continue(()))
+                })?;
             }
         }
     }
@@ -176,12 +172,17 @@ pub(crate) fn plain_value(
 }
 
 /// Adds the live cells at one key of the data type. Each actor has at most one.
-fn cells_at(view: &dyn View, header: &Header, key: &CellKey, cells: &mut Vec<Cell>) -> Result<(), StoreError> {
+fn cells_at<'a>(
+    view: &dyn View,
+    header: &Header,
+    key: &'a CellKey,
+    keys: &mut CellKeys<'a>,
+    cells: &mut Vec<Cell>,
+) -> Result<(), StoreError> {
     let Some(data_type) = header.data_type.filter(|_| !key.is_root_presence()) else { return Ok(()) };
     let floors = floors_above(view, header, data_type, &key.path)?;
     for &(actor, _) in &header.actors {
-        let row = row_key::cell(data_type, key, actor);
-        let Some(value) = view.get(&row.row)? else { continue };
+        let Some(value) = view.get(&keys.row(data_type, key, actor))? else { continue };
         let mut value = row_value::content(value)?;
         let dot = Dot { actor, time: row_value::take_time(&mut value)? };
         if !floors.iter().any(|floor| floor.covers(key, dot)) {

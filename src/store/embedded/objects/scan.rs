@@ -1,164 +1,205 @@
 //! Reads a data type of any size: its live cells in the order of their keys, page by page. All pages show the state of
 //! one moment.
 
-use std::collections::VecDeque;
-use std::ops::Bound;
+use std::future::ready;
+use std::ops::ControlFlow;
 
-use bytes::Bytes;
-
+use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
 use super::header::Header;
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
-use crate::domain::dot::Dot;
+use crate::domain::datatype::value::{Folder, Full, ValueSink};
+use crate::domain::dot::{Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::receipt::StoreError;
-use crate::store::embedded::row_key::{self, CellRow, KEY_BYTES_MAX};
+use crate::store::embedded::row_key::{self, DAMAGED_CELL};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::layers::TreeRows;
-use crate::store::embedded::tree::view::{Range, View};
+use crate::store::embedded::tree::layers::TreeView;
+use crate::store::embedded::tree::view::{Borrowed, Flow};
 use crate::store::encoding::payload::decode_payload;
+use crate::store::encoding::place::{BorrowedElement, after_path, take_path_with};
 use crate::store::{CellPages, StoreFuture};
 
 /// The number of cells in a page. Such a page takes some tens of kilobytes, and a fraction of a millisecond.
 const CELLS_PER_PAGE: usize = 256;
 /// A page of large cells ends with the one that reaches this size.
 const PAGE_BYTES: usize = 1024 * 1024;
+/// The size of most encoded paths, in bytes.
+const PATH_BYTES: usize = 64;
 
 /// The live cells of a data type at or under a path.
 pub(crate) struct LiveScan {
-    rows: Rows,
+    rows: CellRows,
+    filter: Filter,
+}
+
+/// Picks the live cells out of the rows of a scan.
+#[derive(Default)]
+struct Filter {
     path: Path,
     /// Cells before this one are left out.
     from: Option<CellKey>,
     /// The floors above the path, and those in the fields that the scan is in.
     floors: Vec<Floor>,
-    /// The next row, which was read but does not belong to the current group.
-    ahead: Option<(Bytes, Bytes)>,
-    /// Rows whose cut keys have the same beginning, in the order of their whole keys.
-    group: VecDeque<(Bytes, Bytes)>,
+    /// The path of the last row. The rows of a field follow each other, so its path is decoded once.
+    at: Path,
+    at_encoded: Vec<u8>,
+    /// Whether the scan has not been asked for that path. A scan may find rows of other fields.
+    is_outside: bool,
+    /// The last member, if its key has escaped bytes.
+    unescaped: Vec<u8>,
 }
 
-/// The source of the rows.
-pub(crate) enum Rows {
-    /// The header of a packed object.
-    Packed(std::vec::IntoIter<(Bytes, Bytes)>),
-    /// The tree, for a spread object.
-    Stored(Box<TreeRows>),
-    /// There are no rows, since the object has no data type.
-    None,
+/// A live cell that borrows from its row.
+pub(crate) struct LiveCell<'a> {
+    path: &'a Path,
+    element: BorrowedElement<'a>,
+    dot: Dot,
+    payload: Borrowed<'a>,
+    /// The size of the row, in bytes.
+    size_bytes: usize,
 }
 
-impl Rows {
-    fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        match self {
-            Self::Packed(rows) => Ok(rows.next()),
-            Self::Stored(rows) => rows.next(),
-            Self::None => Ok(None),
-        }
+impl LiveCell<'_> {
+    /// # Errors
+    /// When the payload is damaged.
+    pub(crate) fn to_cell(&self) -> Result<Cell, StoreError> {
+        let key = CellKey { path: self.path.clone(), element: self.element.to_element() };
+        Ok(Cell { payload: decode_payload(&key.element, self.payload.to_bytes())?, key, dot: self.dot })
     }
 }
 
 impl LiveScan {
-    /// Begins a scan at and under `path`, without the cells before `from`. `stored` opens a range of the tree.
+    /// Begins a scan at and under `path`, without the cells before `from`.
     ///
     /// # Errors
     /// When a floor cannot be read.
-    pub(crate) fn new(
-        view: &dyn View,
-        header: &Header,
-        path: Path,
-        from: Option<CellKey>,
-        stored: impl FnOnce(Range) -> TreeRows,
-    ) -> Result<Self, StoreError> {
-        let (ahead, group) = (None, VecDeque::new());
-        let Some(data_type) = header.data_type else {
-            return Ok(Self { rows: Rows::None, path, from, floors: Vec::new(), ahead, group });
-        };
-        let view = header.rows(view);
+    pub(crate) fn new(view: &TreeView, header: &Header, path: Path, from: Option<CellKey>) -> Result<Self, StoreError> {
         let deepest = from.as_ref().map(|key| &key.path).filter(|at| at.is_within(&path)).unwrap_or(&path);
-        let floors = floors_above(view, header, data_type, deepest)?;
-        let prefix = row_key::subtree(data_type, &path);
-        let mut range = Range::prefix(row_key::scan_prefix(&prefix));
-        if let Some(from) = &from {
-            let start = row_key::cells(data_type, from);
-            let start = row_key::scan_prefix(&start);
-            if *start > prefix[..] {
-                range.start = Bound::Included(start.to_vec());
-            }
-        }
-        let rows = match &header.packed {
-            Some(packed) => Rows::Packed(packed.range(&range).into_iter()),
-            None => Rows::Stored(Box::new(stored(range))),
+        let floors = match header.data_type {
+            Some(data_type) => floors_above(&header.rows(view), header, data_type, deepest)?,
+            None => Vec::new(),
         };
-        Ok(Self { rows, path, from, floors, ahead, group })
+        let rows = CellRows::new(view, header, &path, from.as_ref());
+        let is_outside = !path.fields().is_empty();
+        Ok(Self { rows, filter: Filter { path, from, floors, is_outside, ..Filter::default() } })
     }
 
-    /// The next live cell.
+    /// Lends the next live cells to a visitor, until it breaks.
     ///
     /// # Errors
-    /// When a row cannot be read.
-    pub(crate) fn next_cell(&mut self) -> Result<Option<Cell>, StoreError> {
-        while let Some((key, mut value)) = self.next_row()? {
-            let time = row_value::take_time(&mut value)?;
-            match row_key::parse_cell(&key)? {
-                // A scan by a cut prefix also finds rows of other fields.
-                CellRow::Floor(at, actor) if at.is_within(&self.path) => {
-                    self.leave_fields(&at);
-                    self.floors.push(floor_at(at, Dot { actor, time }));
-                }
-                CellRow::Cell(key, actor) if key.path.is_within(&self.path) => {
-                    let dot = Dot { actor, time };
-                    self.leave_fields(&key.path);
-                    let is_before = self.from.as_ref().is_some_and(|from| key < *from);
-                    if !is_before && !self.floors.iter().any(|floor| floor.covers(&key, dot)) {
-                        let payload = decode_payload(&key.element, value)?;
-                        return Ok(Some(Cell { key, dot, payload }));
-                    }
-                }
-                _ => {}
+    /// When a row cannot be read, or when the visitor returns an error.
+    pub(crate) fn visit(&mut self, mut visit: impl FnMut(&LiveCell<'_>) -> Flow) -> Flow {
+        self.rows.visit(|key, value| match &self.filter.live(key, value)? {
+            Some(cell) => visit(cell),
+            None => Ok(ControlFlow::Continue(())),
+        })
+    }
+}
+
+/// Counts the rows of a page.
+#[derive(Default)]
+struct Page {
+    count: usize,
+    size_bytes: usize,
+}
+
+impl Page {
+    /// Adds the row of a live cell. Breaks when the page is full.
+    #[inline(always)]
+    fn add(&mut self, size_bytes: usize) -> ControlFlow<()> {
+        self.count += 1;
+        self.size_bytes += size_bytes;
+        if self.count == CELLS_PER_PAGE || self.size_bytes >= PAGE_BYTES {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+}
+
+impl Filter {
+    /// The member in the next row, if it is one more of the same field and nothing can hide it. Nearly all rows of a large
+    /// object are such. For all others, ask [`live`](Self::live).
+    #[inline(always)]
+    fn plain_member<'a>(&self, key: &'a [u8], value: &[u8]) -> Option<&'a [u8]> {
+        if self.is_outside || self.from.is_some() || !self.floors.is_empty() || value.len() != size_of::<Time>() {
+            return None;
+        }
+        row_key::plain_member(key.strip_prefix(&self.at_encoded[..])?)
+    }
+
+    /// Gives the cell of the next row to a folder, if it is live and wanted.
+    #[inline(never)]
+    fn fold(
+        &mut self,
+        key: Borrowed<'_>,
+        value: Borrowed<'_>,
+        folder: &mut Folder<'_, dyn ValueSink + Send + '_>,
+    ) -> Result<Option<Result<(), Full>>, StoreError> {
+        let Some(cell) = &self.live(key, value)? else { return Ok(None) };
+        Ok(Some(match &cell.element {
+            BorrowedElement::Member(member) if cell.payload.is_empty() => folder.push_member(cell.path, member),
+            BorrowedElement::Member(_) => folder.push(&cell.to_cell()?),
+            BorrowedElement::Other(element) => {
+                folder.push_element(cell.path, element, &decode_payload(element, cell.payload.to_bytes())?)
             }
-        }
-        Ok(None)
+        }))
     }
 
-    /// Drops the floors of fields that the scan has left. The rows of a field follow each other.
-    fn leave_fields(&mut self, at: &Path) {
-        self.floors.retain(|floor| matches!(&floor.target, FloorTarget::Subtree(above) if at.is_within(above)));
-    }
-
-    /// The next row in the order of whole keys. This returns its whole key, and its value without the version.
-    fn next_row(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        if let Some(row) = self.group.pop_front() {
-            return Ok(Some(row));
+    /// The cell of the next row, if it is live and wanted.
+    #[inline(always)]
+    fn live<'a>(&'a mut self, key: Borrowed<'a>, value: Borrowed<'a>) -> Result<Option<LiveCell<'a>>, StoreError> {
+        let rest = match after_path(key.bytes(), &self.at_encoded) {
+            Some(rest) => rest,
+            None => self.enter(key)?,
+        };
+        let (time, payload) = row_value::split_time(value.bytes())?;
+        let (element, actor) = row_key::parse_after_path(rest, &mut self.unescaped)?;
+        let dot = Dot { actor, time };
+        if self.is_outside {
+            return Ok(None);
         }
-        let Some((row, value)) = self.take_ahead()? else { return Ok(None) };
-        if row.len() <= KEY_BYTES_MAX {
-            return row_value::open(&row, value).map(Some);
-        }
-        // Cut keys are in the order of their hashes. So this reads all rows whose keys have the same beginning, and
-        // sorts them by their whole keys.
-        let beginning = row.slice(..KEY_BYTES_MAX);
-        let mut group = vec![row_value::open(&row, value)?];
-        while let Some((row, value)) = self.take_ahead()? {
-            if !row.starts_with(&beginning) {
-                self.ahead = Some((row, value));
-                break;
+        let Some(element) = element else {
+            self.floors.push(floor_at(self.at.clone(), dot));
+            return Ok(None);
+        };
+        if let Some(from) = &self.from {
+            if is_before(&self.at, &element, from) {
+                return Ok(None);
             }
-            group.push(row_value::open(&row, value)?);
+            self.from = None;
         }
-        group.sort_by(|(a, _), (b, _)| a.cmp(b));
-        self.group = group.into();
-        Ok(self.group.pop_front())
+        if self.floors.iter().any(|floor| floor.context.covers(dot)) {
+            return Ok(None);
+        }
+        let size_bytes = key.len() + value.len();
+        Ok(Some(LiveCell { path: &self.at, element, dot, payload: value.part(payload), size_bytes }))
     }
 
-    /// The next row, in the order of cut keys.
-    fn take_ahead(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        match self.ahead.take() {
-            Some(row) => Ok(Some(row)),
-            None => self.rows.next(),
+    /// Goes to the field of a key, and drops the floors of the fields that the scan has left. Returns the rest of the
+    /// key.
+    #[inline(never)]
+    fn enter<'a>(&mut self, key: Borrowed<'a>) -> Result<&'a [u8], StoreError> {
+        let Some((at, rest)) = take_path_with(key.bytes(), |name| key.part(name).to_bytes()) else {
+            return Err(DAMAGED_CELL);
+        };
+        self.at_encoded.clear();
+        self.at_encoded.reserve(PATH_BYTES);
+        self.at_encoded.extend_from_slice(&key[..key.len() - rest.len()]);
+        self.is_outside = !at.is_within(&self.path);
+        if !self.is_outside {
+            self.floors.retain(|floor| matches!(&floor.target, FloorTarget::Subtree(above) if at.is_within(above)));
         }
+        self.at = at;
+        Ok(rest)
     }
+}
+
+#[cold]
+fn is_before(path: &Path, element: &BorrowedElement<'_>, key: &CellKey) -> bool {
+    CellKey { path: path.clone(), element: element.to_element() } < *key
 }
 
 /// The cells of a data type, page by page.
@@ -170,21 +211,31 @@ pub(crate) struct LivePages {
 
 impl CellPages for LivePages {
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
-        let (mut page, mut size_bytes) = (Vec::new(), 0);
-        let result = loop {
-            match self.scan.next_cell() {
-                Ok(Some(cell)) => {
-                    size_bytes += cell.size_bytes();
-                    page.push(cell);
-                }
-                Ok(None) => break Ok(page),
-                Err(error) => break Err(error),
-            }
-            if page.len() == CELLS_PER_PAGE || size_bytes >= PAGE_BYTES {
-                break Ok(page);
-            }
-        };
-        Box::pin(std::future::ready(result))
+        let (mut cells, mut page) = (Vec::new(), Page::default());
+        let visited = self.scan.visit(|cell| {
+            cells.push(cell.to_cell()?);
+            Ok(page.add(cell.size_bytes))
+        });
+        Box::pin(ready(visited.map(|_| cells)))
+    }
+
+    fn fold<'a>(
+        &'a mut self,
+        folder: &'a mut Folder<'_, dyn ValueSink + Send + '_>,
+    ) -> StoreFuture<'a, Result<bool, Full>> {
+        let LiveScan { rows, filter } = &mut self.scan;
+        let (mut folded, mut page) = (Ok(()), Page::default());
+        let visited = rows.visit(|key, value| {
+            folded = match filter.plain_member(key.bytes(), &value) {
+                Some(member) => folder.push_member(&filter.at, member),
+                None => match filter.fold(key, value, folder)? {
+                    Some(folded) => folded,
+                    None => return Ok(ControlFlow::Continue(())),
+                },
+            };
+            Ok(if folded.is_ok() { page.add(key.len() + value.len()) } else { ControlFlow::Break(()) })
+        });
+        Box::pin(ready(visited.map(|flow| folded.map(|()| flow.is_break()))))
     }
 
     fn seen(&self) -> CausalContext {

@@ -128,7 +128,7 @@ impl<'a> Audit<'a> {
     fn values(&mut self, name: &ObjectName, header: &mut Header) -> Result<bool, StoreError> {
         let listed = mem::take(&mut header.siblings);
         for sibling in &listed {
-            let content = match plain_value(header.rows(self.view), header.id, sibling) {
+            let content = match plain_value(&header.rows(self.view), header.id, sibling) {
                 Err(StoreError::Damaged { .. }) => continue,
                 content => content?,
             };

@@ -274,11 +274,15 @@ impl Bulk {
 
     /// The key of the row at an index.
     pub(crate) fn key(&self, at: usize) -> Option<Bytes> {
-        let slot = self.rows.slots.get(at)?;
-        Some(match self.rows.key(slot, &self.bytes) {
+        Some(match self.key_parts(at)? {
             [[], own] => self.bytes.slice_ref(own),
             parts => parts.concat().into(),
         })
+    }
+
+    /// The same key in two parts.
+    pub(super) fn key_parts(&self, at: usize) -> Option<[&[u8]; 2]> {
+        self.rows.slots.get(at).map(|slot| self.rows.key(slot, &self.bytes))
     }
 
     /// The value of the row at an index, unless the row is deleted.

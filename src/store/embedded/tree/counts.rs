@@ -63,12 +63,12 @@ impl Counters {
 
     pub(crate) fn note_read(&self) {
         add(&self.own().read, 1);
-        work::note_read();
+        work::note_read(1);
     }
 
-    pub(crate) fn note_scanned(&self) {
-        add(&self.own().scanned, 1);
-        work::note_read();
+    pub(crate) fn note_scanned(&self, rows: u64) {
+        add(&self.own().scanned, rows);
+        work::note_read(rows);
     }
 
     pub(crate) fn note_put(&self, size_bytes: usize) {

@@ -12,13 +12,14 @@ use bytes::Bytes;
 
 use super::changes::Changes;
 use super::counts::Counters;
+use super::cursors::Cursors;
 use super::garbage::{DELETE_MARK_BYTES, Garbage};
-use super::memtable::{Memtable, SequenceNumber, Version};
+use super::memtable::{Memtable, SequenceNumber};
 use super::outdated::Outdated;
 use super::recent::Recent;
 use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
-use super::view::{Range, View, Visitor};
+use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
 
@@ -129,20 +130,16 @@ impl TreeView {
 
     /// The rows of a range. The result keeps them even if the view is dropped.
     pub(crate) fn iter(&self, range: Range) -> TreeRows {
-        let stored = self.layers.stored.range(&range);
-        let mut rows = TreeRows {
+        TreeRows {
             layers: self.layers.clone(),
             sequence: self.sequence,
-            range,
-            active: None,
-            frozen: None,
-            stored,
+            stored: self.layers.stored.range(&range),
             next_stored: None,
+            is_stored_read: false,
+            in_memory_from: Some(range.start),
+            end: range.end,
             seen: LogPosition::default(),
-        };
-        rows.active = rows.first_in(&rows.layers.active, rows.range.start.clone());
-        rows.frozen = rows.layers.frozen.as_ref().and_then(|frozen| rows.first_in(frozen, rows.range.start.clone()));
-        rows
+        }
     }
 }
 
@@ -164,19 +161,9 @@ impl View for TreeView {
 
     fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
         let mut rows = self.iter(range);
-        let scanned = loop {
-            match rows.next() {
-                Ok(Some((key, value))) => match visit(key, value) {
-                    Ok(ControlFlow::Continue(())) => {}
-                    Ok(ControlFlow::Break(())) => break Ok(()),
-                    Err(error) => break Err(error),
-                },
-                Ok(None) => break Ok(()),
-                Err(error) => break Err(error),
-            }
-        };
+        let scanned = rows.visit(|key, value| visit(key.to_bytes(), value.to_bytes()));
         self.see(rows.seen);
-        scanned
+        scanned.map(drop)
     }
 }
 
@@ -184,12 +171,12 @@ impl View for TreeView {
 pub(crate) struct TreeRows {
     layers: Arc<Layers>,
     sequence: SequenceNumber,
-    range: Range,
-    /// The next row of each layer.
-    active: Option<(Bytes, Version)>,
-    frozen: Option<(Bytes, Version)>,
     stored: TableRows,
     next_stored: Option<(Bytes, Bytes)>,
+    is_stored_read: bool,
+    /// Where the scan goes on in the memtables. `None` if they have no more rows.
+    in_memory_from: Option<Bound<Vec<u8>>>,
+    end: Bound<Vec<u8>>,
     seen: LogPosition,
 }
 
@@ -200,56 +187,76 @@ impl Drop for TreeRows {
 }
 
 impl TreeRows {
-    fn first_in(&self, memtable: &Memtable, start: Bound<Vec<u8>>) -> Option<(Bytes, Version)> {
-        let start = start.as_ref().map(Vec::as_slice);
-        let (_, end) = self.range.bounds();
-        match (start, end) {
-            // A memtable panics on a range that ends before it starts.
-            (Bound::Included(start) | Bound::Excluded(start), Bound::Excluded(end)) if start >= end => None,
-            _ => memtable.first(start, end, self.sequence),
-        }
-    }
-
     /// The next row. `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        Ok(self.next_uncounted()?.inspect(|_| self.layers.counters.note_scanned()))
+        Ok(self.next_uncounted()?.inspect(|_| self.layers.counters.note_scanned(1)))
     }
 
     /// The same for a scan that serves no request.
     pub(crate) fn next_uncounted(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
-        loop {
-            if self.next_stored.is_none() {
-                self.next_stored = self.stored.next()?;
-            }
-            let keys = [
-                self.active.as_ref().map(|(key, _)| key),
-                self.frozen.as_ref().map(|(key, _)| key),
-                self.next_stored.as_ref().map(|(key, _)| key),
-            ];
-            let Some(first) = keys.into_iter().flatten().min().cloned() else { return Ok(None) };
-            // If several layers have the row, the newest one is valid.
-            let was_stored = self.next_stored.take_if(|(key, _)| *key == first).map(|(_, value)| value);
-            let of_frozen = self.frozen.take_if(|(key, _)| *key == first).map(|(_, version)| version);
-            if of_frozen.is_some()
-                && let Some(frozen) = &self.layers.frozen
-            {
-                self.frozen = self.first_in(frozen, Bound::Excluded(first.to_vec()));
-            }
-            let of_active = self.active.take_if(|(key, _)| *key == first).map(|(_, version)| version);
-            if of_active.is_some() {
-                self.active = self.first_in(&self.layers.active, Bound::Excluded(first.to_vec()));
-            }
-            let value = match of_active.or(of_frozen) {
-                Some(version) => {
-                    self.seen = self.seen.max(version.position);
-                    version.value
+        let mut row = None;
+        let visited = self.visit_uncounted(|key, value| {
+            row = Some((key.to_bytes(), value.to_bytes()));
+            Ok(ControlFlow::Break(()))
+        });
+        visited.map(|_| row)
+    }
+
+    /// Lends the next rows to a visitor, until it breaks. Each call searches the memtables once, so this is much faster
+    /// than [`next`](Self::next). After a break or an error, the next call goes on with the following row.
+    pub(crate) fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        let mut count = 0;
+        let visited = self.visit_uncounted(|key, value| {
+            count += 1;
+            visit(key, value)
+        });
+        self.layers.counters.note_scanned(count);
+        visited
+    }
+
+    fn visit_uncounted(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        let layers = &*self.layers;
+        let mut in_memory = Cursors::new(self.end.as_ref().map(Vec::as_slice), self.sequence);
+        let visited = loop {
+            if self.next_stored.is_none() && !self.is_stored_read {
+                match self.stored.next() {
+                    Ok(next) => (self.is_stored_read, self.next_stored) = (next.is_none(), next),
+                    Err(error) => break Err(error),
                 }
-                None => was_stored,
-            };
-            self.layers.outdated.check(&first)?;
-            if let Some(value) = value {
-                return Ok(Some((first, value)));
             }
+            let stored_key = self.next_stored.as_ref().map(|(key, _)| &key[..]);
+            // The memtables are not searched while the tables have earlier rows.
+            let is_reached = |from: &mut Bound<_>| stored_key.is_none_or(|key| bound_key(from) <= Some(key));
+            if let Some(from) = self.in_memory_from.take_if(is_reached) {
+                for memtable in [&layers.active].into_iter().chain(&layers.frozen) {
+                    in_memory.add(memtable, from.as_ref().map(Vec::as_slice));
+                }
+            }
+            let written = in_memory.first().filter(|first| stored_key.is_none_or(|key| *first.key() <= *key));
+            // If the tables have the same row, theirs is older.
+            let stored = self.next_stored.take_if(|(key, _)| written.is_none_or(|first| *first.key() == **key));
+            let (key, value) = match (written, &stored) {
+                (Some(first), _) => {
+                    self.seen = self.seen.max(first.position);
+                    (first.key(), first.value())
+                }
+                (None, Some((key, value))) => (key.into(), Some(value.into())),
+                (None, None) => break Ok(ControlFlow::Continue(())),
+            };
+            let flow = match (layers.outdated.check(&key), value) {
+                (Ok(()), Some(value)) => visit(key, value),
+                (checked, _) => checked.map(ControlFlow::Continue),
+            };
+            if written.is_some() {
+                in_memory.advance();
+            }
+            if !matches!(flow, Ok(ControlFlow::Continue(()))) {
+                break flow;
+            }
+        };
+        if let Some(first) = in_memory.first() {
+            self.in_memory_from = Some(Bound::Included(first.key().to_vec()));
         }
+        visited
     }
 }

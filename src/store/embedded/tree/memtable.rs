@@ -6,9 +6,7 @@
 //! Most look-ups are for one key, and a hash table finds it. Scans use an ordered list. Very many rows come as a
 //! [bulk](super::bulk), and look-ups and scans search the bulks too.
 
-use std::cmp::Ordering::{Equal, Greater, Less};
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::ops::{Bound, ControlFlow};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -58,12 +56,15 @@ pub(crate) struct Memtable {
     deletes: AtomicUsize,
 }
 
+/// A place in the ordered list.
+pub(super) type Entry<'a> = crossbeam_skiplist::map::Entry<'a, Bytes, Arc<Row>>;
+
 /// A bulk with the numbers of its write.
 #[derive(Clone)]
-struct Linked {
-    bulk: Arc<Bulk>,
-    sequence: SequenceNumber,
-    position: LogPosition,
+pub(super) struct Linked {
+    pub(super) bulk: Arc<Bulk>,
+    pub(super) sequence: SequenceNumber,
+    pub(super) position: LogPosition,
 }
 
 impl Linked {
@@ -80,7 +81,7 @@ pub(crate) struct SequenceNumber(pub(crate) u64);
 /// The state of a row after a change. Without a value, the row is deleted.
 #[derive(Clone)]
 pub(crate) struct Version {
-    sequence: SequenceNumber,
+    pub(super) sequence: SequenceNumber,
     /// The position of the write with which this version becomes durable.
     pub(crate) position: LogPosition,
     pub(crate) value: Option<Bytes>,
@@ -93,7 +94,7 @@ impl Version {
 }
 
 /// A row. Its key is next to its versions, since whoever compares the key usually reads a version next.
-struct Row {
+pub(super) struct Row {
     key: Bytes,
     versions: RwLock<Versions>,
 }
@@ -108,8 +109,14 @@ struct Versions {
 impl Row {
     /// The version of the row as of a sequence number.
     fn at(&self, sequence: SequenceNumber) -> Option<Version> {
+        self.read(sequence, Version::clone)
+    }
+
+    /// Reads that version in place. A writer of the row waits meanwhile.
+    #[inline]
+    pub(super) fn read<T>(&self, sequence: SequenceNumber, read: impl FnOnce(&Version) -> T) -> Option<T> {
         let Versions { last, earlier } = &*self.versions.read().unwrap_or_else(PoisonError::into_inner);
-        iter::once(last).chain(earlier.iter().rev()).find(|version| version.sequence <= sequence).cloned()
+        iter::once(last).chain(earlier.iter().rev()).find(|version| version.sequence <= sequence).map(read)
     }
 
     fn last_written(&self) -> SequenceNumber {
@@ -131,15 +138,6 @@ impl Row {
             false => earlier.iter().rposition(|version| version.sequence <= oldest).unwrap_or(0),
         };
         earlier.drain(..seen_from).map(|version| version.size_bytes()).sum()
-    }
-}
-
-/// Whether a key is before the end of a range.
-fn is_before(key: &[u8], end: Bound<&[u8]>) -> bool {
-    match end {
-        Bound::Unbounded => true,
-        Bound::Included(end) => key <= end,
-        Bound::Excluded(end) => key < end,
     }
 }
 
@@ -221,7 +219,7 @@ impl Memtable {
     }
 
     /// Visits the bulks that are visible as of a sequence number, the newest first.
-    fn visit_bulks<T>(
+    pub(super) fn visit_bulks<T>(
         &self,
         sequence: SequenceNumber,
         mut visit: impl FnMut(&Linked) -> ControlFlow<T>,
@@ -281,32 +279,9 @@ impl Memtable {
         in_bulk.break_value().unwrap_or(false)
     }
 
-    /// The first row of a range as of a sequence number, and its version.
-    pub(crate) fn first(
-        &self,
-        start: Bound<&[u8]>,
-        end: Bound<&[u8]>,
-        sequence: SequenceNumber,
-    ) -> Option<(Bytes, Version)> {
-        let mut rows = self.in_order.range::<[u8], _>((start, end));
-        let mut first = rows.find_map(|row| Some((row.key().clone(), row.value().at(sequence)?)));
-        let ControlFlow::Continue(()) = self.visit_bulks::<Infallible>(sequence, |linked| {
-            if linked.bulk.is_apart(start, end) {
-                return ControlFlow::Continue(());
-            }
-            let at = linked.bulk.position(start);
-            if let Some(key) = linked.bulk.key(at).filter(|key| is_before(key, end))
-                && first.as_ref().is_none_or(|(other, version)| match key.cmp(other) {
-                    Less => true,
-                    Equal => linked.sequence > version.sequence,
-                    Greater => false,
-                })
-            {
-                first = Some((key, linked.version(linked.bulk.value(at))));
-            }
-            ControlFlow::Continue(())
-        });
-        first
+    /// The first row of the ordered list from `start` on.
+    pub(super) fn first_listed(&self, start: Bound<&[u8]>) -> Option<Entry<'_>> {
+        self.in_order.lower_bound::<[u8]>(start)
     }
 
     /// The last version of every row, in the order of keys.
@@ -352,7 +327,18 @@ impl Memtable {
 #[cfg(test)]
 mod tests {
     use super::super::bulk::BulkBuilder;
+    use super::super::cursors::Cursors;
     use super::*;
+
+    impl Memtable {
+        fn first(&self, start: Bound<&[u8]>, end: Bound<&[u8]>, sequence: SequenceNumber) -> Option<(Bytes, Version)> {
+            let mut cursors = Cursors::new(end, sequence);
+            cursors.add(self, start);
+            let first = cursors.first()?;
+            let value = first.value().map(|value| value.to_bytes());
+            Some((first.key().to_bytes(), Version { sequence, position: first.position, value }))
+        }
+    }
 
     fn bytes(text: &'static str) -> Bytes {
         Bytes::from_static(text.as_bytes())

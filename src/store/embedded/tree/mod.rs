@@ -7,6 +7,7 @@ pub(crate) mod batch;
 pub(crate) mod bulk;
 pub(crate) mod changes;
 pub(crate) mod counts;
+mod cursors;
 mod damage;
 mod disk_waits;
 pub(crate) mod file_fault;

@@ -18,7 +18,11 @@ impl Outdated {
 
     /// # Errors
     /// When the row is outdated.
+    #[inline]
     pub(super) fn check(&self, row: &[u8]) -> Result<(), StoreError> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
         self.0.get(row).cloned().map_or(Ok(()), Err)
     }
 

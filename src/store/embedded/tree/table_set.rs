@@ -207,6 +207,14 @@ impl TableRows {
             self.sources.iter_mut().for_each(|source| source.advance(&self.damaged));
         }
         loop {
+            // Most rows of one object are in one run, and there is nothing to merge.
+            if let [only] = &mut self.sources[..]
+                && let Some(version) = only.next.take_if(|version| !version.is_tombstone())
+            {
+                only.advance(&self.damaged);
+                only.skip_while(&self.damaged, |key| *key == version.key.user_key);
+                return Ok(Some((version.key.user_key.into(), version.value.into())));
+            }
             if self.sources.iter().any(|source| source.gap.is_some()) {
                 self.pass_gaps()?;
             }

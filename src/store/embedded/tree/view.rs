@@ -1,6 +1,6 @@
 //! The interface for reads of rows: of one row by its key, or of a range in order.
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, Deref};
 
 use bytes::Bytes;
 
@@ -22,7 +22,58 @@ pub(crate) trait View {
     fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError>;
 }
 
-pub(crate) type Visitor<'a> = dyn FnMut(Bytes, Bytes) -> Result<ControlFlow<()>, StoreError> + 'a;
+pub(crate) type Visitor<'a> = dyn FnMut(Bytes, Bytes) -> Flow + 'a;
+
+/// The key or the value of a row, or a part of them, as a scan lends it.
+#[derive(Clone, Copy)]
+pub(crate) struct Borrowed<'a> {
+    bytes: &'a [u8],
+    /// Memory around the bytes that can be shared, if there is any.
+    owner: Option<&'a Bytes>,
+}
+
+impl<'a> Borrowed<'a> {
+    /// Other bytes, which are usually a part of these.
+    pub(crate) fn part(self, bytes: &'a [u8]) -> Self {
+        Self { bytes, ..self }
+    }
+
+    pub(crate) fn bytes(self) -> &'a [u8] {
+        self.bytes
+    }
+
+    /// The bytes for keeping. They are copied only if they cannot be shared.
+    pub(crate) fn to_bytes(self) -> Bytes {
+        match self.owner {
+            _ if self.bytes.is_empty() => Bytes::new(),
+            Some(owner) if owner.as_ptr_range().contains(&self.bytes.as_ptr()) => owner.slice_ref(self.bytes),
+            _ => Bytes::copy_from_slice(self.bytes),
+        }
+    }
+}
+
+impl<'a> From<&'a Bytes> for Borrowed<'a> {
+    fn from(owner: &'a Bytes) -> Self {
+        Self { bytes: owner, owner: Some(owner) }
+    }
+}
+
+impl<'a> From<&'a [u8]> for Borrowed<'a> {
+    fn from(bytes: &'a [u8]) -> Self {
+        Self { bytes, owner: None }
+    }
+}
+
+impl Deref for Borrowed<'_> {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        self.bytes
+    }
+}
+
+/// Whether a scan goes on, or why it has failed.
+pub(crate) type Flow = Result<ControlFlow<()>, StoreError>;
 
 /// A range of row keys.
 #[derive(Clone)]
@@ -64,5 +115,14 @@ pub(crate) fn bound_key(bound: &Bound<Vec<u8>>) -> Option<&[u8]> {
     match bound {
         Bound::Included(key) | Bound::Excluded(key) => Some(key),
         Bound::Unbounded => None,
+    }
+}
+
+/// Whether a key is before the end of a range.
+pub(crate) fn is_before(key: &[u8], end: Bound<&[u8]>) -> bool {
+    match end {
+        Bound::Unbounded => true,
+        Bound::Included(end) => key <= end,
+        Bound::Excluded(end) => key < end,
     }
 }

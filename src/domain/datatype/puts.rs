@@ -1,0 +1,91 @@
+//! The cells that an update has written so far. Its later operations build on them.
+
+use std::collections::BTreeMap;
+
+use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
+use crate::domain::dot::Dot;
+
+/// Up to this number, cells are searched one by one. That is faster than to keep them in order.
+const FEW_MAX: usize = 16;
+/// From this number on, members are sorted before they are added.
+const MANY_MEMBERS_MIN: usize = 1024;
+
+/// One cell for each key. They are either all in a list, or all in order.
+pub(super) struct Puts {
+    dot: Dot,
+    few: Vec<Cell>,
+    in_order: BTreeMap<CellKey, Payload>,
+}
+
+impl Puts {
+    /// Begins with the presence of the root. Every update writes it, and no operation removes it.
+    pub(super) fn new(dot: Dot, expected: usize) -> Self {
+        let mut few = Vec::with_capacity(FEW_MAX.min(1 + expected));
+        few.push(Cell { key: CellKey { path: Path::root(), element: Element::Presence }, dot, payload: Payload::Mark });
+        Self { dot, few, in_order: BTreeMap::new() }
+    }
+
+    pub(super) fn get(&self, key: &CellKey) -> Option<&Payload> {
+        self.position(key).map(|at| &self.few[at].payload).or_else(|| self.in_order.get(key))
+    }
+
+    #[inline(always)]
+    pub(super) fn insert(&mut self, key: CellKey, payload: Payload) {
+        match self.position(&key) {
+            Some(at) => self.few[at].payload = payload,
+            None if (1..FEW_MAX).contains(&self.few.len()) => self.few.push(Cell { key, dot: self.dot, payload }),
+            None => self.insert_in_order(key, payload),
+        }
+    }
+
+    #[inline(never)]
+    fn insert_in_order(&mut self, key: CellKey, payload: Payload) {
+        self.in_order().insert(key, payload);
+    }
+
+    /// Inserts cells without values.
+    pub(super) fn mark(&mut self, keys: impl ExactSizeIterator<Item = CellKey>) {
+        if keys.len() < MANY_MEMBERS_MIN {
+            return keys.for_each(|key| self.insert(key, Payload::Mark));
+        }
+        // A map that is built at once takes two thirds of the memory that it takes when members are inserted in order.
+        self.in_order().append(&mut keys.map(|key| (key, Payload::Mark)).collect());
+    }
+
+    /// Returns whether there was a cell.
+    pub(super) fn remove(&mut self, key: &CellKey) -> bool {
+        self.get(key).is_some() && self.in_order().remove(key).is_some()
+    }
+
+    /// Removes the cells of a field, and of the fields inside it.
+    pub(super) fn remove_field(&mut self, path: &Path) {
+        // All keys within a path are neighbours, and the first of them is the presence of the path.
+        let presence = CellKey { path: path.clone(), element: Element::Presence };
+        let in_order = self.in_order();
+        let within = in_order.range(presence..).map(|(key, _)| key).take_while(|key| key.path.is_within(path));
+        for key in within.cloned().collect::<Vec<_>>() {
+            in_order.remove(&key);
+        }
+    }
+
+    /// All cells. The presence of the root is the first.
+    pub(super) fn into_cells(self) -> Vec<Cell> {
+        let Self { dot, few, in_order } = self;
+        if in_order.is_empty() {
+            few
+        } else {
+            in_order.into_iter().map(|(key, payload)| Cell { key, dot, payload }).collect()
+        }
+    }
+
+    #[inline]
+    fn position(&self, key: &CellKey) -> Option<usize> {
+        // Elements are quicker to tell apart than paths.
+        self.few.iter().position(|cell| cell.key.element == key.element && cell.key.path == key.path)
+    }
+
+    fn in_order(&mut self) -> &mut BTreeMap<CellKey, Payload> {
+        self.in_order.extend(self.few.drain(..).map(|cell| (cell.key, cell.payload)));
+        &mut self.in_order
+    }
+}

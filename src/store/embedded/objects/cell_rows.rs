@@ -1,0 +1,122 @@
+//! Reads the rows of a data type in the order of their whole keys, from the header or from the tree.
+
+use std::collections::VecDeque;
+use std::ops::{Bound, ControlFlow};
+
+use bytes::Bytes;
+
+use super::header::Header;
+use super::packed::PackedCells;
+use crate::domain::cell::{CellKey, Path};
+use crate::receipt::StoreError;
+use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES};
+use crate::store::embedded::row_value;
+use crate::store::embedded::tree::layers::{TreeRows, TreeView};
+use crate::store::embedded::tree::view::{Borrowed, Flow, Range};
+
+/// A key is cut if it has more bytes than this after its table and id.
+const SUFFIX_BYTES_MAX: usize = KEY_BYTES_MAX - PREFIX_BYTES;
+
+/// The rows of cells and floors. All keys here are without their table and id.
+pub(super) struct CellRows {
+    source: Source,
+    /// The next row of the source, if it was read already.
+    ahead: Option<(Bytes, Bytes)>,
+    /// The rows before it, with their whole keys and without the versions of their values.
+    opened: VecDeque<(Bytes, Bytes)>,
+}
+
+enum Source {
+    /// The header of a packed object.
+    Packed(PackedCells),
+    /// The tree, for a spread object.
+    Stored(Box<TreeRows>),
+    /// There are no rows, since the object has no data type.
+    None,
+}
+
+impl Source {
+    fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        match self {
+            Self::Packed(rows) => rows.visit(visit),
+            Self::Stored(rows) => rows.visit(|key, value| visit(suffix(key)?, value)),
+            Self::None => Ok(ControlFlow::Continue(())),
+        }
+    }
+}
+
+fn suffix(key: Borrowed<'_>) -> Result<Borrowed<'_>, StoreError> {
+    let Some(suffix) = key.bytes().get(PREFIX_BYTES..) else { return Err(DAMAGED_CELL) };
+    Ok(key.part(suffix))
+}
+
+impl CellRows {
+    /// All rows at and under `path` from `from` on, and possibly others.
+    pub(super) fn new(view: &TreeView, header: &Header, path: &Path, from: Option<&CellKey>) -> Self {
+        let source = match (header.data_type, &header.packed) {
+            (None, _) => Source::None,
+            (Some(_), Some(packed)) => Source::Packed(PackedCells::new(packed)),
+            (Some(data_type), None) => {
+                let prefix = row_key::subtree(data_type, path);
+                let mut range = Range::prefix(row_key::scan_prefix(&prefix));
+                if let Some(from) = from {
+                    let start = row_key::cells(data_type, from);
+                    let start = row_key::scan_prefix(&start);
+                    if *start > prefix[..] {
+                        range.start = Bound::Included(start.to_vec());
+                    }
+                }
+                Source::Stored(Box::new(view.iter(range)))
+            }
+        };
+        Self { source, ahead: None, opened: VecDeque::new() }
+    }
+
+    /// Lends the next rows to a visitor, until it breaks. It gets whole keys, and values without their versions.
+    pub(super) fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        loop {
+            if let Some((key, value)) = self.opened.pop_front() {
+                if visit((&key).into(), (&value).into())?.is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            } else if let Some(row) = self.ahead.take() {
+                self.open(row)?;
+            } else {
+                let flow = self.source.visit(|key, value| {
+                    if key.len() > SUFFIX_BYTES_MAX {
+                        self.ahead = Some((key.to_bytes(), value.to_bytes()));
+                        return Ok(ControlFlow::Break(()));
+                    }
+                    visit(key, value.part(row_value::split(value.bytes())?.1))
+                })?;
+                if self.ahead.is_none() {
+                    return Ok(flow);
+                }
+            }
+        }
+    }
+
+    /// Opens a row. Cut keys are in the order of their hashes. So this also reads all rows whose keys have the same
+    /// beginning, and sorts them by their whole keys.
+    fn open(&mut self, (key, value): (Bytes, Bytes)) -> Result<(), StoreError> {
+        let opened = |key: Borrowed<'_>, value: Borrowed<'_>| {
+            let (whole, content) = row_value::split(value.bytes())?;
+            let key = whole.map_or(Ok(key), |whole| suffix(value.part(whole)))?;
+            Ok::<_, StoreError>((key.to_bytes(), value.part(content).to_bytes()))
+        };
+        let mut group = vec![opened((&key).into(), (&value).into())?];
+        if key.len() > SUFFIX_BYTES_MAX {
+            let _ended = self.source.visit(|next, value| {
+                if !next.starts_with(&key[..SUFFIX_BYTES_MAX]) {
+                    self.ahead = Some((next.to_bytes(), value.to_bytes()));
+                    return Ok(ControlFlow::Break(()));
+                }
+                group.push(opened(next, value)?);
+                Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        group.sort_by(|(a, _), (b, _)| a.cmp(b));
+        self.opened = group.into();
+        Ok(())
+    }
+}
