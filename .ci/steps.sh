@@ -78,7 +78,7 @@ case $1 in
     # These three check only that the benches run. The speed does not matter.
     bench)
         new_server
-        for workload in ping get put counter set map bigset mixed; do
+        for workload in ping get put counter set map fetch-set fetch-map bigset mixed; do
             "$OMBAK" bench "$workload" --host "127.0.0.1:$PORT" --connections 4 --pipeline 4 --keys 100 --seconds 1 --json
         done
         "$OMBAK" bench counter --host "127.0.0.1:$PORT" --connections 4 --rate 1000 --seconds 1 --json
@@ -90,7 +90,8 @@ case $1 in
     bench-scripts)
         benches/stalls.sh steady --rate 500 --seconds 1 --objects 1000
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
-        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64
+        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
+        benches/chart.py | cmp - docs/performance.svg
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
     transcripts | compat | http | metrics | prometheus | security | grpc) "tests/suites/$1/run.sh" ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;

@@ -1,31 +1,36 @@
 #!/usr/bin/env bash
-# compare.sh [-n ROUNDS] [-s SECONDS] [-k KEYS] [-d DIR] [-p PROGRAM] [-l] [CASE...] : compares Ombak with Redis, or with another Ombak,
-# on this machine. Both make every write durable: Ombak has its default configuration, and redis-server has appendonly yes and
+# compare.sh [-n ROUNDS] [-s SECONDS] [-k KEYS] [-d DIR] [-p PROGRAM] [-l] [CASE...] : compares Ombak with Valkey, or with another Ombak,
+# on this machine. Both make every write durable: Ombak has its default configuration, and Valkey has appendonly yes and
 # appendfsync always. Both start on empty data directories of the same disk. They take turns, and each round gives a ratio. So a machine
 # that gets slower or faster affects both. Two Ombaks take turns every second.
 #   -n  rounds (default 5; against an Ombak 10)      -s  seconds for each in a round (default 5)      -k  different keys (default 10000)
 #   -d  directory on the disk (default: target)      -l  lists the cases      CASE  names or patterns like 'counter-*' (default: all)
-#   -p  another Ombak to compare with instead of Redis, such as an earlier release; the program in OMBAK makes the load for both
+#   -p  another Ombak to compare with instead of Valkey, such as an earlier release; the program in OMBAK makes the load for both
 #   OMBAK  the program (default: target/release/ombak, which the script builds first)
-# Each row has the minimum, median and maximum of all rounds. The script installs redis-server and redis-tools if they are missing.
+# Each row has the minimum, median and maximum of all rounds. Valkey is valkey-server on the PATH, such as conda-forge's. Without it the
+# script uses Redis, and installs redis-server and redis-tools if they are missing.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 rounds= seconds=5 keys=10000 dir=$root/target other=
 usage() { awk 'NR > 1 && !/^#/ { exit } NR > 1 { print substr($0, 3) }' "$0"; exit "$1"; }
 
+register=$(printf '%064d' 0)
 # name | connections | pipelined | workload of `ombak bench` | arguments of redis-benchmark
 cases() {
     local hincrby='HINCRBY counter:__rand_int__ n 1' set='-t set -d 1024' get='-t get -d 1024' connections
+    local hset="HSET map:__rand_int__ visits 1 name $register active 1 member-000000000001 1" hgetall='HGETALL map:__rand_int__'
     for connections in 64 256; do
         echo "counter-$connections|$connections|1|counter|$hincrby"
         echo "put-$connections|$connections|1|put|$set"
-        echo "map-$connections|$connections|1|map|$hincrby"
+        echo "map-$connections|$connections|1|map|$hset"
     done
+    echo "fetch-map-64|64|1|fetch-map|$hgetall"
     echo "get-64|64|1|get|$get"
     echo "ping-64|64|1|ping|-t ping_mbulk"
     echo "counter-64-pipelined|64|16|counter|$hincrby"
     echo "put-64-pipelined|64|16|put|$set"
-    echo "map-64-pipelined|64|16|map|$hincrby"
+    echo "map-64-pipelined|64|16|map|$hset"
+    echo "fetch-map-64-pipelined|64|16|fetch-map|$hgetall"
     echo "p99-over-fsync|64|1|counter|$hincrby"
     # This case has no ratio of requests.
     echo "writes-per-fsync||||"
@@ -45,9 +50,11 @@ while getopts n:s:k:d:p:lh option; do
 done
 shift $((OPTIND - 1))
 patterns=("${@:-*}")
+# The functions and files with redis in their names serve for Valkey too.
 rival=redis
+! command -v valkey-server >/dev/null || rival=valkey
 [ -z "$other" ] || rival=other
-[ -n "$rounds" ] || rounds=$([ "$rival" = redis ] && echo 5 || echo 10)
+[ -n "$rounds" ] || rounds=$([ "$rival" = other ] && echo 10 || echo 5)
 
 wanted() { # name
     local pattern
@@ -81,7 +88,7 @@ other_pid=
 stop_other() { [ -z "$other_pid" ] || { kill -KILL "$other_pid" && wait "$other_pid"; } 2>/dev/null || true; other_pid=; }
 stop_redis() { [ -z "$redis_pid" ] || { kill "$redis_pid" && wait "$redis_pid"; } 2>/dev/null || true; redis_pid=; }
 trap 'stop_redis; stop_other; kill_server; rm -rf "$work"' EXIT
-[ "$rival" = other ] || install_missing
+[ "$rival" != redis ] || install_missing
 if [ -z "${OMBAK:-}" ]; then
     (cd "$root" && cargo build --locked --release)
     OMBAK=$root/target/release/ombak
@@ -94,7 +101,7 @@ start_redis() {
         redis_port=$((20000 + RANDOM % 20000))
         mkdir -p "$work/redis"
         # Snapshots and rewrites are off, because they would only slow Redis down.
-        redis-server --port "$redis_port" --bind 127.0.0.1 --dir "$work/redis" --save '' --appendonly yes --appendfsync always \
+        "$rival-server" --port "$redis_port" --bind 127.0.0.1 --dir "$work/redis" --save '' --appendonly yes --appendfsync always \
             --auto-aof-rewrite-percentage 0 --maxclients 2000 >"$work/redis.log" 2>&1 &
         redis_pid=$!
         for _ in $(seq 100); do
@@ -106,7 +113,7 @@ start_redis() {
         stop_redis
     done
     cat "$work/redis.log" >&2
-    echo "compare.sh: redis-server does not start (above)" >&2
+    echo "compare.sh: $rival-server does not start (above)" >&2
     exit 1
 }
 
@@ -114,8 +121,10 @@ start_redis() {
 fill_redis() {
     local value
     value=$(printf '%01024d' 0)
-    awk -v keys="$keys" -v value="$value" 'BEGIN { for (i = 0; i < keys; i++) printf "SET key:%012d %s\r\n", i, value }' |
-        redis-cli -p "$redis_port" --pipe >"$work/filled"
+    awk -v keys="$keys" -v value="$value" -v register="$register" 'BEGIN {
+        for (i = 0; i < 10; i++) members = members sprintf(" member-%012d 1", i)
+        for (i = 0; i < keys; i++) printf "SET key:%012d %s\r\nHSET map:%012d visits 1 name %s active 1%s\r\n", i, value, i, register, members
+    }' | "$rival-cli" -p "$redis_port" --pipe >"$work/filled"
 }
 
 # Finds a number in the JSON that `ombak bench` prints.
@@ -126,11 +135,25 @@ number() { # name
 ombak_json() { # workload connections pipelined argument...
     local workload=$1 connections=$2 pipelined=$3; shift 3
     "$OMBAK" bench "$workload" --host "127.0.0.1:$PORT" --connections "$connections" --pipeline "$pipelined" \
-        --seconds "$seconds" --keys "$keys" --json "$@"
+        --seconds "$seconds" --keys "$keys" --filled --json "$@"
 }
 
 ombak_rate() { # workload connections pipelined
     ombak_json "$@" | number requests_per_second
+}
+
+# The processor time of a process so far, with that of the system, in microseconds.
+cpu_us() { # pid
+    sed 's/.*) //' "/proc/$1/stat" | awk -v ticks="$(getconf CLK_TCK)" '{ printf "%.0f\n", ($12 + $13) * 1e6 / ticks }'
+}
+
+# Sets ours (requests per second) and ours_cpu (microseconds a request).
+ombak_run() { # workload connections pipelined
+    local before
+    before=$(cpu_us "$SERVER_PID")
+    ombak_json "$@" >"$work/run"
+    ours=$(number requests_per_second <"$work/run")
+    ours_cpu=$(ratio $(($(cpu_us "$SERVER_PID") - before)) "$(number requests_with_warm_up <"$work/run")")
 }
 
 # redis-benchmark takes a number of requests instead of seconds. The last run gives the number.
@@ -146,13 +169,15 @@ redis_for_seconds() { # case connections pipelined argument...
     redis_run "$connections" "$pipelined" "$requests" "$@"
     redis_known[$name]=$redis_rate
 }
-# Sets redis_rate (requests per second) and redis_p99 (microseconds).
+# Sets redis_rate (requests per second), redis_p99 (microseconds) and redis_cpu (microseconds a request).
 redis_run() { # connections pipelined requests argument...
-    local connections=$1 pipelined=$2 requests=$3 figures; shift 3
+    local connections=$1 pipelined=$2 requests=$3 figures before; shift 3
+    before=$(cpu_us "$redis_pid")
     # Options must come before the command, because the command takes the rest of the line.
-    figures=$(redis-benchmark -p "$redis_port" -c "$connections" -P "$pipelined" -n "$requests" -r "$keys" --csv "$@" |
+    figures=$("$rival-benchmark" -p "$redis_port" -c "$connections" -P "$pipelined" -n "$requests" -r "$keys" --csv "$@" |
         awk -F'","' 'NR > 1 { rate = $2; p99 = $7 } END { print rate, p99 * 1000 }')
     read -r redis_rate redis_p99 <<<"$figures"
+    redis_cpu=$(ratio $(($(cpu_us "$redis_pid") - before)) "$requests")
 }
 
 ratio() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.3f\n", a / b }'; }
@@ -162,7 +187,7 @@ row() { # name file format
         { value[NR] = $1 }
         END {
             median = NR % 2 ? value[(NR + 1) / 2] : (value[NR / 2] + value[NR / 2 + 1]) / 2
-            printf "%-34s " format " " format " " format "\n", name, value[1], median, value[NR]
+            printf "%-40s " format " " format " " format "\n", name, value[1], median, value[NR]
         }'
 }
 rows() { # case
@@ -172,17 +197,22 @@ rows() { # case
     [ ! -s "$work/$name.p99_ratio" ] || row "    p99 / p99 of $rival" "$work/$name.p99_ratio" '%9.2f'
     [ ! -s "$work/$name.own" ] || row "    / ombak unpipelined" "$work/$name.own" '%9.2f'
     for what in ombak $rival; do row "    $what, requests a second" "$work/$name.$what" '%9.0f'; done
+    for what in ombak $rival; do
+        [ ! -s "$work/$name.$what.cpu" ] || row "    $what, server CPU a request, us" "$work/$name.$what.cpu" '%9.1f'
+    done
 }
 
 versus_redis() { # name connections pipelined workload redis-arguments round
-    local name=$1 connections=$2 pipelined=$3 workload=$4 round=$6 arguments ours alone
+    local name=$1 connections=$2 pipelined=$3 workload=$4 round=$6 arguments ours ours_cpu alone
     read -ra arguments <<<"$5"
     # The order changes from round to round.
-    if [ $((round % 2)) = 1 ]; then ours=$(ombak_rate "$workload" "$connections" "$pipelined"); fi
+    if [ $((round % 2)) = 1 ]; then ombak_run "$workload" "$connections" "$pipelined"; fi
     redis_for_seconds "$name" "$connections" "$pipelined" "${arguments[@]}"
-    if [ $((round % 2)) = 0 ]; then ours=$(ombak_rate "$workload" "$connections" "$pipelined"); fi
+    if [ $((round % 2)) = 0 ]; then ombak_run "$workload" "$connections" "$pipelined"; fi
     echo "$ours" >>"$work/$name.ombak"
-    echo "$redis_rate" >>"$work/$name.redis"
+    echo "$ours_cpu" >>"$work/$name.ombak.cpu"
+    echo "$redis_rate" >>"$work/$name.$rival"
+    echo "$redis_cpu" >>"$work/$name.$rival.cpu"
     ratio "$ours" "$redis_rate" >>"$work/$name.ratio"
     if [ "$pipelined" -gt 1 ]; then
         alone=$(ombak_rate "$workload" "$connections" 1)
@@ -198,6 +228,7 @@ start_other() {
 }
 fill_ombak() { # port
     "$OMBAK" bench put --host "127.0.0.1:$1" --keys "$keys" --pipeline 16 --each-once --json >"$work/filled"
+    "$OMBAK" bench fetch-map --host "127.0.0.1:$1" --keys "$keys" --warm-up-ms 0 --seconds 1 --json >"$work/filled"
 }
 versus_other() { # name connections pipelined workload round
     local name=$1 connections=$2 pipelined=$3 workload=$4 round=$5 window program order port
@@ -259,14 +290,14 @@ writes_per_fsync() {
 
 load() { cut -d' ' -f1-3 /proc/loadavg; }
 
-[ "$rival" = redis ] || start_other
+[ "$rival" != other ] || start_other
 start_server "$work/ombak"
-if [ "$rival" = redis ]; then
+fill_ombak "$PORT"
+if [ "$rival" != other ]; then
     start_redis
     fill_redis
-    rival_version=$(redis-server --version | sed -E 's/.*v=([^ ]*).*/Redis \1/')
+    rival_version=$("$rival-server" --version | sed -E 's/ server v=([^ ]*).*/ \1/')
 else
-    fill_ombak "$PORT"
     fill_ombak "$other_port"
     rival_version="$("$other" --version) at $other"
 fi
@@ -278,24 +309,24 @@ for round in $(seq "$rounds"); do
         case $rival-$name in
             *-writes-per-fsync | other-p99-over-fsync) ;;
             *-p99-over-fsync) p99_over_fsync "$name" "$connections" "$workload" "$arguments" ;;
-            redis-*) versus_redis "$name" "$connections" "$pipelined" "$workload" "$arguments" "$round" ;;
-            *) versus_other "$name" "$connections" "$pipelined" "$workload" "$round" ;;
+            other-*) versus_other "$name" "$connections" "$pipelined" "$workload" "$round" ;;
+            *) versus_redis "$name" "$connections" "$pipelined" "$workload" "$arguments" "$round" ;;
         esac
     done < <(cases)
     echo "round $round is done, load: $(load)" >&2
 done
-printf '%-34s %9s %9s %9s\n' '' min median max
+printf '%-40s %9s %9s %9s\n' '' min median max
 for name in $(cases | cut -d'|' -f1); do rows "$name"; done
 if [ -s "$work/p99.ratio" ]; then
     row 'p99-over-fsync: counter / fsync' "$work/p99.ratio" '%9.2f'
     row "    at $paced a second / fsync" "$work/p99.paced_ratio" '%9.2f'
-    row '    redis / fsync' "$work/p99.redis_ratio" '%9.2f'
+    row "    $rival / fsync" "$work/p99.redis_ratio" '%9.2f'
     row '    counter, 64 connections, us' "$work/p99.ombak" '%9.0f'
     row "    at $paced a second, us" "$work/p99.paced" '%9.0f'
-    row '    redis, 64 connections, us' "$work/p99.redis" '%9.0f'
+    row "    $rival, 64 connections, us" "$work/p99.redis" '%9.0f'
     row '    append + fdatasync, us' "$work/p99.floor" '%9.0f'
 fi
-if [ "$rival" = redis ] && wanted writes-per-fsync; then
+if [ "$rival" != other ] && wanted writes-per-fsync; then
     echo "writes-per-fsync, counter updates:"
     writes_per_fsync
 fi
