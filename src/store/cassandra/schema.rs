@@ -234,7 +234,7 @@ pub(super) fn fault_of(found: &[FoundTable], is_main: bool) -> Option<(&'static 
 
 /// Tables use leveled compaction. Rows are overwritten often and read in slices, so each row should be in few files, and
 /// tombstones should soon be compacted with the rows that they delete.
-fn table_options(release: Release) -> String {
+fn table_options(release: Release, replicas: u32) -> String {
     let by_release = match release {
         Release::Cassandra4 => {
             "compaction = {'class': 'LeveledCompactionStrategy', 'sstable_size_in_mb': 160, \
@@ -246,9 +246,13 @@ fn table_options(release: Release) -> String {
              'unchecked_tombstone_compaction': true, 'tombstone_compaction_interval': 86400}\n  \
              AND read_repair = 'BLOCKING'"
         }
+        // A single replica is never repaired, and ScyllaDB refuses the mode below for it.
+        Release::Scylla if replicas == 1 => {
+            "compaction = {'class': 'LeveledCompactionStrategy'}\n  AND tombstone_gc = {'mode': 'timeout'}"
+        }
         // Tombstones are kept until a repair.
         Release::Scylla => {
-            "compaction = {'class': 'IncrementalCompactionStrategy'}\n  \
+            "compaction = {'class': 'LeveledCompactionStrategy'}\n  \
              AND tombstone_gc = {'mode': 'repair', 'propagation_delay_in_seconds': '3600'}"
         }
     };
@@ -289,10 +293,14 @@ impl Schema<'_> {
 }
 
 fn keyspace_statements(keyspace: &str, replication: &str, is_main: bool, release: Release) -> Vec<String> {
-    let options = table_options(release);
+    let replicas =
+        replication.split(',').filter_map(|entry| entry.split_once(':')?.1.trim().trim_matches('\'').parse().ok());
+    let options = table_options(release, replicas.fold(0, u32::saturating_add));
+    // Up to 2025.3, a keyspace with tablets refuses lightweight transactions.
+    let tablets = if release == Release::Scylla { "\n  AND tablets = {'enabled': false}" } else { "" };
     let create = format!(
         "CREATE KEYSPACE IF NOT EXISTS {keyspace}\n  \
-         WITH replication = {{'class': 'NetworkTopologyStrategy', {replication}}}\n  AND durable_writes = true"
+         WITH replication = {{'class': 'NetworkTopologyStrategy', {replication}}}\n  AND durable_writes = true{tablets}"
     );
     [create].into_iter().chain(shapes(is_main).map(|shape| shape.statement(keyspace, &options))).collect()
 }
@@ -348,6 +356,24 @@ mod tests {
         };
         assert!(fault(turned).starts_with("buckets: its columns"));
         assert!(fault(|tables| tables[2].columns[0].kind = "int".into()).starts_with("buckets: its columns"));
+    }
+
+    #[test]
+    fn the_tables_for_scylla_have_no_options_that_it_refuses() {
+        let schema =
+            |replication| Schema { keyspace: "k", replication, keyspaces_by_replicas: &[], settings: &[], identity: 1 };
+        let cases = [("'a': 3", 3, "repair"), ("'a': 1, 'b': '1'", 1, "repair"), ("'a': 1", 1, "timeout")];
+        for (replication, further, mode) in cases {
+            let schema = schema(replication);
+            for statements in
+                [schema.statements(Release::Scylla), schema.further_statements(further, "f", Release::Scylla)]
+            {
+                assert!(statements[0].ends_with("AND tablets = {'enabled': false}"), "{}", statements[0]);
+                assert!(statements[1].contains(&format!("tombstone_gc = {{'mode': '{mode}'")), "{}", statements[1]);
+                assert!(statements[1].contains("'LeveledCompactionStrategy'"), "{}", statements[1]);
+            }
+            assert!(!schema.script(Release::Cassandra5).contains("tablets"));
+        }
     }
 
     #[test]
