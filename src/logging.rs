@@ -1,12 +1,16 @@
 //! Writes the log, and sets up the export of spans.
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use ombak::cli::escaped;
 use ombak::config::{Config, LogFormat};
+use tracing::Metadata;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::fmt::writer::MakeWriterExt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
@@ -17,19 +21,37 @@ type Listener = Box<dyn Layer<Registry> + Send + Sync>;
 /// Lines go to standard error, because standard output is for the results of commands.
 pub(crate) fn set_up(config: &Config) -> anyhow::Result<Traces> {
     let filter = EnvFilter::try_new(&config.log).context("cannot read the log filter")?;
-    let lines = tracing_subscriber::fmt::layer().with_writer(|| Lossy(io::stderr()));
+    let lines = tracing_subscriber::fmt::layer().with_writer((|| Lossy(io::stderr())).with_filter(is_written));
     // By default, the library reports its own errors on standard error. If nobody reads that, it panics.
     let lines = lines.log_internal_errors(false);
     let lines: Listener = match config.log_format {
         LogFormat::Text => {
             lines.fmt_fields(EscapedFields).with_ansi(io::stderr().is_terminal()).with_filter(filter).boxed()
         }
-        LogFormat::Json => lines.json().with_writer(|| EscapedJson(Lossy(io::stderr()))).with_filter(filter).boxed(),
+        LogFormat::Json => {
+            let writer = (|| EscapedJson(Lossy(io::stderr()))).with_filter(is_written);
+            lines.json().with_writer(writer).with_filter(filter).boxed()
+        }
     };
     let mut listeners = vec![lines];
     let traces = Traces::begin(config, &mut listeners)?;
     tracing_subscriber::registry().with(listeners).init();
     Ok(traces)
+}
+
+/// Whether an event gets its line. Cassandra adds warnings to its answers, and one read of a set with many deletions can
+/// cause hundreds. So only one of them is written in a minute.
+fn is_written(event: &Metadata<'_>) -> bool {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    if !event.target().starts_with("scylla") || event.fields().field("warning").is_none() {
+        return true;
+    }
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_due = last.is_none_or(|last| last.elapsed() >= Duration::from_secs(60));
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
 }
 
 /// The export of spans. There is none unless `otlp_endpoint` is set.
