@@ -10,6 +10,8 @@
 #   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
 #              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
+#   limits     the limits of docs/cassandra.md at their full size, on one node, with times
+#   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
 #              It needs etcd and Go
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
@@ -18,7 +20,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra dump fuzz)
+parts=(readme power mixed starts set grpc group soak cassandra limits nodes dump fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -55,6 +57,17 @@ cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture disasters::
 }
+limits() {
+    OMBAK_TEST_FULL_SIZE=1 tests/cassandra/with.sh \
+        tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 limits::
+}
+nodes() (
+    OMBAK_TEST_NODES=$(mktemp -d)
+    trap 'tests/cassandra/stop.sh "$OMBAK_TEST_NODES" --delete' EXIT
+    OMBAK_CASSANDRA_CONTACT_POINTS=$(tests/cassandra/start.sh 3 "$OMBAK_TEST_NODES") || exit
+    export OMBAK_TEST_NODES OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_REPLICATION="'datacenter1': 3"
+    tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 nodes::
+)
 dump() {
     OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture backup::

@@ -120,7 +120,8 @@ impl Engine {
         options.check(&bucket.props)?;
         let level = options.level(&bucket.props).at_least_majority();
         let demand = self.inner.demand(level, nonzero(options.timeout));
-        let content = self.inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
+        let content = self.inner.store.open_object(name, Path::root(), None, demand, receipt).await;
+        let content = content.map_err(|error| options.failure(&bucket.props, error))?;
         options.check_confirmed(&bucket.props, &content.values)?;
         if !object::exists(&content.values) || self.inner.has_expired(&bucket.props, &content.values) {
             return Ok(Fetched::NotFound);
@@ -193,7 +194,7 @@ impl Engine {
             inner.update(name, selections, demand, receipt, resolve).await
         };
         // The future is large. Pinned here, it is not moved any more.
-        large.run(pin!(written)).await?;
+        large.run(pin!(written)).await.map_err(|error| options.failure(&bucket.props, error))?;
         let Some(sink) = sink else { return Ok(None) };
         let content = inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
         // The pages show the state of this moment, even if they are read slowly. So the next update need not wait.

@@ -143,7 +143,8 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         options.check(&props)?;
         let demand = inner.demand(options.level(&props), options.timeout);
-        let seen = inner.unexpired(&props, inner.store.read(name, &Selection::values(), demand, receipt).await?);
+        let seen = inner.store.read(name, &Selection::values(), demand, receipt).await;
+        let seen = inner.unexpired(&props, seen.map_err(|error| options.failure(&props, error))?);
         options.check_confirmed(&props, &seen.cells)?;
         self.notice_tombstones(name, &seen.cells);
         let view = self.view(name, &props, seen, sink, demand, receipt).await?;
@@ -249,7 +250,8 @@ impl Engine {
             count_entries(&written);
             Ok(Some(written.delta))
         };
-        large.run(inner.update(name, Selection::values(), demand, receipt, resolve)).await?;
+        let written = large.run(inner.update(name, Selection::values(), demand, receipt, resolve)).await;
+        written.map_err(|error| options.failure(&props, error))?;
         if unmet.is_some() || (!return_view && !deleted) {
             return Ok(unmet.map_or(Ok(None), Err));
         }
@@ -382,7 +384,8 @@ impl Engine {
             count_entries(&written);
             Ok(Some(written.delta))
         };
-        if !inner.update(name, Selection::values(), demand, receipt, resolve).await? {
+        let written = inner.update(name, Selection::values(), demand, receipt, resolve).await;
+        if !written.map_err(|error| write.failure(&props, error))? {
             return Ok(unmet.map_or(Ok(()), Err));
         }
         let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;

@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use super::EngineError;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::{self, Level, Quorum, QuorumError};
 use crate::domain::selection::LiveCells;
+use crate::receipt::{QuorumName, Shortfall, StoreError};
 
 /// The demands of a read. The bucket's properties replace missing ones.
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,6 +62,11 @@ impl ReadOptions {
         Level::meeting(self.n_val.unwrap_or(props.n_val), quorums)
     }
 
+    /// The error of a read that has failed. It names `pr` if the read has asked for primaries.
+    pub(super) fn failure(&self, props: &BucketProps, error: StoreError) -> EngineError {
+        of_primaries(error, QuorumName::Pr, Level::meeting(props.n_val, [(self.pr, Quorum(props.pr))])).into()
+    }
+
     /// Checks that enough nodes confirm the result of the read. If "not found" does not count as an answer, no node can
     /// confirm that the object does not exist.
     ///
@@ -94,6 +101,18 @@ impl WriteOptions {
         quorum::check_write_confirms(n_val, self.node_confirms, Quorum(props.node_confirms))
     }
 
+    /// The error of a write that has failed. It names `pw` if the write has asked for primaries. Riak's write-once
+    /// buckets have no `dw`.
+    pub(super) fn failure(&self, props: &BucketProps, error: EngineError) -> EngineError {
+        let EngineError::Store(error) = error else { return error };
+        EngineError::Store(match Shortfall::of(&error) {
+            Some(unmet) if unmet.quorum == QuorumName::Dw && props.is_write_once() => {
+                Shortfall { quorum: QuorumName::W, ..unmet }.error()
+            }
+            _ => of_primaries(error, QuorumName::Pw, Level::meeting(props.n_val, [(self.pw, Quorum(props.pw))])),
+        })
+    }
+
     /// The level that meets all quorums of the write.
     pub(super) fn level(&self, props: &BucketProps) -> Level {
         let quorums = [
@@ -103,6 +122,16 @@ impl WriteOptions {
             (self.node_confirms, Quorum(props.node_confirms)),
         ];
         Level::meeting(self.n_val.unwrap_or(props.n_val), quorums)
+    }
+}
+
+/// Missing replicas are missing primaries, since there are no fallbacks.
+fn of_primaries(error: StoreError, quorum: QuorumName, primaries: Level) -> StoreError {
+    match error {
+        StoreError::Unavailable { wanted, had } if had > 0 && primaries.wanted > 0 => {
+            Shortfall { quorum, wanted, had }.error()
+        }
+        error => error,
     }
 }
 

@@ -17,7 +17,7 @@ use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind};
 use crate::dump::{self, Reader, Summary, Target};
 use crate::receipt::Receipt;
-use crate::server::cassandra::{connect, create_schema, slots};
+use crate::server::cassandra::{connect, create_missing, slots};
 use crate::server::options::{cassandra_options, map_options};
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::offline::Staging;
@@ -121,7 +121,7 @@ async fn into_directory(open: impl FnOnce() -> Result<Dump, CliError>, config: &
 
 async fn into_keyspace(dump: Dump, config: &Config) -> Result<Summary, CliError> {
     if !config.cassandra_replication.is_empty() {
-        create_schema(config).await.map_err(failed)?;
+        create_missing(config).await.map_err(failed)?;
     }
     let slots =
         slots(config).await.map_err(|error| failed(format!("{error}; `ombak cassandra schema` makes the tables")))?;

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use self::watermark::{LogPosition, Watermarks};
 
 pub use self::error::{FailureKind, StoreError};
+pub(crate) use self::error::{QuorumName, Shortfall};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
 /// includes values, "not found" and errors.

@@ -2,6 +2,7 @@
 //! length, these texts are shorter.
 
 use super::index_failure::index_failure;
+use super::store_error::stream_error;
 use crate::erlang::Term;
 use crate::erlang::json::{self, ParseError, RenderError};
 use crate::erlang::print::{atom, binary, term};
@@ -174,7 +175,8 @@ pub fn phase_refusal(reason: &PhaseRefusal, caller: Caller) -> String {
 pub fn sending(error: &SendingError) -> String {
     match error {
         SendingError::Filter(error) => format!("{{error,{}}}", filter(error)),
-        SendingError::NoSuchType(_) | SendingError::Engine(_) => format!("{{error,{error}}}"),
+        SendingError::NoSuchType(_) => format!("{{error,{error}}}"),
+        SendingError::Engine(error) => format!("{{error,{}}}", stream_error(error)),
         SendingError::Key(fault) => shown(&ended(fault)),
         SendingError::SearchUnavailable => {
             format!("{{error,{}}}", text(&error.to_string()))

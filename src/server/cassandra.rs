@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use sysinfo::System;
+
 use super::error::ServerError;
 use super::guard::named;
 use super::machine::random;
@@ -12,7 +14,7 @@ use crate::receipt::StoreError;
 use crate::store::cassandra::schema::{Release, Schema};
 use crate::store::cassandra::session::{ClusterOptions, Datacenters};
 use crate::store::cassandra::setup::{self, SetupError};
-use crate::store::cassandra::slots::{self, SlotState};
+use crate::store::cassandra::slots::{self, PLACE_FOLLOWS, SlotState};
 use crate::store::cassandra::{CassandraStore, Checked, SystemClock};
 use crate::store::{StoreBase, records};
 use crate::text_file;
@@ -24,7 +26,7 @@ pub(super) async fn open_cassandra(config: &Config) -> Result<CassandraStore, Se
     std::fs::create_dir_all(&config.data_dir)
         .map_err(|cause| ServerError::DataDir { data_dir: config.data_dir.clone(), cause })?;
     if !config.cassandra_replication.is_empty() {
-        create_schema(config).await?;
+        create_missing(config).await?;
     }
     connect_to_complete(config).await
 }
@@ -47,7 +49,8 @@ pub(crate) async fn connect(config: &Config) -> Result<CassandraStore, ServerErr
 }
 
 /// Creates the tables of the cluster, and returns `true`. If they exist, it returns `false`. Only one process may do
-/// this at a time.
+/// this at a time. From then on, servers need the `cassandra_datacenters` and `cassandra_keyspaces_by_n_val` of this
+/// configuration.
 ///
 /// # Errors
 /// When the configuration names no cluster, or the cluster cannot be reached or refuses.
@@ -55,6 +58,13 @@ pub async fn create_schema(config: &Config) -> Result<bool, ServerError> {
     let (cluster, replication) = (cluster(config)?, replication(config));
     let schema = schema(config, &replication, &cluster.keyspaces_by_replicas, &cluster.settings)?;
     setup::create_schema(&cluster, &schema).await.map_err(refused)
+}
+
+/// Creates the tables that are missing, and changes no setting of the cluster.
+pub(crate) async fn create_missing(config: &Config) -> Result<bool, ServerError> {
+    let (cluster, replication) = (cluster(config)?, replication(config));
+    let schema = schema(config, &replication, &cluster.keyspaces_by_replicas, &cluster.settings)?;
+    setup::create_missing(&cluster, &schema).await.map_err(refused)
 }
 
 /// The slots of the servers.
@@ -145,9 +155,17 @@ pub(super) fn cluster(config: &Config) -> Result<ClusterOptions, ServerError> {
         },
         login: login.transpose()?,
         tls: tls.transpose()?,
-        server_name: config.node_name.clone(),
+        server_name: server_name(config),
         settings: settings(config)?,
     })
+}
+
+/// The name of this server and its place. Many servers may have the same `node_name`, but those of one host have their own
+/// data directories.
+fn server_name(config: &Config) -> String {
+    let (host, listen) = (System::host_name().unwrap_or_default(), config.pbc_listen.join(", "));
+    let data_dir = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    format!("{}{PLACE_FOLLOWS}{host} ({listen}; {})", config.node_name, data_dir.display())
 }
 
 fn read_password(path: &Path) -> Result<String, ServerError> {

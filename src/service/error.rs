@@ -12,8 +12,9 @@ use crate::mapreduce::{JobError, SendingError};
 use crate::message::generated::RpbErrorResp;
 use crate::message::map_op::MapOpError;
 use crate::message::{MessageError, Reply};
-use crate::receipt::StoreError;
-use crate::riak::{FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, pattern_failure, update_error};
+use crate::riak::{
+    FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, pattern_failure, store_error, update_error,
+};
 use crate::security::NoAccess;
 
 /// The reply for an error.
@@ -64,7 +65,7 @@ pub(super) fn text(refusal: &Refusal) -> String {
         Refusal::Type(TypeError::Undefined | TypeError::NotActive) => "Invalid bucket properties: not_active".into(),
         Refusal::Type(TypeError::Default) => "Invalid bucket properties: no_default_update".into(),
         Refusal::Type(TypeError::Props(error)) => format!("Invalid bucket properties: {error}"),
-        Refusal::Type(TypeError::Store(error)) => store(error),
+        Refusal::Type(TypeError::Store(error)) => store_error(error),
         Refusal::CounterWithoutSiblings => "\"Counters require bucket property 'allow_mult=true'\"".into(),
         Refusal::CountersOnly => "\"non-counter operation on default bucket\"".into(),
         // Riak's text differs from that for a fetch.
@@ -150,17 +151,8 @@ fn engine(error: &EngineError) -> String {
         EngineError::Props(error) => format!("Invalid bucket properties: {error}"),
         EngineError::LaterRelease { .. } => error.to_string(),
         EngineError::Timeout => "timeout".into(),
-        EngineError::Store(error) => store(error),
+        EngineError::Store(error) => store_error(error),
         EngineError::Random(_) => error.to_string(),
-    }
-}
-
-fn store(error: &StoreError) -> String {
-    match error {
-        StoreError::Unavailable { had: 0, .. } => "all_nodes_down".into(),
-        StoreError::Unavailable { wanted, had } => format!("{{insufficient_vnodes,{had},need,{wanted}}}"),
-        StoreError::Unanswered { .. } => "timeout".into(),
-        _ => error.to_string(),
     }
 }
 

@@ -11,6 +11,10 @@ mod dumps;
 mod examples;
 #[path = "../server/export/any_store.rs"]
 mod export;
+#[path = "../support/large.rs"]
+mod large;
+mod limits;
+mod nodes;
 #[path = "../support/requests.rs"]
 mod requests;
 mod setup;

@@ -204,6 +204,41 @@ fn a_retired_slot_is_not_taken_again() {
 }
 
 #[test]
+fn the_list_of_slots_tells_servers_with_one_name_apart() {
+    let keyspace = Keyspace::new("names");
+    assert!(keyspace.schema(&["--apply"]).status.success());
+    let servers =
+        [keyspace.start(), keyspace.start(), Server::start_with(&keyspace.env(&[("OMBAK_NODE_NAME", "own@name")]))];
+    let slots: serde_json::Value = serde_json::from_slice(&keyspace.command(&["slots", "--json"]).stdout).unwrap();
+    for (number, server) in servers[..2].iter().enumerate() {
+        let name = slots[number]["server"].as_str().unwrap();
+        assert!(name.starts_with("riak@127.0.0.1 on ") && name.contains(server.data_dir.to_str().unwrap()), "{name}");
+    }
+    assert_eq!(slots[2]["server"], "own@name");
+}
+
+#[test]
+fn servers_must_agree_on_datacenters_and_keyspaces() {
+    let keyspace = Keyspace::new("choices");
+    let further = format!("1={}_n1", keyspace.name);
+    let (each, more) = (("OMBAK_CASSANDRA_DATACENTERS", "each"), ("OMBAK_CASSANDRA_KEYSPACES_BY_N_VAL", &further[..]));
+    // A server that creates tables changes no choice.
+    let replication = format!("'{}': 1", cluster_options("").datacenter);
+    let creating = ("OMBAK_CASSANDRA_REPLICATION", &replication[..]);
+    drop(Server::start_with(&keyspace.env(&[creating])));
+    let why = keyspace.refused(&[creating, each]);
+    assert!(why.contains(r#"cassandra_datacenters is "each" here, but "single""#), "{why}");
+    let why = keyspace.refused(&[creating, more]);
+    assert!(why.contains(&format!(r#"cassandra_keyspaces_by_n_val is "{further}" here, but """#)), "{why}");
+
+    let mut apply = ombak();
+    apply.envs(cluster_env()).envs(keyspace.env(&[each, more])).args(["cassandra", "schema", "--apply"]);
+    assert!(apply.output().unwrap().status.success());
+    Server::start_with(&keyspace.env(&[each, more])).create_type("one", r#"{"n_val":1}"#);
+    assert!(keyspace.refused(&[]).contains("cassandra_datacenters"));
+}
+
+#[test]
 fn a_check_counts_the_objects() {
     let keyspace = Keyspace::new("check");
     assert!(keyspace.schema(&["--apply"]).status.success());

@@ -6,6 +6,8 @@ mod model;
 mod size;
 mod store;
 
+#[path = "../support/large.rs"]
+mod large;
 #[path = "../support/requests.rs"]
 mod requests;
 #[path = "../support/service.rs"]

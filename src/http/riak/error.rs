@@ -21,8 +21,8 @@ use crate::http::api::ApiError;
 use crate::http::error::HttpError;
 use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
-use crate::receipt::StoreError;
-use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but, job_error, metadata_limit, update_error};
+use crate::receipt::{Shortfall, StoreError};
+use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but, job_error, metadata_limit, riak_text, update_error};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -245,18 +245,30 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
             (StatusCode::FORBIDDEN, "Bucket datatype 'undefined' is not a supported type.\n".into())
         }
         EngineError::NoSuchType => (StatusCode::NOT_FOUND, "Unknown bucket type\n".into()),
-        EngineError::Timeout | EngineError::Store(StoreError::Unanswered { .. }) => {
-            (StatusCode::SERVICE_UNAVAILABLE, "request timed out\n".into())
-        }
-        EngineError::ConsistentUnavailable | EngineError::Store(_) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))
-        }
+        EngineError::Timeout => (StatusCode::SERVICE_UNAVAILABLE, TIMED_OUT.into()),
+        EngineError::Store(error) => store(error),
+        EngineError::ConsistentUnavailable => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
         EngineError::DataTypeMismatch { .. }
         | EngineError::ValueTooLarge
         | EngineError::Props(_)
         | EngineError::LaterRelease { .. }
         | EngineError::Random(_) => other(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
     }
+}
+
+const TIMED_OUT: &str = "request timed out\n";
+
+/// The status and text of a failure of the store.
+fn store(error: &StoreError) -> (StatusCode, String) {
+    let text = match (error, Shortfall::of(error)) {
+        (StoreError::Unanswered { .. }, _) => TIMED_OUT.into(),
+        (_, Some(Shortfall { quorum, wanted, had })) => {
+            format!("{}-value unsatisfied: {had}/{wanted}\n", quorum.text().to_uppercase())
+        }
+        _ => riak_text(error).map_or_else(|| format!("{error}\n"), |text| format!("Error:\n{text}\n")),
+    };
+    let is_too_large = matches!(error, StoreError::TooLarge { .. });
+    (if is_too_large { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::SERVICE_UNAVAILABLE }, text)
 }
 
 /// The invalid index entries, one per line.
@@ -288,7 +300,10 @@ fn props(error: &PropsError) -> String {
 fn type_error(error: &TypeError) -> Response {
     let word = match error {
         TypeError::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
-        TypeError::Store(error) => return response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+        TypeError::Store(error) => {
+            let (status, text) = store(error);
+            return response::text(status, text);
+        }
         TypeError::Undefined | TypeError::NotActive => r#""not_active""#,
         TypeError::Default => r#""no_default_update""#,
     };
@@ -332,4 +347,26 @@ pub(super) fn job_failure(error: &JobError) -> String {
 
 fn failure_of_phase(phase: usize, reason: &str) -> String {
     serde_json::json!({ "phase": phase, "error": reason }).to_string()
+}
+
+#[cfg(test)]
+#[test]
+fn failures_of_replicas_have_the_words_of_riak() {
+    use crate::receipt::QuorumName;
+
+    let unmet = |quorum| Shortfall { quorum, wanted: 3, had: 2 }.error();
+    for (error, status, text) in [
+        (unmet(QuorumName::Pr), 503, "PR-value unsatisfied: 2/3\n"),
+        (unmet(QuorumName::Dw), 503, "DW-value unsatisfied: 2/3\n"),
+        (StoreError::NotGranted, 503, "Error:\nall_nodes_down\n"),
+        (StoreError::Unanswered { wanted: 1, had: 0 }, 503, "request timed out\n"),
+        (StoreError::TooLarge { size_bytes_max: 9 }, 413, "Error:\n{too_large,9}\n"),
+    ] {
+        let (found, told) = engine(&error.into());
+        assert_eq!((found.as_u16(), &told[..]), (status, text));
+    }
+    let timed_out = || EngineError::Store(StoreError::Unanswered { wanted: 1, had: 0 });
+    assert_eq!(crate::riak::stream_error(&timed_out()), "timeout");
+    let failed = JobError::Sending(crate::mapreduce::SendingError::Engine(timed_out()));
+    assert_eq!(job_failure(&failed), r#"{"error":"{error,timeout}"}"#);
 }

@@ -9,7 +9,7 @@ use crate::engine::EngineError;
 use crate::message::Reply;
 use crate::message::generated::rpb_index_req::IndexQueryType;
 use crate::message::generated::{RpbIndexReq, RpbIndexResp, RpbPair};
-use crate::receipt::Receipt;
+use crate::receipt::{Receipt, StoreError};
 use crate::riak::index_query::{Query, Results, allows_pattern};
 use crate::riak::{Switch, continuation};
 use crate::service::Service;
@@ -110,7 +110,7 @@ impl MakeReplies for Results {
 /// The error that ends a stream.
 pub(super) fn stream_refusal(error: EngineError) -> Refusal {
     match error {
-        EngineError::Timeout => Refusal::StreamTimeout,
+        EngineError::Timeout | EngineError::Store(StoreError::Unanswered { .. }) => Refusal::StreamTimeout,
         other => other.into(),
     }
 }

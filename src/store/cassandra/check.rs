@@ -12,7 +12,7 @@ use super::database::{Bookmark, Change, Mutation, Part, Partition, Row, Slice, T
 use super::entries;
 use super::milestones;
 use super::reads::is_living;
-use super::requests::{Effort, Stream};
+use super::requests::{Effort, READ_TIME, SCAN_TIME, Stream, repeated};
 use super::writes::Writer;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
@@ -73,7 +73,9 @@ impl Writer {
             let mut after: Option<Bookmark> = None;
             loop {
                 let database = &self.reader.requests.database;
-                let (partitions, next) = database.partitions(table, after).await.map_err(|error| error.told(true))?;
+                let (partitions, next) = repeated(SCAN_TIME, || database.partitions(table, after.clone()))
+                    .await
+                    .map_err(|error| error.told(true))?;
                 match table {
                     Table::Objects => all += self.check_objects(&partitions).await?,
                     _ => all += self.check_entries(&partitions).await?,
@@ -88,7 +90,7 @@ impl Writer {
     }
 
     fn effort_to_check(&self) -> Effort {
-        self.reader.requests.quorum_within(self.reader.bounds.write_deadline)
+        self.reader.requests.quorum_within(READ_TIME)
     }
 
     async fn check_objects(&self, partitions: &[Partition]) -> Result<Checked, StoreError> {

@@ -42,6 +42,13 @@ pub enum Part {
     Blob(Bytes),
 }
 
+impl Part {
+    /// Its size in a request, in bytes.
+    pub(super) fn size_bytes(&self) -> usize {
+        if let Self::Blob(bytes) = self { bytes.len() + 4 } else { 12 }
+    }
+}
+
 /// The key of a row in its partition.
 pub type RowKey = Vec<Part>;
 
@@ -169,12 +176,11 @@ impl Change {
     /// Its approximate size in a request, in bytes.
     pub fn size_bytes(&self) -> usize {
         const STATEMENT_BYTES: usize = 48;
-        let part = |part: &Part| if let Part::Blob(bytes) = part { bytes.len() + 4 } else { 12 };
         let bound = |bound: &Bound<Part>| match bound {
-            Bound::Included(of) | Bound::Excluded(of) => part(of),
+            Bound::Included(of) | Bound::Excluded(of) => of.size_bytes(),
             Bound::Unbounded => 0,
         };
-        let key = |key: &[Part]| key.iter().map(part).sum::<usize>();
+        let key = |key: &[Part]| key.iter().map(Part::size_bytes).sum::<usize>();
         STATEMENT_BYTES
             + match self {
                 Self::Put { row, columns, .. } => {
@@ -278,9 +284,19 @@ pub enum DatabaseError {
 }
 
 impl DatabaseError {
-    /// Whether the request has certainly changed nothing.
-    pub(super) fn is_certain(&self) -> bool {
-        matches!(self, Self::Unavailable { .. } | Self::Refused { .. })
+    /// The error of two attempts together. It is [`Unavailable`](Self::Unavailable) only if both are.
+    pub(super) fn after(self, earlier: Option<Self>) -> Self {
+        let gravity = |error: &Self| match error {
+            Self::Unavailable { had: 0, .. } => 0,
+            Self::Unavailable { .. } => 1,
+            Self::Overloaded => 2,
+            Self::Broken { .. } => 3,
+            Self::TimedOut { .. } => 4,
+            Self::Failed { .. } => 5,
+            Self::Refused { .. } => 6,
+            Self::TooManyDeletions => 7,
+        };
+        earlier.filter(|earlier| gravity(earlier) > gravity(&self)).unwrap_or(self)
     }
 
     /// Whether the same request may succeed later.
@@ -302,7 +318,8 @@ impl DatabaseError {
     }
 }
 
-/// A database. Requests are not repeated after a failure. The caller decides about that.
+/// A database. Requests are not repeated after a failure. The caller decides about that. If a request goes to several
+/// nodes, its error stands for all of these attempts.
 pub trait Database: Send + Sync + 'static {
     /// Reads rows. If the replicas differ, they are repaired before this returns. So a later read never returns older
     /// values.
@@ -314,6 +331,11 @@ pub trait Database: Send + Sync + 'static {
     /// Returns some partitions of a table, in any order, and where to go on. At the end, that is `None`. A partition may
     /// have no rows.
     fn partitions(&self, table: Table, after: Option<Bookmark>) -> Answer<'_, (Vec<Partition>, Option<Bookmark>)>;
+
+    /// The number of replicas that a partition has in this datacenter, if it is known.
+    fn replicas<'a>(&'a self, _partition: &'a Partition) -> Answer<'a, Option<u32>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     /// A number that identifies the database.
     fn identity(&self) -> Answer<'_, u64>;

@@ -3,6 +3,9 @@
 //! Cassandra keeps a tombstone for each deletion for days. A read passes all tombstones between the rows of a page, and
 //! fails if they are too many. So one in some thousands of these deletions writes no tombstone. It overwrites the row
 //! with a milestone, which readers ignore. Then a page of a few rows always ends before it meets too many tombstones.
+//!
+//! *Spacers* are rows of the same form that follow a large cell, one for every few kilobytes. The database counts a page
+//! in rows, so with them a page of content has a limited size in bytes.
 
 use std::ops::Bound;
 
@@ -18,6 +21,11 @@ const MILESTONE: &[u8] = &[0xff];
 
 /// The average number of deletions for each milestone. Cassandra passes at most 100,000 tombstones.
 const DISTANCE: u32 = 4_096;
+
+/// The bytes of a cell for each of its spacers.
+pub(super) const SPACING_BYTES: usize = 8 * 1024;
+/// The last byte in the place of a spacer. No other place of content ends with it.
+const SPACER: u8 = 0xfe;
 
 /// Whether the deletion of a row writes a milestone. This depends only on the key of the row, so the number of
 /// milestones stays small.
@@ -55,11 +63,40 @@ pub(super) fn delete_rows(rows: Slice, time: Time) -> Vec<Change> {
     [Change::Delete { rows, time }].into_iter().chain(milestone).collect()
 }
 
+/// Whether a row is a milestone.
+fn has_milestone(table: Table, row: &Row) -> bool {
+    // Other sections have values of clients, which can be any bytes.
+    (table != Table::Objects || row.key.first() == Some(&Part::Number(CONTENT)))
+        && row.columns[0].as_ref().is_some_and(|column| column.value == MILESTONE)
+}
+
+/// Whether a row stands for many deletions.
+pub(super) fn marks_deletions(table: Table, row: &Row) -> bool {
+    has_milestone(table, row) && !(table == Table::Objects && is_spacer(&row.key))
+}
+
+/// The spacers for the put of a cell. Their places begin with that of the cell.
+pub(super) fn spacers(put: &Change) -> Vec<Change> {
+    let Change::Put { row, columns: [Some(value), _], time } = put else { return Vec::new() };
+    let Some((Part::Blob(place), before)) = row.split_last() else { return Vec::new() };
+    // Each spacer repeats the place. With a very long one, they would fill a page themselves.
+    let count = if place.len() > SPACING_BYTES / 2 { 0 } else { value.len() / SPACING_BYTES };
+    let spacer = |number: u16| {
+        let place = Part::Blob([place, &number.to_be_bytes()[..], &[SPACER]].concat().into());
+        milestone([before, &[place]].concat(), *time)
+    };
+    (0..=u16::MAX).take(count).map(spacer).collect()
+}
+
+/// Whether a row of an object is a spacer.
+pub(super) fn is_spacer(row: &[Part]) -> bool {
+    matches!(row, [Part::Number(CONTENT), _, Part::Blob(place)] if place.last() == Some(&SPACER))
+}
+
 /// Removes the value of a milestone from a row. Returns `None` if nothing is left.
 pub(super) fn told_by(table: Table, mut row: Row) -> Option<Row> {
-    // Other sections have values of clients, which can be any bytes.
-    if table != Table::Objects || row.key.first() == Some(&Part::Number(CONTENT)) {
-        row.columns[0].take_if(|column| column.value == MILESTONE);
+    if has_milestone(table, &row) {
+        row.columns[0] = None;
     }
     row.columns.iter().any(Option::is_some).then_some(row)
 }

@@ -6,31 +6,42 @@
 //!
 //! - [`database`]: the interface to the database, which tests simulate
 //! - [`session`], [`statements`]: the database over the network, and its CQL statements
-//! - [`schema`], [`setup`]: the tables, and the checks when a server starts
+//! - `connection`, `slow_nodes`, `decisions`: the driver's options, its choice of nodes, and lightweight transactions
+//! - `driver_errors`, `attempts`: what an error of the driver says about a request
+//! - [`schema`], [`setup`], `settings`, `questions`: the tables, and the checks when a server starts
 //! - `rows`, `sections`, `cut`: the encoding of cells and names in rows
 //! - `look`: which context a reader gets
 //! - `flights`, `lease`: the order of a server's writes, and its right to write as an actor
 //! - `requests`, `reads`, `writes`: requests to the database, and what happens when they fail
+//! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
-//! - `milestones`: reads of objects with very many deletions
+//! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
 
+#[doc(hidden)]
+pub mod attempts;
 mod check;
 mod claims;
 mod cleaner;
 mod clock;
+mod connection;
 mod counters;
 mod cut;
 pub mod database;
+mod decisions;
+mod driver_errors;
 mod entries;
 mod flights;
 mod known;
 mod lease;
+mod levels;
 mod look;
 mod milestones;
 mod names;
+mod page_size;
 mod places;
 mod precautions;
+mod questions;
 mod reads;
 mod records;
 mod requests;
@@ -38,8 +49,10 @@ mod rows;
 pub mod schema;
 mod sections;
 pub mod session;
+mod settings;
 pub mod setup;
 pub mod slots;
+mod slow_nodes;
 mod snapshot;
 pub mod statements;
 mod writes;
@@ -50,11 +63,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use self::claims::{Claim, Claims};
-use self::database::{Consistency, Database};
+use self::database::Database;
 use self::entries::postings;
 use self::flights::{Flight, Flights};
 use self::known::Known;
@@ -63,7 +76,7 @@ use self::look::Bounds;
 use self::names::{NameOptions, Names};
 use self::reads::{Found, Reader};
 use self::records::RecordKeeper;
-use self::requests::{Effort, Requests};
+use self::requests::{Effort, READ_TIME, Requests, SCAN_TIME, repeated};
 use self::snapshot::AllObjects;
 use self::writes::{WriteOptions, Writer};
 use super::write_budget::WriteBudget;
@@ -73,7 +86,6 @@ use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{
@@ -89,6 +101,8 @@ pub use self::precautions::{Precaution, Precautions};
 
 /// How often a server tries to get a lease when it starts.
 const STARTS_MAX: usize = 3;
+/// How long a server tries to give a bucket type its keyspace.
+const SETTLING_TIME: Duration = Duration::from_secs(10);
 
 /// The options of a store. All servers of a cluster need the same options, except the holder.
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +161,7 @@ impl CassandraOptions {
             tidying_time: Duration::from_secs(60),
             quorum_floor: true,
             claims: false,
-            requests_max: 4_096,
+            requests_max: 1_024,
             precautions: Precautions::default(),
         }
     }
@@ -199,13 +213,7 @@ impl CassandraStore {
             flights: Flights::new(options.turns),
             known: Known::new(options.known_objects_max),
             bounds: Bounds { write_deadline, clock_skew_max, precautions },
-            requests: Requests {
-                database: database.clone(),
-                clock: clock.clone(),
-                under_way: Arc::new(Semaphore::new(options.requests_max)),
-                last_moment: write_deadline / 5,
-                counters: Arc::default(),
-            },
+            requests: Requests::new(database.clone(), clock.clone(), options.requests_max, write_deadline / 5),
         });
         reader.leases.check_clock().await.map_err(|error| error.told(true))?;
         for attempt in 1.. {
@@ -261,33 +269,25 @@ impl CassandraStore {
         self.writer.check().await
     }
 
-    /// The number of replicas and the deadline for a request. A context is correct only if reads and writes share a
-    /// replica. So both use more than half of the replicas, unless the configuration says otherwise.
-    fn effort(&self, demand: Demand) -> Effort {
-        let Level { wanted, replicas } = demand.level;
-        let majority = replicas / 2 + 1;
-        let consistency = if wanted > majority || (wanted >= replicas && replicas > 1) {
-            Consistency::All
-        } else if wanted < majority && !self.options.quorum_floor {
-            Consistency::One
+    /// The number of replicas for a request, and the deadline of its reads.
+    async fn effort(&self, name: &ObjectName, demand: Demand) -> Result<Effort, StoreError> {
+        let (level, effort) = (demand.level, self.reader.requests.quorum_within(time_to_read(demand)));
+        let consistency = if levels::exceeds_majority(level) {
+            let replicas = self.database().replicas(&rows::partition(name)).await.map_err(|error| error.told(true))?;
+            levels::above_majority(level, replicas.unwrap_or(level.replicas))
         } else {
-            Consistency::Quorum
+            levels::up_to_majority(level, self.options.quorum_floor)
         };
-        Effort { consistency, ..self.reader.requests.quorum_within(self.patience(demand)) }
+        Ok(Effort { consistency, ..effort })
     }
 
-    /// How long a request waits for the database. A timeout of zero means the default.
-    fn patience(&self, demand: Demand) -> Duration {
-        let given = Some(demand.timeout).filter(|timeout| !timeout.is_zero());
-        given.unwrap_or(Duration::MAX).min(self.options.write_deadline)
+    /// How long a request waits for its write.
+    fn time_to_write(&self, demand: Demand) -> Duration {
+        time_to_read(demand).min(self.options.write_deadline)
     }
 
     fn database(&self) -> &dyn Database {
         &*self.reader.requests.database
-    }
-
-    fn listing_effort(&self) -> Effort {
-        self.reader.requests.quorum_within(self.options.write_deadline)
     }
 
     fn check_open(&self) -> Result<(), StoreError> {
@@ -301,7 +301,7 @@ impl CassandraStore {
     /// Claims the object if the write has a condition that must hold on all servers.
     async fn claim(&self, name: &ObjectName, demand: Demand) -> Result<Option<Claim>, StoreError> {
         match demand.is_conditional && self.options.claims {
-            true => self.claims.claim(name, self.patience(demand)).await.map(Some),
+            true => self.claims.claim(name, self.time_to_write(demand)).await.map(Some),
             false => Ok(None),
         }
     }
@@ -313,10 +313,10 @@ impl CassandraStore {
         name: &ObjectName,
         delta: Delta,
         found: Found,
-        demand: Demand,
+        (demand, effort): (Demand, Effort),
     ) -> Result<(), StoreError> {
         let (flight, claim) = turn;
-        let writing = self.writer.clone().write(flight, name.clone(), delta, found, self.effort(demand).consistency);
+        let writing = self.writer.clone().write(flight, name.clone(), delta, found, effort.consistency);
         let writing = async {
             let written = writing.await;
             drop(claim);
@@ -326,11 +326,16 @@ impl CassandraStore {
             return writing.await;
         }
         // The write has its own deadline. The deletion of old index entries comes after it.
-        match in_remote_store(timeout(self.patience(demand) * 2, task::finished("a write", writing))).await {
+        match in_remote_store(timeout(self.time_to_write(demand) * 2, task::finished("a write", writing))).await {
             Ok(written) => written.unwrap_or_else(|_| Err(StoreError::failed("a write ended early"))),
             Err(_) => Err(StoreError::Unanswered { wanted: demand.level.wanted, had: 0 }),
         }
     }
+}
+
+/// How long a request may read. A timeout of zero means the default.
+fn time_to_read(demand: Demand) -> Duration {
+    if demand.timeout.is_zero() { READ_TIME } else { demand.timeout }
 }
 
 /// Renews the lease until the store is dropped.
@@ -413,9 +418,8 @@ impl Store for CassandraStore {
     }
 
     fn settle_type<'a>(&'a self, bucket_type: &'a Bytes, replicas: u32) -> StoreFuture<'a, ()> {
-        Box::pin(
-            async move { self.database().settle_type(bucket_type, replicas).await.map_err(|error| error.told(false)) },
-        )
+        let settled = repeated(SETTLING_TIME, move || self.database().settle_type(bucket_type, replicas));
+        Box::pin(async move { settled.await.map_err(|error| error.told(false)) })
     }
 
     fn note_seen(&self, name: &ObjectName, context: &CausalContext) {
@@ -433,10 +437,11 @@ impl Store for CassandraStore {
     ) -> StoreFuture<'a, Seen> {
         Box::pin(async move {
             if *selections != Selection::values()[..] {
-                let found = in_remote_store(self.reader.find(name, selections, true, self.effort(demand))).await?;
+                let found =
+                    in_remote_store(self.reader.find(name, selections, true, self.effort(name, demand).await?)).await?;
                 return Ok(Seen { cells: LiveCells::new(found.cells), ..Seen::default() });
             }
-            let look = in_remote_store(self.reader.look(name, true, self.effort(demand))).await?;
+            let look = in_remote_store(self.reader.look(name, true, self.effort(name, demand).await?)).await?;
             Ok(Seen { cells: LiveCells::new(look.values), context: look.context })
         })
     }
@@ -450,24 +455,24 @@ impl Store for CassandraStore {
         _: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         Box::pin(async move {
-            let look = in_remote_store(self.reader.look(name, true, self.effort(demand))).await?;
-            let (values, pages) = look.into_pages(self.reader.clone(), name, &path, from, self.patience(demand));
+            let look = in_remote_store(self.reader.look(name, true, self.effort(name, demand).await?)).await?;
+            let (values, pages) = look.into_pages(self.reader.clone(), name, &path, from, time_to_read(demand));
             Ok(OpenObject { values, pages })
         })
     }
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async {
-            let types = self.database().bucket_types().await.map_err(|error| error.told(true))?;
+            let types =
+                repeated(SCAN_TIME, || self.database().bucket_types()).await.map_err(|error| error.told(true))?;
             let (reader, names) = (self.reader.clone(), self.writer.names.clone());
-            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), types, self.options.write_deadline))
-                as Box<dyn Snapshot>)
+            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), types)) as Box<dyn Snapshot>)
         })
     }
 
     fn inspect<'a>(&'a self, name: &'a ObjectName, demand: Demand, _: &'a mut Receipt) -> StoreFuture<'a, ObjectState> {
         Box::pin(async move {
-            let look = in_remote_store(self.reader.look(name, false, self.effort(demand))).await?;
+            let look = in_remote_store(self.reader.look(name, false, self.effort(name, demand).await?)).await?;
             let values = Seen { cells: LiveCells::new(look.values), context: look.context };
             Ok(ObjectState { values, layout: Layout::Spread, floors: 0 })
         })
@@ -476,8 +481,9 @@ impl Store for CassandraStore {
     fn commit<'a>(&'a self, name: ObjectName, delta: Delta, demand: Demand, _: &'a mut Receipt) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             self.check_open()?;
+            let effort = self.effort(&name, demand).await?;
             let flight = self.begin(&name).await;
-            self.write((flight, None), &name, delta, Found::default(), demand).await
+            self.write((flight, None), &name, delta, Found::default(), (demand, effort)).await
         })
     }
 
@@ -491,14 +497,15 @@ impl Store for CassandraStore {
     ) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             self.check_open()?;
+            let effort = self.effort(name, demand).await?;
             let claim = self.claim(name, demand).await?;
             let flight = self.begin(name).await;
-            let found = in_remote_store(self.reader.find(name, &selections, false, self.effort(demand))).await?;
+            let found = in_remote_store(self.reader.find(name, &selections, false, effort)).await?;
             if claim.as_ref().is_some_and(|claim| !claim.lasts(self.options.write_deadline)) {
                 return Err(StoreError::Unanswered { wanted: 1, had: 0 });
             }
             match resolve(LiveCells::new(found.cells.clone())) {
-                Some(delta) => self.write((flight, claim), name, delta, found, demand).await,
+                Some(delta) => self.write((flight, claim), name, delta, found, (demand, effort)).await,
                 None => Ok(()),
             }
         })
@@ -511,7 +518,7 @@ impl Store for CassandraStore {
         limit: usize,
         _: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Bytes>> {
-        Box::pin(in_remote_store(self.writer.names.keys(bucket, after, limit, self.listing_effort())))
+        Box::pin(in_remote_store(self.writer.names.keys(bucket, after, limit, Effort::LISTING)))
     }
 
     fn buckets<'a>(
@@ -521,7 +528,7 @@ impl Store for CassandraStore {
         limit: usize,
         _: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Bytes>> {
-        Box::pin(in_remote_store(self.writer.names.buckets(bucket_type, after, limit, self.listing_effort())))
+        Box::pin(in_remote_store(self.writer.names.buckets(bucket_type, after, limit, Effort::LISTING)))
     }
 
     fn postings<'a>(
@@ -532,7 +539,7 @@ impl Store for CassandraStore {
         limit: usize,
         _: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Posting>> {
-        let effort = self.listing_effort();
+        let effort = Effort::LISTING;
         match range {
             IndexRange::Keys { .. } => {
                 Box::pin(in_remote_store(self.writer.names.postings(bucket, range, after, limit, effort)))

@@ -36,6 +36,8 @@ const PAGE_ROWS: usize = 256;
 const SHARDS_TOGETHER: usize = 4;
 /// How many objects with marked names are checked at the same time.
 const LOOKS_TOGETHER: usize = 64;
+/// How many buckets are checked for keys at the same time.
+const BUCKETS_TOGETHER: usize = 16;
 /// If an object exists already, one in this number of writes still writes its name.
 const REWRITTEN_EVERY: u64 = 100;
 
@@ -118,14 +120,14 @@ impl Names {
     }
 
     /// Makes sure that an object has a name before it is written. `is_shown` says that a read has just found the
-    /// object.
-    pub(super) async fn ensure(&self, name: &ObjectName, is_shown: bool, effort: Effort) -> Result<(), StoreError> {
+    /// object. Returns whether it has written the name.
+    pub(super) async fn ensure(&self, name: &ObjectName, is_shown: bool, effort: Effort) -> Result<bool, StoreError> {
         let [of_key, of_bucket] = [self.hasher.hash_one(name), self.hasher.hash_one(&name.bucket)];
         if self.is_written(of_key, self.options.relied_on) {
-            return Ok(());
+            return Ok(false);
         }
         if is_shown && !self.shown.fetch_add(1, Ordering::Relaxed).is_multiple_of(REWRITTEN_EVERY) {
-            return Ok(());
+            return Ok(false);
         }
         let at = self.reader.requests.clock.passed();
         let dot = self.draw()?;
@@ -148,7 +150,7 @@ impl Names {
         if names_bucket {
             self.written.insert(of_bucket, at);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Marks the name of an object that may be deleted soon.
@@ -270,7 +272,7 @@ impl Names {
                     if let Some(after) = after.filter(|_| shard == first) {
                         slice.from = Bound::Excluded(cut_name(after).0);
                     }
-                    Stream::new(self.shard(bucket, shard), slice, (limit - keys.len()) / SHARDS_TOGETHER + 8)
+                    Stream::new(self.shard(bucket, shard), slice, (limit - keys.len()) / SHARDS_TOGETHER + 8).growing()
                 })
                 .collect();
             let first_pages = streams.iter_mut().map(|stream| stream.go_on(&self.reader.requests, effort));
@@ -317,7 +319,7 @@ impl Names {
         }
         let page_rows = share_of(limit, self.options.shards);
         let streams = (0..self.options.shards)
-            .map(|shard| Stream::new(self.shard(bucket, shard), slice.clone(), page_rows))
+            .map(|shard| Stream::new(self.shard(bucket, shard), slice.clone(), page_rows).growing())
             .collect();
         let mut names = Merged::new(streams, place_of_name);
         let mut postings = Vec::new();
@@ -349,28 +351,42 @@ impl Names {
         if let Some(after) = after {
             slice.from = Bound::Excluded(cut_name(after).0);
         }
-        let mut names = Merged::new(vec![Stream::new(buckets_of(bucket_type), slice, limit + 1)], first_part);
+        let mut names = Merged::new(vec![Stream::new(buckets_of(bucket_type), slice, limit + 1).growing()], first_part);
         let mut buckets = Vec::new();
         while buckets.len() < limit {
             let rows = names.next(&self.reader.requests, effort).await?;
             if rows.is_empty() {
                 break;
             }
-            for listed in listed(rows)? {
-                if buckets.len() == limit {
-                    break;
+            for together in listed(rows)?.chunks(BUCKETS_TOGETHER) {
+                let checks = together.iter().map(|listed| self.bucket_with_keys(bucket_type, listed, effort));
+                for bucket in join_all(checks).await {
+                    buckets.extend(bucket?);
                 }
-                let name = BucketName { bucket_type: bucket_type.clone(), bucket: listed.key.clone() };
-                // The name of the bucket was read before its keys. So if another server relied on an older name, its
-                // key would be here by now.
-                if self.postings(&name, &IndexRange::BUCKET, None, 1, effort).await?.is_empty() {
-                    self.clean_bucket(bucket_type, &listed, effort).await;
-                } else {
-                    buckets.push(name.bucket);
+                if buckets.len() >= limit {
+                    break;
                 }
             }
         }
+        buckets.truncate(limit);
         Ok(buckets)
+    }
+
+    /// The name of a bucket, unless it is empty. This stops at the first partitions that have a key.
+    async fn bucket_with_keys(
+        &self,
+        bucket_type: &Bytes,
+        listed: &Listed,
+        effort: Effort,
+    ) -> Result<Option<Bytes>, StoreError> {
+        let name = BucketName { bucket_type: bucket_type.clone(), bucket: listed.key.clone() };
+        // The name of the bucket was read before its keys. So if another server relied on an older name, its key would
+        // be here by now.
+        if self.keys(&name, None, 1, effort).await?.is_empty() {
+            self.clean_bucket(bucket_type, listed, effort).await;
+            return Ok(None);
+        }
+        Ok(Some(name.bucket))
     }
 
     /// Removes the name of an empty bucket, if no server relies on it.

@@ -11,6 +11,7 @@ use super::flights::Flights;
 use super::known::Known;
 use super::lease::Leases;
 use super::look::{Beginning, Bounds, Shown};
+use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
 use super::requests::{Effort, Merged, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
@@ -25,10 +26,8 @@ use crate::store::{CellPages, StoreFuture};
 
 /// The greatest number of reads until an object is at rest.
 const LOOKS_MAX: usize = 3;
-/// The number of rows in the first read. It is enough for a small object.
-const FIRST_ROWS: usize = 256;
-/// The number of rows in a page of content.
-const PAGE_ROWS: usize = 2_000;
+/// The greatest number of rows in a page of content. With spacers, so many rows have less than 16 MiB.
+const PAGE_ROWS: usize = 1_000;
 /// How many cells are looked up by one request.
 const PLACES_TOGETHER: usize = 100;
 /// The number of chunks in a page.
@@ -144,7 +143,7 @@ impl Reader {
     async fn first_rows(&self, partition: &Partition, effort: Effort) -> Result<FirstRows, StoreError> {
         let mut stream = Stream::new(partition.clone(), rows::sections_to(CONTENT), FIRST_ROWS);
         let mut read = Vec::new();
-        loop {
+        while !self.requests.is_heavy(partition) {
             stream.go_on(&self.requests, effort).await?;
             for row in stream.rows.drain(..) {
                 read.push(ObjectRow::read(row)?);
@@ -153,6 +152,10 @@ impl Reader {
                 return Ok(FirstRows { rows: read, is_whole: stream.is_ended });
             }
         }
+        // The first row of content may come after very many deletions, which an update need not pass.
+        let stream = Stream::new(partition.clone(), rows::sections_to(SIBLINGS), FIRST_ROWS);
+        let rows = self.requests.rows(stream, effort).await?.into_iter().map(ObjectRow::read);
+        Ok(FirstRows { rows: rows.collect::<Result<_, _>>()?, is_whole: false })
     }
 
     /// Adds the values that are stored in chunks.

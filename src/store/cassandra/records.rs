@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cut::{NAME_BYTES_KEPT, cut};
 use super::database::{Database, DatabaseError};
+use super::requests::repeated;
 use crate::receipt::StoreError;
 use crate::store::Records;
 
@@ -20,6 +21,9 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 const KNOWN_FOR: Duration = Duration::from_secs(10);
 /// The greatest number of attempts for a record that only this server uses. Others may change the version in between.
 const ATTEMPTS_MAX: usize = 20;
+
+/// How often a change of a shared record is sent, while its outcome is unknown.
+const SENDS_MAX: usize = 3;
 
 // Whether the name is before the value, because it is too long for the key.
 const VALUE: u8 = 0;
@@ -93,7 +97,8 @@ impl RecordKeeper {
 
     /// All records, as the database has them now.
     pub(super) async fn read_anew(&self) -> Result<Records, StoreError> {
-        let (version, stored) = self.database.records().await.map_err(|error| error.told(true))?;
+        let (version, stored) =
+            repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(true))?;
         let records = stored.into_iter().map(|(name, value)| read(name, value)).collect::<Result<Vec<_>, _>>()?;
         Ok(Records { version, records })
     }
@@ -107,19 +112,10 @@ impl RecordKeeper {
 
     /// Writes a record, or removes it.
     pub(super) async fn put(&self, name: &Bytes, value: Option<Bytes>, since: Option<u64>) -> Result<u64, StoreError> {
-        let told = |error: DatabaseError| {
-            let is_certain = error.is_certain();
-            error.told(is_certain)
-        };
         let (key, stored) = (cut(name, NAME_BYTES_KEPT), value.as_ref().map(|value| spelled(name, value)));
         if let Some(since) = since {
             let (version, asked) = (since + 1, Instant::now());
-            let is_written = match self.database.put_record(since, version, &key, stored.as_ref()).await {
-                Ok(is_written) => is_written,
-                Err(DatabaseError::Refused { reason }) => return Err(StoreError::failed(reason)),
-                // The outcome is unknown, so this reads the record.
-                Err(_) => self.is_there(version, &key, stored.as_ref()).await?,
-            };
+            let is_written = self.put_since(since, &key, stored.as_ref()).await?;
             let mut known = self.known();
             if is_written && known.version == since {
                 known.take_in(name, value);
@@ -130,8 +126,10 @@ impl RecordKeeper {
             return if is_written { Ok(version) } else { Err(StoreError::Overtaken) };
         }
         for _ in 0..ATTEMPTS_MAX {
-            let version = self.database.records_version().await.map_err(told)?;
-            if self.database.put_record(version, version, &key, stored.as_ref()).await.map_err(told)? {
+            let version = self.database.records_version().await.map_err(|error| error.told(true))?;
+            let written = self.database.put_record(version, version, &key, stored.as_ref()).await;
+            // A transaction can run out of replicas after they have accepted it.
+            if written.map_err(|error| error.told(false))? {
                 self.known().take_in(name, value);
                 return Ok(version);
             }
@@ -139,11 +137,28 @@ impl RecordKeeper {
         Err(StoreError::Overtaken)
     }
 
-    /// Whether the records have reached a version, and one of them has the value that was to be written.
-    async fn is_there(&self, version: u64, key: &Bytes, value: Option<&Bytes>) -> Result<bool, StoreError> {
-        let (found, records) = self.database.records().await.map_err(|error| error.told(false))?;
-        let stored = records.iter().find(|(name, _)| name == key).map(|(_, value)| value);
-        Ok(found >= version && stored == value)
+    /// Writes a record if the records have the version `since`, and raises it. Returns `false` only if the change was
+    /// not made, and never will be.
+    async fn put_since(&self, since: u64, key: &Bytes, value: Option<&Bytes>) -> Result<bool, StoreError> {
+        let version = since + 1;
+        for sent in 0..SENDS_MAX {
+            match self.database.put_record(since, version, key, value).await {
+                Ok(is_written) if is_written || sent == 0 => return Ok(is_written),
+                Err(DatabaseError::Refused { reason }) => return Err(StoreError::failed(reason)),
+                // This attempt or an earlier one has an unknown outcome.
+                _ => {}
+            }
+            let (found, records) = self.database.records().await.map_err(|error| error.told(false))?;
+            let is_there = records.iter().find(|(name, _)| name == key).map(|(_, value)| value) == value;
+            if found == version || (found > version && is_there) {
+                return Ok(is_there);
+            }
+            // Either a later change may have replaced this one, or it may still be on its way.
+            if found > version {
+                break;
+            }
+        }
+        Err(StoreError::Unanswered { wanted: 1, had: 0 })
     }
 }
 

@@ -5,60 +5,151 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::{Clock, later, until};
 use super::counters::Counters;
-use super::database::{Consistency, Database, DatabaseError, Mutation, Part, Partition, Query, Row, Slice};
+use super::database::{Consistency, Database, DatabaseError, Mutation, Page, Part, Partition, Query, Row, Slice};
 use super::milestones;
+use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
 use crate::domain::dot::Time;
-use crate::receipt::StoreError;
+use crate::receipt::{QuorumName, Shortfall, StoreError};
 
 /// The greatest number of attempts for a request.
 const ATTEMPTS_MAX: usize = 3;
-/// The number of rows in a page if there are very many deletions.
-const FEW_ROWS: usize = 4;
+/// The same for a page that times out. It ends a read without a deadline.
+const SLOW_ATTEMPTS_MAX: usize = 12;
+/// The timeout of one attempt to read a page. By default, Cassandra gives up after five seconds.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(6);
+/// The time for a read that no client has asked for, or whose request has no timeout.
+pub(super) const READ_TIME: Duration = Duration::from_secs(60);
+/// How long a scan of a table is repeated. A scan fails until the nodes have noticed that one of them is gone, which takes
+/// them some 20 seconds.
+pub(super) const SCAN_TIME: Duration = Duration::from_secs(60);
+/// The pause before [`repeated`] asks again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Listings get this fraction of the requests that may be under way. One listing makes many requests at once.
+const LISTINGS_SHARE: usize = 8;
 
 /// The number of replicas for a request, and its deadline.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Effort {
     pub(super) consistency: Consistency,
     pub(super) deadline: Time,
+    pub(super) is_listing: bool,
+}
+
+impl Effort {
+    /// A listing has no deadline here. Its caller drops it when the request's time is over.
+    pub(super) const LISTING: Self =
+        Self { consistency: Consistency::Quorum, deadline: Time(u64::MAX), is_listing: true };
+}
+
+/// Asks again while the database does not answer, for about this time. The request must be safe to repeat.
+pub(super) async fn repeated<T, F: Future<Output = Result<T, DatabaseError>>>(
+    time: Duration,
+    mut ask: impl FnMut() -> F,
+) -> Result<T, DatabaseError> {
+    let end = Instant::now() + time;
+    loop {
+        match ask().await {
+            Err(DatabaseError::TimedOut { .. } | DatabaseError::Broken { .. } | DatabaseError::Overloaded)
+                if Instant::now() < end =>
+            {
+                sleep(PAUSE).await;
+            }
+            answer => return answer,
+        }
+    }
 }
 
 /// Sends requests to the database.
-#[derive(Clone)]
 pub(super) struct Requests {
     pub(super) database: Arc<dyn Database>,
     pub(super) clock: Arc<dyn Clock>,
-    /// Limits the number of requests at the same time.
-    pub(super) under_way: Arc<Semaphore>,
+    pub(super) counters: Counters,
+    /// These limit the number of requests at the same time, and of those of listings among them.
+    under_way: Semaphore,
+    of_listings: Semaphore,
     /// A request is not repeated in this time before its deadline.
-    pub(super) last_moment: Duration,
-    pub(super) counters: Arc<Counters>,
+    last_moment: Duration,
+    heavy: HeavyPartitions,
 }
 
 impl Requests {
+    pub(super) fn new(
+        database: Arc<dyn Database>,
+        clock: Arc<dyn Clock>,
+        under_way_max: usize,
+        last_moment: Duration,
+    ) -> Self {
+        Self {
+            database,
+            clock,
+            counters: Counters::default(),
+            under_way: Semaphore::new(under_way_max),
+            of_listings: Semaphore::new(under_way_max.div_ceil(LISTINGS_SHARE)),
+            last_moment,
+            heavy: HeavyPartitions::new(),
+        }
+    }
+
     /// More than half of the replicas, with a deadline after this time.
     pub(super) fn quorum_within(&self, time: Duration) -> Effort {
-        Effort { consistency: Consistency::Quorum, deadline: later(self.clock.wall(), time) }
+        Effort { consistency: Consistency::Quorum, deadline: later(self.clock.wall(), time), is_listing: false }
+    }
+
+    /// Whether a page of this partition has lately had too many deletions or bytes.
+    pub(super) fn is_heavy(&self, partition: &Partition) -> bool {
+        self.heavy.contains(partition, self.clock.passed())
+    }
+
+    fn time_left(&self, effort: Effort) -> Duration {
+        until(self.clock.wall(), effort.deadline)
+    }
+
+    /// Waits until another request may be under way.
+    async fn room(&self, effort: Effort) -> Result<[Option<SemaphorePermit<'_>>; 2], StoreError> {
+        let room = async {
+            let of_listing = if effort.is_listing { self.of_listings.acquire().await.ok() } else { None };
+            [of_listing, self.under_way.acquire().await.ok()]
+        };
+        timeout(self.time_left(effort), room).await.map_err(|_| StoreError::Unanswered { wanted: 1, had: 0 })
+    }
+
+    /// Whether a request is sent again after a failure, if it has attempts left.
+    fn repeats(&self, error: &DatabaseError, effort: Effort) -> bool {
+        let repeats = error.may_pass() && self.time_left(effort) > self.last_moment;
+        if repeats {
+            self.counters.requests_repeated.count();
+        }
+        repeats
     }
 
     /// Changes a partition.
     pub(super) async fn write(&self, mutation: &Mutation, effort: Effort) -> Result<(), StoreError> {
-        let mut attempts = Attempts::new(effort.deadline);
+        let (mut attempts, mut earlier) = (0, None);
         loop {
-            let _room = self.under_way.acquire().await;
-            match self.database.write(mutation, effort.consistency, until(self.clock.wall(), effort.deadline)).await {
-                Ok(()) => return Ok(()),
-                Err(error) => attempts.fail(error, self)?,
+            let _room = self.room(effort).await?;
+            let Err(error) = self.database.write(mutation, effort.consistency, self.time_left(effort)).await else {
+                return Ok(());
+            };
+            attempts += 1;
+            let error = error.after(earlier);
+            if attempts == ATTEMPTS_MAX || !self.repeats(&error, effort) {
+                return Err(told(error, QuorumName::Dw));
             }
+            earlier = Some(error);
         }
     }
 
-    /// Changes several partitions at the same time. If one fails, the others are still changed.
+    /// Changes several partitions at the same time. If one fails, the others are still changed. The error is certain only
+    /// if none of them can have changed.
     pub(super) async fn write_all(&self, mutations: &[Mutation], effort: Effort) -> Result<(), StoreError> {
-        join_all(mutations.iter().map(|mutation| self.write(mutation, effort))).await.into_iter().collect()
+        let written = join_all(mutations.iter().map(|mutation| self.write(mutation, effort))).await;
+        let is_begun = !written.iter().all(|written| written.as_ref().is_err_and(StoreError::is_certain));
+        written.into_iter().collect::<Result<(), _>>().map_err(|error| in_doubt(error, is_begun))
     }
 
     /// All rows of a stream.
@@ -70,37 +161,30 @@ impl Requests {
     }
 }
 
-/// The attempts of one request.
-struct Attempts {
-    deadline: Time,
-    failed: usize,
-    /// Whether certainly none of them has changed anything.
-    is_certain: bool,
+/// The error of a step of a write. If another step may have changed something, it must not say that nothing was done.
+pub(super) fn in_doubt(error: StoreError, is_begun: bool) -> StoreError {
+    match error {
+        error if !is_begun || !error.is_certain() => error,
+        StoreError::Unavailable { wanted, had } => StoreError::Unanswered { wanted, had },
+        _ => StoreError::Unanswered { wanted: 1, had: 0 },
+    }
 }
 
-impl Attempts {
-    fn new(deadline: Time) -> Self {
-        Self { deadline, failed: 0, is_certain: true }
-    }
-
-    /// Notes a failure. Returns it if the request should not be repeated.
-    fn fail(&mut self, error: DatabaseError, requests: &Requests) -> Result<(), StoreError> {
-        self.failed += 1;
-        self.is_certain &= error.is_certain();
-        let has_time = until(requests.clock.wall(), self.deadline) > requests.last_moment;
-        if self.failed < ATTEMPTS_MAX && has_time && error.may_pass() {
-            requests.counters.requests_repeated.count();
-            return Ok(());
-        }
-        Err(error.told(self.is_certain))
-    }
+/// The error for a client, after all attempts. The database's own text names its nodes, so only the log gets it.
+fn told(error: DatabaseError, quorum: QuorumName) -> StoreError {
+    let (wanted, had) = match error {
+        DatabaseError::Failed { wanted, had, .. } => (wanted, had),
+        DatabaseError::TooManyDeletions => (1, 0),
+        error => return error.told(true),
+    };
+    tracing::warn!(%error, "replicas have failed");
+    Shortfall { quorum, wanted, had }.error()
 }
 
 /// Reads the rows of a slice page by page.
 pub(super) struct Stream {
     query: Query,
-    /// The normal number of rows in a page.
-    page_rows: usize,
+    size: PageSize,
     /// The rows that were read and not used yet.
     pub(super) rows: VecDeque<Row>,
     /// Whether all rows were read.
@@ -110,7 +194,7 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn new(partition: Partition, rows: Slice, page_rows: usize) -> Self {
         let query = Query { partition, rows, among: Vec::new(), page_rows_max: page_rows, after: None };
-        Self { query, page_rows, rows: VecDeque::new(), is_ended: false }
+        Self { query, size: PageSize::up_to(page_rows), rows: VecDeque::new(), is_ended: false }
     }
 
     /// Limits the slice to the rows whose next part is one of these.
@@ -119,33 +203,59 @@ impl Stream {
         self
     }
 
+    /// Lets later pages be larger than a small first one. This is for a reader that may have to skip many rows.
+    pub(super) fn growing(mut self) -> Self {
+        self.size.rows_max = self.size.rows_max.max(FIRST_ROWS);
+        self
+    }
+
     /// Reads a page, which may be empty.
     pub(super) async fn go_on(&mut self, requests: &Requests, effort: Effort) -> Result<(), StoreError> {
-        let mut attempts = Attempts::new(effort.deadline);
-        let page = loop {
-            let _room = requests.under_way.acquire().await;
-            let left = until(requests.clock.wall(), effort.deadline);
-            match requests.database.read(self.query.clone(), effort.consistency, left).await {
-                Ok(page) => break page,
-                Err(DatabaseError::TooManyDeletions) if self.query.page_rows_max > 1 => {
-                    // A page with fewer rows passes fewer deletions.
-                    self.query.page_rows_max = if self.query.page_rows_max > FEW_ROWS { FEW_ROWS } else { 1 };
-                    requests.counters.reads_shortened.count();
-                }
-                Err(error) => attempts.fail(error, requests)?,
-            }
-        };
-        let (table, count) = (self.query.partition.table, page.rows.len());
-        let told = page.rows.into_iter().filter_map(|row| milestones::told_by(table, row));
-        let held = self.rows.len();
-        self.rows.extend(told);
-        if self.rows.len() == held + count {
-            // The page has no milestones, so there are few deletions here.
-            self.query.page_rows_max = (self.query.page_rows_max * 2).min(self.page_rows);
+        if self.query.after.is_none() && requests.is_heavy(&self.query.partition) {
+            self.size.shorten();
         }
-        self.is_ended = page.next.is_none();
-        self.query.after = page.next;
+        let Page { rows, next } = self.page(requests, effort).await?;
+        let (table, bytes) = (self.query.partition.table, page_size::bytes_of(&rows));
+        if page_size::is_too_large(bytes) {
+            requests.heavy.insert(&self.query.partition, requests.clock.passed());
+        }
+        self.size.follow(rows.len(), bytes, rows.iter().any(|row| milestones::marks_deletions(table, row)));
+        self.rows.extend(rows.into_iter().filter_map(|row| milestones::told_by(table, row)));
+        self.is_ended = next.is_none();
+        self.query.after = next;
         Ok(())
+    }
+
+    /// Asks for the next page until it arrives, with fewer rows if that may help.
+    async fn page(&mut self, requests: &Requests, effort: Effort) -> Result<Page, StoreError> {
+        let (mut failed, mut timed_out) = (0, 0);
+        loop {
+            let _room = requests.room(effort).await?;
+            let query = Query { page_rows_max: self.size.rows, ..self.query.clone() };
+            let time = requests.time_left(effort).min(PAGE_TIMEOUT);
+            let error = match requests.database.read(query, effort.consistency, time).await {
+                Ok(page) => return Ok(page),
+                Err(error) => error,
+            };
+            match error {
+                DatabaseError::TooManyDeletions => {
+                    requests.heavy.insert(&self.query.partition, requests.clock.passed());
+                    if self.size.shorten() {
+                        requests.counters.reads_shortened.count();
+                        continue;
+                    }
+                }
+                // A page that is too large to be repaired times out too.
+                DatabaseError::TimedOut { .. } => {
+                    self.size.shorten();
+                    timed_out += 1;
+                }
+                _ => failed += 1,
+            }
+            if failed == ATTEMPTS_MAX || timed_out == SLOW_ATTEMPTS_MAX || !requests.repeats(&error, effort) {
+                return Err(told(error, QuorumName::R));
+            }
+        }
     }
 }
 

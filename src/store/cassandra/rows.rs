@@ -451,7 +451,11 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
                 put_sibling(cell.dot, content, &covered, delta, around, &mut written);
             }
             _ if cell.key.is_root_presence() => written.changes.push(put_head(cell.dot, delta, around.known)),
-            _ => written.changes.push(put_cell(cell)),
+            _ => {
+                let put = put_cell(cell);
+                written.changes.extend(milestones::spacers(&put));
+                written.changes.push(put);
+            }
         }
     }
     // If the request itself writes chunks, an earlier failed write may have left some too.
@@ -492,7 +496,13 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
                     delete(Slice::of(row_at(HEADS, actor, Bytes::from_static(HEAD))));
                 }
                 FloorTarget::Element(key) => {
-                    changes.push(milestones::delete_row(row_at(CONTENT, actor, spell(key).0), time));
+                    let (place, whole) = spell(key);
+                    let may_have_spacers = whole.iter().map(Bytes::len).sum::<usize>() > milestones::SPACING_BYTES / 2;
+                    if may_have_spacers && matches!(key.element, Element::Member(_)) {
+                        changes.extend(milestones::delete_rows(rows_within(actor, place.into()), time));
+                    } else {
+                        changes.push(milestones::delete_row(row_at(CONTENT, actor, place), time));
+                    }
                 }
             }
         }

@@ -5,14 +5,16 @@ use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use scylla::client::session::Session;
-use scylla::deserialize::row::DeserializeRow;
-use scylla::serialize::row::SerializeRow;
 use thiserror::Error;
 
+use super::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect};
 use super::database::DatabaseError;
+use super::driver_errors::{strange, told};
 use super::lease::RETIRED;
+use super::questions::{self, ask, idempotent, rows};
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
-use super::session::{CassandraSession, ClusterOptions, Datacenters, SessionError, connect, strange, told};
+use super::session::CassandraSession;
+use super::settings;
 
 /// With fewer replicas, servers cannot write while a node is down.
 const REPLICAS_MIN: u32 = 3;
@@ -93,25 +95,39 @@ impl From<DatabaseError> for SetupError {
 
 /// Creates the tables that are missing. Returns `false` if all exist. Only one process may do this at a time.
 ///
+/// From then on, servers need the datacenters and the further keyspaces of these options.
+///
 /// # Errors
 /// When the database cannot be reached, or refuses.
 pub async fn create_schema(options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
     let session = connect(options).await?;
-    check_datacenter(&session, &options.datacenter)?;
-    let release = release(&session).await?;
+    let creates = create(&session, options, schema).await?;
+    settings::change(&session, options).await?;
+    Ok(creates)
+}
+
+/// Like [`create_schema`], but it changes no setting. This is for a server that starts.
+pub(crate) async fn create_missing(options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
+    create(&connect(options).await?, options, schema).await
+}
+
+async fn create(session: &Session, options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
+    check_datacenter(session, &options.datacenter)?;
+    let release = release(session).await?;
     let mut statements = Vec::new();
     for (replicas, keyspace) in schema.keyspaces_by_replicas {
-        let fault = schema::fault_of(&tables(&session, keyspace, release).await?, false);
+        let fault = schema::fault_of(&tables(session, keyspace, release).await?, false);
         if fault.is_some_and(|(_, fault)| fault == MISSING) {
             statements.extend(schema.further_statements(*replicas, keyspace, release));
         }
     }
-    if !settings(&session, schema.keyspace).await?.contains_key("schema_version") {
+    if schema_version(session, schema.keyspace).await?.is_none() {
         statements.extend(schema.statements(release));
     }
     let creates = !statements.is_empty();
     for statement in statements {
-        ask(&session, statement, ()).await?;
+        // Two nodes must not create a table at the same time, so this is sent once.
+        session.query_unpaged(statement, ()).await.map_err(told)?;
     }
     Ok(creates)
 }
@@ -121,24 +137,33 @@ pub async fn create_schema(options: &ClusterOptions, schema: &Schema<'_>) -> Res
 /// # Errors
 /// When the cluster cannot be reached, would lose data, or does not fit the configuration.
 pub async fn open(options: &ClusterOptions) -> Result<CassandraSession, SetupError> {
-    let session = connect(options).await?;
-    let identity = check(&session, options).await?;
-    Ok(CassandraSession::new(session, options, identity).await?)
+    let connection = Connection::open(options).await?;
+    let identity = check(&connection.session, options).await?;
+    Ok(CassandraSession::new(connection, options, identity).await?)
+}
+
+/// The version of the tables, if they are complete.
+async fn schema_version(session: &Session, keyspace: &str) -> Result<Option<String>, SessionError> {
+    if settings::exist(session, keyspace).await? {
+        settings::read(session, keyspace, "schema_version").await
+    } else {
+        Ok(None)
+    }
 }
 
 /// Refuses a cluster that would lose data, and warns about risky options. Returns the number that identifies the cluster.
 async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, SetupError> {
     let ClusterOptions { keyspace, datacenter, .. } = options;
     check_datacenter(session, datacenter)?;
-    let mut settings = settings(session, keyspace).await?;
     let no_tables = || SetupError::NoTables { keyspace: keyspace.clone() };
-    let found = settings.remove("schema_version").ok_or_else(no_tables)?;
+    let found = schema_version(session, keyspace).await?.ok_or_else(no_tables)?;
     if found != SCHEMA_VERSION.to_string() {
         return Err(SetupError::Version { found });
     }
-    let identity = settings.get("cluster_id").and_then(|identity| identity.parse().ok()).ok_or_else(no_tables)?;
+    let identity = settings::read(session, keyspace, "cluster_id").await?;
+    let identity = identity.and_then(|identity| identity.parse().ok()).ok_or_else(no_tables)?;
     for &(name, wanted) in &options.settings {
-        let found = settings.remove(name).unwrap_or_default();
+        let found = settings::read(session, keyspace, name).await?.unwrap_or_default();
         if found != wanted.to_string() {
             return Err(SetupError::Setting { name, wanted, found });
         }
@@ -159,6 +184,7 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
         check_alone(session, options).await?;
     }
     check_times(session, keyspace).await?;
+    settings::agree(session, options).await?;
     let log = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'";
     // ScyllaDB has no such table.
     if let Ok(found) = rows::<(String,)>(session, log, ()).await
@@ -173,10 +199,7 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
 
 /// Servers send requests to the nodes of one datacenter only.
 fn check_datacenter(session: &Session, wanted: &str) -> Result<(), SetupError> {
-    let state = session.get_cluster_state();
-    let mut found: Vec<String> = state.get_nodes_info().iter().filter_map(|node| node.datacenter.clone()).collect();
-    found.sort();
-    found.dedup();
+    let found = questions::datacenters(session);
     if found.iter().any(|datacenter| datacenter == wanted) {
         return Ok(());
     }
@@ -218,15 +241,17 @@ fn warn_of_replicas(replication: &HashMap<String, String>, options: &ClusterOpti
 
 /// Checks that no server writes in another datacenter.
 async fn check_alone(session: &Session, options: &ClusterOptions) -> Result<(), SetupError> {
-    let question = format!("SELECT dc, holder, bound FROM {}.leases", options.keyspace);
-    let now = microseconds_since_1970();
-    let leases = rows::<(String, Option<Vec<u8>>, i64)>(session, &question, ()).await?;
-    let is_other = |(datacenter, holder, bound): &(String, Option<Vec<u8>>, i64)| {
-        let is_held = holder.as_ref().is_some_and(|holder| *holder != RETIRED.to_be_bytes()) && *bound > now;
-        *datacenter != options.datacenter && is_held
-    };
-    let mut others = leases.into_iter().filter(is_other);
-    others.next().map_or(Ok(()), |(datacenter, ..)| Err(SetupError::AnotherDatacenter { datacenter }))
+    for datacenter in questions::datacenters(session).into_iter().filter(|other| *other != options.datacenter) {
+        let leases = questions::leases(session, &options.keyspace, &datacenter).await?;
+        let now = microseconds_since_1970();
+        let is_held = |(holder, bound, _): &questions::LeaseRow| {
+            holder.as_ref().is_some_and(|holder| *holder != RETIRED.to_be_bytes()) && *bound > now
+        };
+        if leases.iter().any(is_held) {
+            return Err(SetupError::AnotherDatacenter { datacenter });
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn microseconds_since_1970() -> i64 {
@@ -273,40 +298,16 @@ async fn check_times(session: &Session, keyspace: &str) -> Result<(), SetupError
     };
     // Cassandra does not check timestamps in a batch, so these are single statements.
     for (statement, time) in [(&put, 1), (&delete, 1), (&put, now)] {
-        ask(session, statement.clone(), (time, place.0, place.1)).await.map_err(refused)?;
+        ask(session, idempotent(statement), (time, place.0, place.1)).await.map_err(refused)?;
     }
     let question = format!("SELECT WRITETIME(v) FROM {keyspace}.objects WHERE {row}");
     let found = rows::<(i64,)>(session, &question, place).await?;
-    ask(session, delete, (now, place.0, place.1)).await?;
+    ask(session, idempotent(&delete), (now, place.0, place.1)).await?;
     if found != [(now,)] {
         let reason = format!("a row that was written at {now} has the timestamp {found:?}");
         return Err(SetupError::Times { reason });
     }
     Ok(())
-}
-
-/// The table `settings`. If it is missing, there are no settings.
-async fn settings(session: &Session, keyspace: &str) -> Result<HashMap<String, String>, SessionError> {
-    let table = "SELECT table_name FROM system_schema.tables WHERE keyspace_name = ? AND table_name = 'settings'";
-    if rows::<(String,)>(session, table, (keyspace,)).await?.is_empty() {
-        return Ok(HashMap::new());
-    }
-    Ok(rows(session, &format!("SELECT name, value FROM {keyspace}.settings"), ()).await?.into_iter().collect())
-}
-
-async fn ask(session: &Session, statement: String, values: impl SerializeRow) -> Result<(), SessionError> {
-    session.query_unpaged(statement, values).await.map_err(told)?;
-    Ok(())
-}
-
-pub(super) async fn rows<R: for<'f, 'm> DeserializeRow<'f, 'm>>(
-    session: &Session,
-    question: &str,
-    values: impl SerializeRow,
-) -> Result<Vec<R>, SessionError> {
-    let found = session.query_unpaged(question, values).await.map_err(told)?.into_rows_result().map_err(strange)?;
-    let rows = found.rows::<R>().map_err(strange)?;
-    Ok(rows.collect::<Result<_, _>>().map_err(strange)?)
 }
 
 fn random_bytes() -> Result<[u8; 8], SessionError> {

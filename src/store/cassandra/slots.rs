@@ -4,9 +4,13 @@ use std::time::Duration;
 
 use super::database::{Database, Slot};
 use super::lease::RETIRED;
+use super::questions::{self, LeaseRow};
 use super::session::{ClusterOptions, connect};
-use super::setup::{self, SetupError, microseconds_since_1970, rows};
+use super::setup::{self, SetupError, microseconds_since_1970};
 use crate::domain::dot::Time;
+
+/// In the table `leases`, this stands between the name of a server and its place.
+pub(crate) const PLACE_FOLLOWS: &str = " on ";
 
 /// A slot as people see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +19,8 @@ pub struct SlotState {
     pub datacenter: String,
     /// Its number there.
     pub number: u32,
-    /// The name of the server that has changed the slot last.
+    /// The name of the server that has changed the slot last. If another server has the same name, it is followed by the
+    /// place where the server runs.
     pub server: String,
     /// What the slot is used for.
     pub usage: Usage,
@@ -51,27 +56,34 @@ impl Usage {
 /// When the cluster does not answer.
 pub async fn slots(options: &ClusterOptions) -> Result<Vec<SlotState>, SetupError> {
     let session = connect(options).await?;
-    let question = format!("SELECT dc, slot, holder, bound, address FROM {}.leases", options.keyspace);
-    type Described = (String, i32, Option<Vec<u8>>, i64, Option<String>);
-    let found = rows::<Described>(&session, &question, ()).await?;
-    let now = microseconds_since_1970();
-    let slot = |(datacenter, number, holder, bound, server): Described| {
-        let ahead = Duration::from_micros(bound.saturating_sub(now).max(0).cast_unsigned());
-        SlotState {
-            datacenter,
-            number: number.cast_unsigned(),
-            server: server.unwrap_or_default(),
-            usage: match holder {
-                Some(holder) if holder == RETIRED.to_be_bytes() => Usage::Retired,
-                Some(_) if !ahead.is_zero() => Usage::Held,
-                _ => Usage::Free,
-            },
-            ahead,
-        }
-    };
-    let mut slots: Vec<SlotState> = found.into_iter().map(slot).collect();
-    slots.sort_by(|a, b| (&a.datacenter, a.number).cmp(&(&b.datacenter, b.number)));
+    let mut slots = Vec::new();
+    for datacenter in questions::datacenters(&session) {
+        let leases = questions::leases(&session, &options.keyspace, &datacenter).await?;
+        slots.extend((0..).zip(leases).map(|(number, lease)| state(&datacenter, number, lease)));
+    }
+    let servers: Vec<String> = slots.iter().map(|slot| slot.server.clone()).collect();
+    for slot in &mut slots {
+        slot.server = short_name(&slot.server, &servers).to_owned();
+    }
     Ok(slots)
+}
+
+fn state(datacenter: &str, number: u32, (holder, bound, server): LeaseRow) -> SlotState {
+    let ahead = Duration::from_micros(bound.saturating_sub(microseconds_since_1970()).max(0).cast_unsigned());
+    let usage = match holder {
+        Some(holder) if holder == RETIRED.to_be_bytes() => Usage::Retired,
+        Some(_) if !ahead.is_zero() => Usage::Held,
+        _ => Usage::Free,
+    };
+    SlotState { datacenter: datacenter.to_owned(), number, server: server.unwrap_or_default(), usage, ahead }
+}
+
+/// The name of a server without its place, if that tells it from all others.
+fn short_name<'a>(server: &'a str, all: &[String]) -> &'a str {
+    fn name(server: &str) -> &str {
+        server.split_once(PLACE_FOLLOWS).map_or(server, |(name, _)| name)
+    }
+    if all.iter().any(|other| other != server && name(other) == name(server)) { server } else { name(server) }
 }
 
 /// Retires a slot of this datacenter, so that no server takes it again. If a server has it, that server takes another one

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -10,6 +9,7 @@ use futures_util::future::join_all;
 use super::names::Names;
 use super::reads::{Look, Reader, is_living};
 use super::records::RecordKeeper;
+use super::requests::{Effort, READ_TIME};
 use crate::domain::cell::{Cell, Path, Payload};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
@@ -24,7 +24,6 @@ pub(super) struct AllObjects {
     reader: Arc<Reader>,
     names: Arc<Names>,
     records: Arc<RecordKeeper>,
-    patience: Duration,
     /// The types, buckets and keys that are left, and the last bucket and key that were read. The last ones are `None`
     /// at the start of a type or bucket.
     types: VecDeque<Bytes>,
@@ -36,18 +35,11 @@ pub(super) struct AllObjects {
 }
 
 impl AllObjects {
-    pub(super) fn new(
-        reader: Arc<Reader>,
-        names: Arc<Names>,
-        records: Arc<RecordKeeper>,
-        types: Vec<Bytes>,
-        patience: Duration,
-    ) -> Self {
+    pub(super) fn new(reader: Arc<Reader>, names: Arc<Names>, records: Arc<RecordKeeper>, types: Vec<Bytes>) -> Self {
         Self {
             reader,
             names,
             records,
-            patience,
             types: types.into(),
             buckets: VecDeque::new(),
             last_bucket: None,
@@ -63,7 +55,7 @@ impl AllObjects {
             let first = self.next_name().await?;
             let names: Vec<_> =
                 first.into_iter().chain(self.keys.drain(..self.keys.len().min(OBJECTS_TOGETHER - 1))).collect();
-            let effort = self.reader.requests.quorum_within(self.patience);
+            let effort = self.reader.requests.quorum_within(READ_TIME);
             let looks = join_all(names.iter().map(|name| self.reader.look(name, false, effort))).await;
             self.read_ahead.extend(names.into_iter().zip(looks));
         }
@@ -71,7 +63,7 @@ impl AllObjects {
         let is_unread = |cell: &Cell| matches!(&cell.payload, Payload::Content(content) if content.unread_bytes > 0);
         let look = match look {
             Ok(look) if !look.values.iter().any(is_unread) => look,
-            _ => self.reader.look(&name, true, self.reader.requests.quorum_within(self.patience)).await?,
+            _ => self.reader.look(&name, true, self.reader.requests.quorum_within(READ_TIME)).await?,
         };
         Ok(Some((name, look)))
     }
@@ -82,10 +74,9 @@ impl AllObjects {
             if let Some(name) = self.keys.pop_front() {
                 return Ok(Some(name));
             }
-            let effort = self.reader.requests.quorum_within(self.patience);
             if let Some(bucket) = self.buckets.front().cloned() {
                 let after = self.last_key.take().map(|last| last.key);
-                let keys = self.names.keys(&bucket, after.as_ref(), TOGETHER, effort).await?;
+                let keys = self.names.keys(&bucket, after.as_ref(), TOGETHER, Effort::LISTING).await?;
                 if keys.len() < TOGETHER {
                     self.buckets.pop_front();
                 }
@@ -96,7 +87,7 @@ impl AllObjects {
             }
             let Some(bucket_type) = self.types.front().cloned() else { return Ok(None) };
             let after = self.last_bucket.take().map(|last| last.bucket);
-            let buckets = self.names.buckets(&bucket_type, after.as_ref(), TOGETHER, effort).await?;
+            let buckets = self.names.buckets(&bucket_type, after.as_ref(), TOGETHER, Effort::LISTING).await?;
             if buckets.len() < TOGETHER {
                 self.types.pop_front();
             }
@@ -113,8 +104,7 @@ impl Snapshot for AllObjects {
             while let Some((name, look)) = self.next_look().await? {
                 // It may have been deleted since its name was read.
                 if look.values.iter().any(is_living) {
-                    let (values, pages) =
-                        look.into_pages(self.reader.clone(), &name, &Path::root(), None, self.patience);
+                    let (values, pages) = look.into_pages(self.reader.clone(), &name, &Path::root(), None, READ_TIME);
                     return Ok(Some((name, OpenObject { values, pages })));
                 }
             }

@@ -9,14 +9,15 @@ use tokio::time::sleep;
 
 use super::cleaner::Cleaner;
 use super::clock::later;
-use super::database::{Change, Consistency, Mutation};
+use super::database::{Change, Consistency, Mutation, Part, Partition};
 use super::entries::{self, Dated, EntryChanges};
 use super::flights::Flight;
+use super::milestones;
 use super::names::Names;
 use super::places::Places;
 use super::precautions::Precaution;
 use super::reads::{Found, Reader, is_living};
-use super::requests::Effort;
+use super::requests::{Effort, in_doubt};
 use super::rows::{self, ObjectChanges, StoredSibling, Surroundings};
 use crate::domain::cell::{Cell, Element};
 use crate::domain::delta::Delta;
@@ -26,8 +27,11 @@ use crate::domain::key::ObjectName;
 use crate::receipt::StoreError;
 use crate::telemetry::task;
 
-/// The greatest size of one change of a partition. This is a quarter of Cassandra's default limit.
+/// The greatest size of one change of a partition, without spacers. This is a quarter of Cassandra's default limit.
 const MUTATION_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The greatest size of the request for it, in which each statement repeats the key of the partition. Cassandra's default
+/// limit is 16 MiB.
+const REQUEST_BYTES_MAX: usize = 15 * 1024 * 1024;
 /// The limit of the protocol is 65,535.
 const CHANGES_MAX: usize = 60_000;
 /// How many parts of a value are written at the same time.
@@ -108,10 +112,10 @@ impl Writer {
         reader.flights.send(delta.dot.time);
         let time_to_write = if takes(Precaution::Deadline) { reader.bounds.write_deadline } else { Duration::MAX };
         let deadline = later(delta.dot.time, time_to_write);
-        let effort = Effort { consistency, deadline };
+        let effort = Effort { consistency, deadline, is_listing: false };
         // Names and index entries are in other partitions. A quorum is always necessary there, because reads of the
         // object do not repair them.
-        let elsewhere = Effort { consistency: consistency.max(Consistency::Quorum), deadline };
+        let elsewhere = Effort { consistency: consistency.max(Consistency::Quorum), ..effort };
 
         let is_shown = found.cells.iter().any(is_living);
         let siblings = match found.siblings {
@@ -122,26 +126,31 @@ impl Writer {
         let Steps { object, entries } = self.steps(&name, &delta, &siblings)?;
         let own_place = object.own_place.clone();
         let traces = Traces::of(&name, &delta, &object, is_shown);
-        let mut prepared = Ok(());
+        // This says whether a step has written something.
+        let mut prepared = Ok(false);
         if takes(Precaution::NamesFirst) {
             prepared = self.name(&name, &delta, is_shown, elsewhere).await;
         }
-        if takes(Precaution::EntriesFirst) && prepared.is_ok() {
-            prepared = reader.requests.write_all(&entries.added, elsewhere).await;
+        if let (true, Ok(is_begun)) = (takes(Precaution::EntriesFirst), prepared.clone()) {
+            let added = reader.requests.write_all(&entries.added, elsewhere).await;
+            prepared = added.map(|()| is_begun || !entries.added.is_empty()).map_err(|error| in_doubt(error, is_begun));
         }
         // Until then, the value of this write or of an earlier one may still appear, and it needs its index entries.
         let undone_after = match takes(Precaution::LateUndoing) {
             true => reader.bounds.write_deadline + self.options.tidying_time,
             false => Duration::ZERO,
         };
-        if let Err(error) = prepared {
-            self.tidy_up(name, traces, undone_after);
-            return Err(error);
-        }
+        let is_begun = match prepared {
+            Ok(is_begun) => is_begun,
+            Err(error) => {
+                self.tidy_up(name, traces, undone_after);
+                return Err(error);
+            }
+        };
         if !takes(Precaution::OldEntriesLast) {
             reader.requests.write_all(&entries.removed, elsewhere).await?;
         }
-        let written = self.write_object(&name, object, effort).await;
+        let written = self.write_object(&name, object, is_begun, effort).await;
         let is_in_time = reader.requests.clock.wall() <= deadline;
         let is_held = reader.leases.is_held(delta.dot.actor);
         if let (Ok(()), Some(place)) = (&written, own_place) {
@@ -174,17 +183,17 @@ impl Writer {
         if removed.is_err() {
             self.try_on(entries.removed);
         }
-        removed
+        removed.map_err(|error| in_doubt(error, true))
     }
 
-    /// Writes or marks the name of the object.
-    async fn name(&self, name: &ObjectName, delta: &Delta, is_shown: bool, effort: Effort) -> Result<(), StoreError> {
+    /// Writes or marks the name of the object. Returns whether this has changed what a listing may show.
+    async fn name(&self, name: &ObjectName, delta: &Delta, is_shown: bool, effort: Effort) -> Result<bool, StoreError> {
         if delta.puts.iter().any(is_living) {
-            self.names.ensure(name, is_shown, effort).await
+            Ok(self.names.ensure(name, is_shown, effort).await? && !is_shown)
         } else if self.reader.bounds.precautions.include(Precaution::NamesAreMarked) {
-            self.names.mark(name, effort).await
+            self.names.mark(name, effort).await.map(|()| false)
         } else {
-            Ok(())
+            Ok(false)
         }
     }
 
@@ -200,25 +209,29 @@ impl Writer {
         let around = Surroundings { siblings, own_place, known: &reader.known.of(name), latest };
         let object = rows::object_changes(delta, &around);
         let entries = entries::entry_changes(name, self.options.entry_shards, delta, siblings);
-        let of_entries = entries.added.iter().chain(&entries.removed).map(|mutation| &mutation.changes);
-        let fits = |changes: &Vec<Change>| {
-            changes.len() <= CHANGES_MAX && changes.iter().map(Change::size_bytes).sum::<usize>() <= MUTATION_BYTES_MAX
-        };
-        if of_entries.chain([&object.changes]).all(fits) {
-            Ok(Steps { object, entries })
-        } else {
-            Err(StoreError::TooLarge { size_bytes_max: MUTATION_BYTES_MAX })
+        for Mutation { partition, changes } in entries.added.iter().chain(&entries.removed) {
+            check_size(partition, changes)?;
         }
+        check_size(&rows::partition(name), &object.changes)?;
+        Ok(Steps { object, entries })
     }
 
-    async fn write_object(&self, name: &ObjectName, object: ObjectChanges, effort: Effort) -> Result<(), StoreError> {
+    /// Writes the object's own partition. `is_begun` says that an earlier step has written something.
+    async fn write_object(
+        &self,
+        name: &ObjectName,
+        object: ObjectChanges,
+        mut is_begun: bool,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
         let partition = rows::partition(name);
         let of = |changes| Mutation { partition: partition.clone(), changes };
         let pieces: Vec<Mutation> = object.before.into_iter().map(of).collect();
         for together in pieces.chunks(PIECES_TOGETHER) {
-            self.reader.requests.write_all(together, effort).await?;
+            self.reader.requests.write_all(together, effort).await.map_err(|error| in_doubt(error, is_begun))?;
+            is_begun = true;
         }
-        self.reader.requests.write(&of(object.changes), effort).await
+        self.reader.requests.write(&of(object.changes), effort).await.map_err(|error| in_doubt(error, is_begun))
     }
 
     /// Removes the traces of a failed write after `delay`, unless its value exists.
@@ -280,6 +293,21 @@ impl Traces {
         let is_named = !is_shown && delta.puts.iter().any(is_living);
         Self { dot: delta.dot, is_named, entries: entries::entries_of(delta), chunks: has_chunks.then(chunks) }
     }
+}
+
+/// Refuses changes of a partition that are too large for one request.
+fn check_size(partition: &Partition, changes: &[Change]) -> Result<(), StoreError> {
+    let is_spacer = |change: &&Change| matches!(change, Change::Put { row, .. } if milestones::is_spacer(row));
+    let bytes: usize = changes.iter().map(Change::size_bytes).sum();
+    let of_spacers: usize = changes.iter().filter(is_spacer).map(Change::size_bytes).sum();
+    if changes.len() > CHANGES_MAX || bytes - of_spacers > MUTATION_BYTES_MAX {
+        return Err(StoreError::TooLarge { size_bytes_max: MUTATION_BYTES_MAX });
+    }
+    let key_bytes: usize = partition.key.iter().map(Part::size_bytes).sum();
+    if bytes + changes.len() * key_bytes > REQUEST_BYTES_MAX {
+        return Err(StoreError::TooLarge { size_bytes_max: REQUEST_BYTES_MAX });
+    }
+    Ok(())
 }
 
 /// Whether a delta puts or deletes plain values. Then their rows must be known.

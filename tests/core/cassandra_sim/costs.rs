@@ -91,6 +91,13 @@ async fn a_set_is_read_from_which_very_many_members_were_removed() {
         cells.iter().filter_map(|cell| member(&cell.key.element)).collect::<Vec<_>>()
     };
     assert_eq!(shown, members(REMOVED, REMOVED + 10));
+    // Only the first read meets the limit of the database, and an update does not pass the deletions.
+    assert_eq!(server.link.take_traffic().reads_failed, 1);
+    world.fetch(&server).await.unwrap();
+    assert_eq!(server.link.take_traffic().reads_failed, 0);
+    world.update(&server, increment(1), None).await.unwrap();
+    let traffic = server.link.take_traffic();
+    assert!(traffic.reads_failed == 0 && traffic.rows_read < 5, "{traffic:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -45,6 +45,11 @@ pub fn ends(slice: &Slice) -> (Place, Place) {
     (from, to)
 }
 
+/// The bytes of the values in some rows.
+pub fn bytes_of(rows: &[Row]) -> usize {
+    rows.iter().flat_map(|row| row.columns.iter().flatten()).map(|column| column.value.len()).sum()
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Data {
     rows: BTreeMap<Place, [Option<Column>; 2]>,
@@ -185,6 +190,11 @@ impl Data {
     pub fn forget_deletions(&mut self) {
         let rows = self.rows.iter().filter_map(|(place, columns)| Some((place.clone(), self.live(place, columns)?)));
         *self = Self { rows: rows.collect(), ..Self::default() };
+    }
+
+    pub fn lose_spacers(&mut self) {
+        self.rows
+            .retain(|place, _| !matches!(place.last(), Some(Step::Part(Part::Blob(end))) if end.ends_with(&[0xfe])));
     }
 
     pub fn is_empty(&self) -> bool {

@@ -16,8 +16,14 @@ use tokio::time::{sleep, timeout};
 use super::cluster::{Cluster, Network, Weather};
 use super::world::{DEADLINE, Observer, SKEW, Server, TIDYING, World, broken, increment, set};
 
-pub const WEATHER: Weather =
-    Weather { loss: 0.06, read_quorum: 2, write_quorum: 2, repairs: true, timeout: Duration::from_millis(40) };
+pub const WEATHER: Weather = Weather {
+    loss: 0.06,
+    read_quorum: 2,
+    write_quorum: 2,
+    repairs: true,
+    timeout: Duration::from_millis(40),
+    counts_all_attempts: true,
+};
 
 /// The rules of a history.
 #[derive(Clone, Copy)]

@@ -3,11 +3,14 @@
 //!
 //! `OMBAK_SEEDS=from..to` plays other histories, and `OMBAK_WITHOUT=rule` plays them without a rule.
 
+mod answers;
 mod check;
 pub mod cluster;
 mod costs;
 mod data;
+mod front;
 mod histories;
+mod limits;
 mod schedules;
 mod world;
 
@@ -19,7 +22,7 @@ const SEEDS: std::ops::Range<u64> = 0..1_000;
 
 /// The rules of the database and of the engine, each with the seed of a history that fails without it. The rules of the
 /// store have schedules instead.
-const NEEDED: [(&str, u64); 4] = [("draws_in_turn", 855), ("repairs", 820), ("read_quorum", 3), ("write_quorum", 1)];
+const NEEDED: [(&str, u64); 4] = [("draws_in_turn", 69), ("repairs", 40), ("read_quorum", 3), ("write_quorum", 8)];
 
 /// All rules but one.
 fn without(rule: &str) -> Rules {
@@ -28,6 +31,7 @@ fn without(rule: &str) -> Rules {
         "repairs" => rules.weather.repairs = false,
         "read_quorum" => rules.weather.read_quorum = 1,
         "write_quorum" => rules.weather.write_quorum = 1,
+        "all_attempts" => rules.weather.counts_all_attempts = false,
         "draws_in_turn" => rules.draws_in_turn = false,
         _ => {
             let precaution = Precaution::ALL.into_iter().find(|precaution| format!("{precaution:?}") == rule);
@@ -48,6 +52,13 @@ fn nothing_acknowledged_is_lost_and_nobody_is_told_of_what_was_not_shown() {
     if let Some((seed, broken)) = broken {
         panic!("seed {seed}: {broken:#?}");
     }
+}
+
+#[test]
+fn the_last_error_of_the_driver_alone_refuses_writes_that_are_made() {
+    let is_found =
+        |seed| play(seed, without("all_attempts")).broken.is_some_and(|(_, broken)| broken.contains_key(&'U'));
+    assert!((0..100).any(is_found));
 }
 
 #[test]

@@ -57,6 +57,8 @@ pub struct Asked {
     pub delta: Delta,
     /// The time of the acknowledgement.
     pub done: Option<Instant>,
+    /// Whether its error has said that nothing was written.
+    pub is_refused: bool,
 }
 
 /// The result of a read.
@@ -182,7 +184,7 @@ impl World {
                 let ends = |cell: &Cell| asked.delta.floors.iter().any(|floor| floor.covers(&cell.key, cell.dot));
                 let ends_it =
                     || book.asked.iter().flat_map(|asked| &asked.delta.puts).any(|cell| has(cell) && ends(cell));
-                asked.done.is_none() && (asked.delta.puts.iter().any(has) || ends_it())
+                asked.done.is_none() && !asked.is_refused && (asked.delta.puts.iter().any(has) || ends_it())
             };
             if is_shown && found.is_empty() {
                 book.compared.push(format!("{replicas:?} show a value with {term}, and do not find it: {seen:?}"));
@@ -209,12 +211,14 @@ impl World {
             let delta = resolve(seen, dot)?;
             let mut book = self.book();
             place = Some(book.asked.len());
-            book.asked.push(Asked { begun, delta: delta.clone(), done: None });
+            book.asked.push(Asked { begun, delta: delta.clone(), done: None, is_refused: false });
             Some(delta)
         };
         let written = server.store.update(name, selections, DEMAND, &mut Receipt::default(), &mut resolve).await;
-        if let (Ok(()), Some(place)) = (&written, place) {
-            self.book().asked[place].done = Some(Instant::now());
+        if let Some(place) = place {
+            let asked = &mut self.book().asked[place];
+            asked.done = written.is_ok().then(Instant::now);
+            asked.is_refused = written.as_ref().is_err_and(StoreError::is_certain);
         }
         if is_granted { written } else { written.and(Err(StoreError::NotGranted)) }
     }
@@ -390,6 +394,7 @@ fn reflects(cells: &[Cell], before: Instant, book: &Book, cell: &Cell) -> bool {
 /// - `M`: a read does not show what an earlier read has shown
 /// - `O`: an acknowledged removal was undone
 /// - `F`: an acknowledged write is missing at the end
+/// - `U`: a write is shown although its error has said that nothing was written
 /// - `D`: two writes have the same dot
 /// - `K`: the counter is less than the acknowledged increments, or more than all increments
 /// - `N`: an object is not listed
@@ -427,6 +432,11 @@ pub fn broken(book: &Book, last: &[Cell], is_listed: bool, found: &BTreeSet<Byte
         }
         if !asked.delta.puts.iter().all(|cell| reflects(last, now, book, cell)) {
             note('F', format!("{asked:?}, and left {last:?}"));
+        }
+    }
+    for asked in book.asked.iter().filter(|asked| asked.is_refused) {
+        if book.shown.iter().flat_map(|shown| &shown.cells).any(|cell| cell.dot == asked.delta.dot) {
+            note('U', format!("{asked:?}"));
         }
     }
     let mut dots = BTreeSet::new();

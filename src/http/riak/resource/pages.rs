@@ -13,6 +13,7 @@ use crate::http::riak::multipart::Multipart;
 use crate::json::value::push_text;
 use crate::receipt::Receipt;
 use crate::riak::index_query::Results;
+use crate::riak::stream_error;
 
 /// Where the pages come from.
 pub(super) enum Items {
@@ -123,7 +124,7 @@ impl Source for Pages {
                 self.items.continuation().map_or(prefix, |last| format!("{{{last}}}")).into()
             }
             (_, Ok(page)) => [prefix.as_bytes(), self.opening.as_bytes(), &page.unwrap_or_default(), b"]}"].concat(),
-            (_, Err(error)) => format!("{prefix}{}", serde_json::json!({ "error": error.to_string() })).into(),
+            (_, Err(error)) => format!("{prefix}{}", serde_json::json!({ "error": stream_error(&error) })).into(),
         };
         if let (Format::Parts(parts), false) = (&mut format, json.is_empty()) {
             parts.push_json(&json);

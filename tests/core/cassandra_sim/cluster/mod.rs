@@ -2,8 +2,9 @@
 //! of network: a perfect one; one with delays, losses and duplicates from a seed; and one where the test delivers each
 //! message.
 
+mod link;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -19,11 +20,14 @@ use ombak::store::cassandra::database::{
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::data::{Data, Place, ends};
+pub use self::link::{Call, ServerLink, Traffic};
+use super::data::{Data, Place, bytes_of, ends};
 
 pub const REPLICAS: usize = 3;
+/// The greatest write, and so the greatest repair of a page.
+pub const MUTATION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// How messages are delivered.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +51,8 @@ pub struct Weather {
     pub repairs: bool,
     /// How long a coordinator waits for the replicas.
     pub timeout: Duration,
+    /// Whether the error of a request stands for all its attempts. The driver itself returns only the last one.
+    pub counts_all_attempts: bool,
 }
 
 /// A message from a server to a replica.
@@ -165,6 +171,16 @@ impl Cluster {
     /// Purges the tombstones of all replicas, and what they delete, as if they were old enough.
     pub fn forget_deletions(&self) {
         self.state().replicas.iter_mut().flat_map(BTreeMap::values_mut).for_each(Data::forget_deletions);
+    }
+
+    /// Loses everything on one replica, as if it had been away.
+    pub fn lose_replica(&self, replica: usize) {
+        self.state().replicas[replica].clear();
+    }
+
+    /// Removes the spacers of large cells, as if a release without them had written the cells.
+    pub fn lose_spacers(&self) {
+        self.state().replicas.iter_mut().flat_map(BTreeMap::values_mut).for_each(Data::lose_spacers);
     }
 
     /// Frees the slot of an actor, like an operator who changes the table by hand.
@@ -419,7 +435,8 @@ impl Cluster {
             let take = |state: &mut State| {
                 state.replicas[*replica].entry(partition.clone()).or_default().merge(missing);
             };
-            if !self.take_in(server, *replica, Message::Repair, take).await {
+            let fits = bytes_of(&missing.rows()) <= MUTATION_BYTES_MAX;
+            if !fits || !self.take_in(server, *replica, Message::Repair, take).await {
                 std::future::pending().await
             }
         });
@@ -455,177 +472,6 @@ fn key_parts(table: Table) -> usize {
     match table {
         Table::Objects | Table::Terms => 3,
         Table::Names | Table::Buckets => 2,
-    }
-}
-
-/// The connection of one server to the cluster.
-pub struct ServerLink {
-    cluster: Arc<Cluster>,
-    server: usize,
-    /// How far the server's clock is ahead of the replicas' clocks.
-    clock_ahead_us: i64,
-    /// The server is stopped until then.
-    stopped: Mutex<Option<Instant>>,
-    /// Whether all transactions of the server are lost.
-    is_undecided: AtomicBool,
-    traffic: Mutex<Traffic>,
-}
-
-/// The requests of a server.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
-    pub requests: usize,
-    pub rows_read: usize,
-    pub bytes_read: usize,
-    pub changes: usize,
-}
-
-impl ServerLink {
-    pub fn new(cluster: &Arc<Cluster>, server: usize, clock_ahead: Duration) -> Arc<Self> {
-        let clock_ahead_us = clock_ahead.as_micros() as i64;
-        Arc::new(Self {
-            cluster: cluster.clone(),
-            server,
-            clock_ahead_us,
-            stopped: Mutex::default(),
-            is_undecided: AtomicBool::new(false),
-            traffic: Mutex::default(),
-        })
-    }
-
-    /// Loses all transactions of the server from now on, so it cannot renew its lease.
-    pub fn forget_decisions(&self) {
-        self.is_undecided.store(true, Ordering::Relaxed);
-    }
-
-    /// Stops the server for some time. Its messages still arrive, but it gets the answers later.
-    pub fn stop(&self, time: Duration) {
-        *self.stopped.lock().unwrap() = Some(Instant::now() + time);
-    }
-
-    /// The requests of the server since the last call.
-    pub fn take_traffic(&self) -> Traffic {
-        std::mem::take(&mut self.traffic.lock().unwrap())
-    }
-
-    async fn awake(&self) {
-        let stopped = *self.stopped.lock().unwrap();
-        if let Some(until) = stopped.filter(|until| *until > Instant::now()) {
-            sleep_until(until).await;
-        }
-    }
-
-    async fn when_awake<T>(&self, answer: impl Future<Output = T>) -> T {
-        self.awake().await;
-        let answer = answer.await;
-        self.awake().await;
-        answer
-    }
-}
-
-impl Database for ServerLink {
-    fn read(&self, query: Query, _: Consistency, patience: Duration) -> Answer<'_, Page> {
-        Box::pin(async move {
-            let page = self.when_awake(self.cluster.read(self.server, query, patience)).await?;
-            let traffic = &mut self.traffic.lock().unwrap();
-            traffic.requests += 1;
-            traffic.rows_read += page.rows.len();
-            let columns = page.rows.iter().flat_map(|row| row.columns.iter().flatten());
-            traffic.bytes_read += columns.map(|column| column.value.len()).sum::<usize>();
-            Ok(page)
-        })
-    }
-
-    fn write<'a>(&'a self, mutation: &'a Mutation, _: Consistency, patience: Duration) -> Answer<'a, ()> {
-        let traffic = &mut self.traffic.lock().unwrap();
-        traffic.requests += 1;
-        traffic.changes += mutation.changes.len();
-        Box::pin(self.when_awake(self.cluster.write(self.server, mutation, patience)))
-    }
-
-    fn partitions(&self, table: Table, _: Option<Bookmark>) -> Answer<'_, (Vec<Partition>, Option<Bookmark>)> {
-        let partitions = self.cluster.partitions(table);
-        Box::pin(async { Ok((partitions, None)) })
-    }
-
-    fn identity(&self) -> Answer<'_, u64> {
-        Box::pin(async { Ok(7) })
-    }
-
-    fn settle_type<'a>(&'a self, _: &'a Bytes, _: u32) -> Answer<'a, ()> {
-        Box::pin(async { Ok(()) })
-    }
-
-    fn bucket_types(&self) -> Answer<'_, Vec<Bytes>> {
-        let bucket_types = self.cluster.bucket_types();
-        Box::pin(async { Ok(bucket_types) })
-    }
-
-    fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool> {
-        Box::pin(self.cluster.decide(move |state| *state.claims.entry(claimed.clone()).or_insert(holder) == holder))
-    }
-
-    fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {
-        Box::pin(self.cluster.decide(move |state| {
-            if state.claims.get(claimed) == Some(&holder) {
-                state.claims.remove(claimed);
-            }
-        }))
-    }
-
-    fn clocks(&self) -> Answer<'_, Vec<ClockReading>> {
-        Box::pin(async {
-            let ahead_us = -self.clock_ahead_us;
-            Ok(vec![ClockReading { ahead_us, round_trip: Duration::ZERO }; REPLICAS])
-        })
-    }
-
-    fn slot(&self, number: u32) -> Answer<'_, Option<Slot>> {
-        Box::pin(self.when_awake(self.cluster.decide(move |state| state.slots.get(&number).cloned())))
-    }
-
-    fn put_slot<'a>(&'a self, number: u32, since: Option<u64>, slot: &'a Slot) -> Answer<'a, bool> {
-        if self.is_undecided.load(Ordering::Relaxed) {
-            return Box::pin(async { Err(DatabaseError::Broken { reason: "lost".into() }) });
-        }
-        Box::pin(self.when_awake(self.cluster.decide(move |state| {
-            let is_as_seen = state.slots.get(&number).map(|slot| slot.version) == since;
-            if is_as_seen {
-                state.slots.insert(number, slot.clone());
-            }
-            is_as_seen
-        })))
-    }
-
-    fn records_version(&self) -> Answer<'_, u64> {
-        Box::pin(self.when_awake(self.cluster.decide(|state| state.records.0)))
-    }
-
-    fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
-        Box::pin(self.when_awake(self.cluster.decide(|state| {
-            let (version, records) = &state.records;
-            (*version, records.iter().map(|(name, value)| (name.clone(), value.clone())).collect())
-        })))
-    }
-
-    fn put_record<'a>(
-        &'a self,
-        since: u64,
-        version: u64,
-        name: &'a Bytes,
-        value: Option<&'a Bytes>,
-    ) -> Answer<'a, bool> {
-        Box::pin(self.when_awake(self.cluster.decide(move |state| {
-            if state.records.0 != since {
-                return false;
-            }
-            state.records.0 = version;
-            match value {
-                Some(value) => state.records.1.insert(name.clone(), value.clone()),
-                None => state.records.1.remove(name),
-            };
-            true
-        })))
     }
 }
 

@@ -1,0 +1,197 @@
+//! Connects the driver to the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openssl::ssl::SslContext;
+use scylla::client::Compression;
+use scylla::client::execution_profile::ExecutionProfile;
+use scylla::client::session::Session;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::errors::{
+    ConnectionError, ConnectionPoolError, ConnectionSetupRequestErrorKind, MetadataError, NewSessionError, PrepareError,
+};
+use scylla::policies::load_balancing::{DefaultPolicy, LoadBalancingPolicy};
+use scylla::policies::retry::FallthroughRetryPolicy;
+use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
+use thiserror::Error;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::database::DatabaseError;
+use super::slow_nodes::SlowNodesLast;
+use crate::telemetry::task;
+
+/// When a node has not answered for this time, the request goes to a second node too. A node that is stopped does not
+/// close its connections.
+const SECOND_NODE_AFTER: Duration = Duration::from_millis(200);
+/// The duration of a timer that always runs. It must be shorter than [`SECOND_NODE_AFTER`]. The driver starts a timer of
+/// that duration for each request. If this timer ended before all others, the runtime would have to wake a thread.
+const EARLIER_TIMER: Duration = Duration::from_millis(100);
+/// How often a connection is tested, even a busy one.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection is closed if the answer takes longer. The test waits in the node's queue like any request. A server that
+/// starts waits this long for a node that accepts connections and says nothing.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a server tries to connect when it starts.
+const CONNECTS_MAX: usize = 5;
+
+/// How to connect to the database.
+#[derive(Clone, Debug)]
+pub struct ClusterOptions {
+    /// Some of its nodes (HOST:PORT).
+    pub contact_points: Vec<String>,
+    /// The datacenter whose nodes get the requests.
+    pub datacenter: String,
+    /// The keyspace of the tables.
+    pub keyspace: String,
+    /// Further keyspaces, for bucket types with these numbers of replicas.
+    pub keyspaces_by_replicas: Vec<(u32, String)>,
+    /// Which datacenters have servers that write.
+    pub datacenters: Datacenters,
+    /// User and password, if the database requires them.
+    pub login: Option<(String, String)>,
+    /// The certificates for TLS. Without them, connections are not encrypted.
+    pub tls: Option<SslContext>,
+    /// The name of this server in the table `leases`. It is for people only.
+    pub server_name: String,
+    /// The settings that all servers of the cluster share: see
+    /// [`CassandraOptions::settings`](super::CassandraOptions::settings).
+    pub settings: Vec<(&'static str, u64)>,
+}
+
+/// Which datacenters have servers that write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Datacenters {
+    /// Only this one. Others may have replicas.
+    Single,
+    /// All. A write waits for more than half of the replicas in each. If a datacenter cannot be reached, writes fail.
+    Each,
+    /// All, and a write waits only for this one. A removal may then also remove what another datacenter has just added.
+    Local,
+}
+
+/// Why there is no session.
+#[derive(Debug, Error)]
+pub enum SessionError {
+    /// No node can be reached, or none accepts this server.
+    #[error("cannot connect to the Cassandra cluster: {reason}")]
+    Connect {
+        /// The error of the last node.
+        reason: String,
+    },
+    /// A statement does not fit the tables.
+    #[error("cannot prepare the statements of this release")]
+    Tables(#[from] PrepareError),
+    /// The database refuses a request, or does not answer.
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+impl From<NewSessionError> for SessionError {
+    /// Keeps the part that says what is wrong. The driver wraps it several times.
+    fn from(error: NewSessionError) -> Self {
+        let reason = match error {
+            NewSessionError::MetadataError(MetadataError::ConnectionPoolError(ConnectionPoolError::Broken {
+                last_connection_error: ConnectionError::ConnectionSetupRequestError(setup),
+            })) => match setup.error {
+                ConnectionSetupRequestErrorKind::MissingAuthentication => {
+                    "it requires a password, see cassandra_password_file".to_owned()
+                }
+                ConnectionSetupRequestErrorKind::DbError(_, text) => text,
+                error => error.to_string(),
+            },
+            NewSessionError::MetadataError(MetadataError::ConnectionPoolError(ConnectionPoolError::Broken {
+                last_connection_error,
+            })) => last_connection_error.to_string(),
+            error => error.to_string(),
+        };
+        Self::Connect { reason }
+    }
+}
+
+/// The driver's session, with the tasks that a server needs beside it.
+pub(super) struct Connection {
+    pub(super) session: Arc<Session>,
+    _tasks: [AbortOnDropHandle<()>; 2],
+}
+
+impl Connection {
+    pub(super) async fn open(options: &ClusterOptions) -> Result<Self, SessionError> {
+        let nodes = SlowNodesLast::new(nodes_of(options));
+        let session = Arc::new(connect_to(nodes.clone(), options).await?);
+        let tasks = [
+            task::spawn("what finds slow nodes", nodes.watch(session.clone(), options.datacenter.clone())),
+            task::spawn("the timer that ends early", keep_earlier_timer()),
+        ];
+        Ok(Self { session, _tasks: tasks.map(AbortOnDropHandle::new) })
+    }
+}
+
+/// The nodes that get requests.
+fn nodes_of(options: &ClusterOptions) -> Arc<dyn LoadBalancingPolicy> {
+    DefaultPolicy::builder().prefer_datacenter(options.datacenter.clone()).permit_dc_failover(false).build()
+}
+
+/// Connects the driver to the cluster.
+///
+/// # Errors
+/// When no node answers for some time, or the cluster refuses the connection.
+pub async fn connect(options: &ClusterOptions) -> Result<Session, SessionError> {
+    connect_to(nodes_of(options), options).await
+}
+
+async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOptions) -> Result<Session, SessionError> {
+    // The driver must not retry, because `requests` does it with a deadline.
+    let profile = ExecutionProfile::builder()
+        .load_balancing_policy(nodes)
+        .retry_policy(Arc::new(FallthroughRetryPolicy::new()))
+        .speculative_execution_policy(Some(Arc::new(SimpleSpeculativeExecutionPolicy {
+            max_retry_count: 1,
+            retry_interval: SECOND_NODE_AFTER,
+        })));
+    let mut builder = SessionBuilder::new()
+        .known_nodes(&options.contact_points)
+        .default_execution_profile_handle(profile.build().into_handle())
+        .compression(Some(Compression::Lz4))
+        // To collect more requests for a write, the driver would yield before each write. So at a low rate, each
+        // request would wake another thread in vain.
+        .write_coalescing(false)
+        .tls_context(options.tls.clone())
+        .keepalive_interval(KEEPALIVE_INTERVAL)
+        .keepalive_timeout(KEEPALIVE_TIMEOUT);
+    if let Some((user, password)) = &options.login {
+        builder = builder.user(user, password);
+    }
+    for _ in 1..CONNECTS_MAX {
+        match builder.build().await {
+            Err(error) if may_pass(&error) => tracing::info!(%error, "the nodes do not answer: connecting again"),
+            built => return Ok(built?),
+        }
+    }
+    Ok(builder.build().await?)
+}
+
+/// Runs [`EARLIER_TIMER`] again and again.
+async fn keep_earlier_timer() {
+    loop {
+        sleep(EARLIER_TIMER).await;
+    }
+}
+
+/// Whether the nodes were only too slow. A node that collects garbage can stop for a long time.
+fn may_pass(error: &NewSessionError) -> bool {
+    let NewSessionError::MetadataError(MetadataError::ConnectionPoolError(ConnectionPoolError::Broken {
+        last_connection_error,
+    })) = error
+    else {
+        return false;
+    };
+    match last_connection_error {
+        ConnectionError::BrokenConnection(_) | ConnectionError::ConnectTimeout => true,
+        ConnectionError::ConnectionSetupRequestError(setup) => {
+            matches!(setup.error, ConnectionSetupRequestErrorKind::BrokenConnection(_))
+        }
+        _ => false,
+    }
+}

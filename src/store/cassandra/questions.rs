@@ -1,0 +1,81 @@
+//! Single statements for the start of a server, and for the commands of operators.
+//!
+//! They must succeed just after a node has died. So they are repeated, and none of them scans a table that has replicas:
+//! for a scan, Cassandra asks no further replica when one is silent.
+
+use std::time::Duration;
+
+use scylla::client::session::Session;
+use scylla::deserialize::row::DeserializeRow;
+use scylla::response::query_result::QueryResult;
+use scylla::serialize::row::SerializeRow;
+use scylla::statement::Statement;
+
+use super::connection::SessionError;
+use super::database::DatabaseError;
+use super::driver_errors::{Witness, strange};
+use super::requests::repeated;
+
+/// How long a statement is repeated, and the timeout of each attempt.
+const TIME: Duration = Duration::from_secs(30);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// A statement that may go to two nodes at once.
+pub(super) fn idempotent(text: &str) -> Statement {
+    let mut statement = Statement::new(text);
+    statement.set_is_idempotent(true);
+    statement
+}
+
+/// Runs a statement that is safe to repeat. If the cluster does not answer, the error names the statement.
+pub(super) async fn ask(
+    session: &Session,
+    statement: Statement,
+    values: impl SerializeRow,
+) -> Result<QueryResult, SessionError> {
+    let (statement, values) = (&statement, &values);
+    let attempt = || async move {
+        let (mut statement, witness) = (statement.clone(), Witness::new());
+        statement.set_request_timeout(Some(ATTEMPT_TIMEOUT));
+        statement.set_history_listener(witness.clone());
+        session.query_unpaged(statement, values).await.map_err(|error| witness.told(error))
+    };
+    repeated(TIME, attempt).await.map_err(|error| match error {
+        DatabaseError::Refused { .. } => error.into(),
+        error => SessionError::Connect { reason: format!("{error}, for `{}`", statement.contents) },
+    })
+}
+
+/// Reads rows.
+pub(super) async fn rows<R: for<'f, 'm> DeserializeRow<'f, 'm>>(
+    session: &Session,
+    question: &str,
+    values: impl SerializeRow,
+) -> Result<Vec<R>, SessionError> {
+    let found = ask(session, idempotent(question), values).await?.into_rows_result().map_err(strange)?;
+    let rows = found.rows::<R>().map_err(strange)?;
+    Ok(rows.collect::<Result<_, _>>().map_err(strange)?)
+}
+
+/// A row of the table `leases`: the holder, the bound, and the name of the server.
+pub(super) type LeaseRow = (Option<Vec<u8>>, i64, Option<String>);
+
+/// The slots of a datacenter, in the order of their numbers. Servers create them in this order, so there are no gaps.
+pub(super) async fn leases(session: &Session, keyspace: &str, datacenter: &str) -> Result<Vec<LeaseRow>, SessionError> {
+    let question = format!("SELECT holder, bound, address FROM {keyspace}.leases WHERE dc = ? AND slot = ?");
+    let mut leases = Vec::new();
+    for slot in 0..i32::MAX {
+        let Some(lease) = rows(session, &question, (datacenter, slot)).await?.pop() else { break };
+        leases.push(lease);
+    }
+    Ok(leases)
+}
+
+/// The names of the cluster's datacenters, in order.
+pub(super) fn datacenters(session: &Session) -> Vec<String> {
+    let state = session.get_cluster_state();
+    let mut found: Vec<String> = state.get_nodes_info().iter().filter_map(|node| node.datacenter.clone()).collect();
+    found.sort();
+    found.dedup();
+    found
+}

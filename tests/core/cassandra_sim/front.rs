@@ -1,0 +1,79 @@
+//! A whole server over the simulated cluster, without sockets: the store with its default options, the engine, and the
+//! service of Riak's protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ombak::domain::props::{Property, PropsChange};
+use ombak::engine::{Engine, EngineOptions};
+use ombak::message::{Reply, Request};
+use ombak::service::{Answer, Service, ServiceOptions};
+use ombak::store::cassandra::{CassandraOptions, CassandraStore, Clock, SystemClock};
+use tokio::time::Instant;
+
+use super::cluster::{Cluster, Network, ServerLink, TestClock};
+use crate::service;
+use crate::support::text;
+
+pub const LEASE: Duration = Duration::from_secs(3_600);
+
+pub struct Front {
+    pub cluster: Arc<Cluster>,
+    pub link: Arc<ServerLink>,
+    pub store: Arc<CassandraStore>,
+    engine: Engine,
+    service: Service,
+}
+
+impl Front {
+    pub async fn start(network: Network) -> Self {
+        Self::start_with(network, |_| {}).await
+    }
+
+    pub async fn start_with(network: Network, change: impl FnOnce(&mut CassandraOptions)) -> Self {
+        let cluster = Cluster::new(network, 0);
+        let link = ServerLink::new(&cluster, 0, Duration::ZERO);
+        // The engine's times are real, and those of the store stand still while the test works. The lease covers the gap.
+        let mut options = CassandraOptions { turns: 16, lease: LEASE, ..CassandraOptions::new(1) };
+        change(&mut options);
+        let clock = TestClock::new(Instant::now(), Duration::from_micros(SystemClock.wall().0));
+        let store = Arc::new(CassandraStore::open(link.clone(), clock, options).await.unwrap());
+        let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
+        let engine = Engine::start(store.clone(), options).await.unwrap();
+        let options = ServiceOptions {
+            reply_size_bytes_max: usize::MAX,
+            list_keys_chunk: 1_000,
+            list_buckets_chunk: 1_000,
+            ..service::options()
+        };
+        Self { cluster, link, store, service: Service::new(engine.clone(), options), engine }
+    }
+
+    pub async fn create_type(&self, name: &'static str, properties: Vec<Property>) {
+        self.engine.buckets().create_type(name.into(), PropsChange { properties }).await.unwrap();
+        self.engine.buckets().activate_type(name.into()).await.unwrap();
+    }
+
+    /// The replies to a request, or the text of its error.
+    pub async fn ask(&self, request: &Request) -> Result<Vec<Reply>, String> {
+        let mut replies = Vec::new();
+        match self.service.answer(&mut service::client(), request.code().number(), &request.encode()).await {
+            Answer::Reply(reply, _) => replies.push(Reply::decode(reply.code().number(), reply.encode()).unwrap()),
+            Answer::Stream(mut stream) => {
+                while let Some((reply, _)) = stream.recv().await {
+                    replies.push(reply);
+                }
+            }
+            Answer::LastReply(..) | Answer::Handshake(_) => panic!("{request:?} ends the connection"),
+        }
+        match replies.last() {
+            Some(Reply::Error(error)) => Err(text(&error.errmsg)),
+            _ => Ok(replies),
+        }
+    }
+
+    /// The text of a request's error, or `ok`.
+    pub async fn outcome(&self, request: &Request) -> String {
+        self.ask(request).await.map_or_else(|text| text, |_| "ok".to_owned())
+    }
+}
