@@ -4,12 +4,12 @@
 //! takes a slot, and raises its bound again and again. It never writes or acknowledges anything after the bound. So
 //! when another server takes the slot, all acknowledged writes of the previous one are complete.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::clock::{Clock, later, until};
-use super::database::{ClockReading, Database, DatabaseError, Slot};
+use super::clock_check::ClockCheck;
+use super::database::{Database, DatabaseError, Slot};
 use super::flights::Flights;
 use super::precautions::{Precaution, Precautions};
 use crate::domain::dot::{ActorId, Dot, Time};
@@ -53,24 +53,13 @@ pub(super) struct Leases {
     options: LeaseOptions,
     // Never held across an await.
     lease: Mutex<Option<Lease>>,
-    /// Whether this server's clock agrees with those of the database. Other servers rely on it.
-    has_right_time: AtomicBool,
-    /// The nodes that answered the last time, and the difference of their clocks to this one in microseconds.
-    nodes: AtomicU64,
-    clock_offset_us: AtomicU64,
+    clock_check: ClockCheck,
 }
 
 impl Leases {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, options: LeaseOptions) -> Self {
-        Self {
-            database,
-            clock,
-            options,
-            lease: Mutex::default(),
-            has_right_time: AtomicBool::new(true),
-            nodes: AtomicU64::new(0),
-            clock_offset_us: AtomicU64::new(0),
-        }
+        let clock_check = ClockCheck::new(clock.clone(), options.clock_skew_max);
+        Self { database, clock, options, lease: Mutex::default(), clock_check }
     }
 
     fn lease(&self) -> MutexGuard<'_, Option<Lease>> {
@@ -124,37 +113,14 @@ impl Leases {
     }
 
     /// Whether this server's clock agrees with those of the database.
-    fn has_right_time(&self) -> bool {
-        self.has_right_time.load(Ordering::Acquire) || !self.options.precautions.include(Precaution::RightTime)
+    pub(super) fn has_right_time(&self) -> bool {
+        self.clock_check.is_right() || !self.options.precautions.include(Precaution::RightTime)
     }
 
     /// Compares the clock with those of the database. If the difference is too large, this server does not write until
     /// its clock is right again.
     pub(super) async fn check_clock(&self) -> Result<(), DatabaseError> {
-        let skew_max = self.options.clock_skew_max;
-        let mut ahead: Vec<i64> = Vec::new();
-        let readings = self.database.clocks().await?;
-        self.nodes.store(readings.len() as u64, Ordering::Relaxed);
-        for ClockReading { ahead_us, round_trip } in readings {
-            if round_trip < skew_max / 4 {
-                ahead.push(ahead_us);
-            }
-        }
-        ahead.sort_unstable();
-        // If no node answers quickly enough, the last result stays valid.
-        let Some(&ahead_us) = ahead.get(ahead.len() / 2) else { return Ok(()) };
-        self.clock_offset_us.store(ahead_us.unsigned_abs(), Ordering::Relaxed);
-        // If two servers are this close to the same nodes, they are close enough to each other.
-        let is_right = Duration::from_micros(ahead_us.unsigned_abs()) <= skew_max * 2 / 5;
-        if self.has_right_time.swap(is_right, Ordering::AcqRel) != is_right {
-            match is_right {
-                true => tracing::info!("the clock is right again"),
-                false => {
-                    tracing::error!(behind_us = ahead_us, "the clock is off: nothing is written until it is right")
-                }
-            }
-        }
-        Ok(())
+        self.clock_check.compare(&*self.database).await
     }
 
     /// Renews the lease, or takes a new one if it has ended.
@@ -256,12 +222,8 @@ impl Leases {
 
     /// The state of the lease, the nodes and the clock.
     pub(super) fn measures(&self) -> [Measure; 3] {
-        let clock_offset = Duration::from_micros(self.clock_offset_us.load(Ordering::Relaxed));
-        [
-            Measure::new(&metrics::CASSANDRA_LEASE, self.left().as_secs()),
-            Measure::new(&metrics::CASSANDRA_NODES, self.nodes.load(Ordering::Relaxed)),
-            Measure::new(&metrics::CASSANDRA_CLOCK_OFFSET, clock_offset.as_secs_f64()),
-        ]
+        let [nodes, clock_offset] = self.clock_check.measures();
+        [Measure::new(&metrics::CASSANDRA_LEASE, self.left().as_secs()), nodes, clock_offset]
     }
 
     /// The time until the lease ends.

@@ -24,6 +24,7 @@ mod check;
 mod claims;
 mod cleaner;
 mod clock;
+mod clock_check;
 mod connection;
 mod counters;
 mod cut;
@@ -366,6 +367,9 @@ impl StoreBase for CassandraStore {
     }
 
     fn problem(&self) -> Option<String> {
+        if !self.reader.leases.has_right_time() {
+            return Some("the server's clock differs too much from those of the cluster".to_owned());
+        }
         let has_lease = !self.reader.leases.left().is_zero();
         (!has_lease).then(|| "the server's lease has ended, and the cluster does not renew it".to_owned())
     }
