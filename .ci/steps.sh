@@ -9,10 +9,11 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tools() {
     local missing=() tool sudo=()
     for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven \
-        etcd:etcd-server etcdctl:etcd-client go:golang-go; do
+        etcd:etcd-server etcdctl:etcd-client go:golang-go faketime; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
+    PATH=$PATH:/usr/sbin command -v ip >/dev/null || missing+=(iproute2)
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv python3-pip)
     [[ $(java -version 2>&1) =~ version\ \"(11|17)\. ]] || missing+=(openjdk-17-jre-headless)
@@ -55,7 +56,7 @@ case $1 in
     clippy)
         cargo clippy --locked --all-targets -- -D warnings
         # The tests that need a cluster or etcd are not among all targets.
-        cargo clippy --locked --test cassandra --test group -- -D warnings
+        cargo clippy --locked --test cassandra --test cassandra_faults --test group -- -D warnings
         (cd tests/group/porcupine; go vet .; [ -z "$(gofmt -l .)" ]) ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
     rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps ;;
@@ -72,6 +73,8 @@ case $1 in
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # These tests mostly wait for leases.
     group) RUST_TEST_THREADS=6 cargo_test --test group ;;
+    # One round of some faults. tests/long.sh plays all of them.
+    faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
     # Optimising would double the time of these two builds. tests/long.sh does it.
     first-start) CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off tests/first_start.sh ;;
     fuzz) FUZZ_DEBUG=1 fuzz/run.sh 10 ;;

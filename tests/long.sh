@@ -12,6 +12,9 @@
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   limits     the limits of docs/cassandra.md at their full size, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
+#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 1b90bd7 for
+#              the upgrade, unless OMBAK_EARLIER_PROGRAM names a program. tests/cassandra/faults.sh says what it needs
+#   datacenters  users and grants over two datacenters of Cassandra
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
 #              It needs etcd and Go
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
@@ -20,7 +23,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra limits nodes dump fuzz)
+parts=(readme power mixed starts set grpc group soak cassandra limits nodes faults datacenters dump fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -67,6 +70,22 @@ nodes() (
     OMBAK_CASSANDRA_CONTACT_POINTS=$(tests/cassandra/start.sh 3 "$OMBAK_TEST_NODES") || exit
     export OMBAK_TEST_NODES OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_REPLICATION="'datacenter1': 3"
     tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 nodes::
+)
+faults() {
+    local earlier=$PWD/target/1b90bd7
+    if [ -z "${OMBAK_EARLIER_PROGRAM:-}" ]; then
+        mkdir -p "$earlier"
+        git archive 1b90bd7 | tar -x -C "$earlier"
+        (cd "$earlier"; cargo build --locked --target-dir target)
+    fi
+    OMBAK_EARLIER_PROGRAM=${OMBAK_EARLIER_PROGRAM:-$earlier/target/debug/ombak} OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} \
+        tests/cassandra/faults.sh
+}
+datacenters() (
+    # A server would take the variables of the other parts for its configuration.
+    unset "${!OMBAK_@}"
+    cargo build --locked --release
+    tests/cassandra/datacenters.sh
 )
 dump() {
     OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \

@@ -11,9 +11,12 @@ mod dumps;
 mod examples;
 #[path = "../server/export/any_store.rs"]
 mod export;
+mod history;
 #[path = "../support/large.rs"]
 mod large;
 mod limits;
+mod load;
+mod marks;
 mod nodes;
 #[path = "../support/requests.rs"]
 mod requests;

@@ -116,7 +116,9 @@ fn the_document_works() {
 #[test]
 fn a_server_does_not_start_with_unsafe_tables() {
     let keyspace = Keyspace::new("printed");
-    let printed = text(&keyspace.schema(&["--print"]).stdout);
+    let is_fourth = std::env::var("CASSANDRA_VERSION").is_ok_and(|version| version.starts_with("4."));
+    let print: &[&str] = if is_fourth { &["--print", "--for", "cassandra-4"] } else { &["--print"] };
+    let printed = text(&keyspace.schema(print).stdout);
     let statements: Vec<&str> = printed.split(";\n").map(str::trim).filter(|text| !text.is_empty()).collect();
     execute(&statements);
     drop(keyspace.start());

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# faults.sh [FILTER...] : runs the tests in faults/, or those whose names have a FILTER. They get namespaces of their own, so they do
+# not touch the machine's network, and all their processes end with them. They need Linux, `ip`, `faketime`, Java and Maven.
+#   OMBAK_FAULT_ROUNDS      how often each fault is played (default: 1)
+#   OMBAK_EARLIER_PROGRAM   the absolute path of an earlier release's program, for the rolling upgrade
+set -euo pipefail
+PATH=$PATH:/usr/sbin
+# shellcheck source=tests/cassandra/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+
+# Cargo starts the test through this branch.
+if [ "${1:-}" = --inside ]; then
+    # `ip netns` and libfaketime keep files there.
+    mount -t tmpfs tmpfs /run
+    mount -t tmpfs tmpfs /dev/shm
+    ip link set dev lo up
+    # This shell is the first process of its namespace, and collects the nodes that end.
+    "${@:2}"
+    exit
+fi
+
+cd "$HERE/../.."
+apart=(unshare --map-root-user --net --pid --fork --kill-child --mount-proc)
+if ! why=$("${apart[@]}" ip link add name one type veth peer name other 2>&1); then
+    echo "skipped: the faults of a cluster, since this user cannot make network namespaces: $why"
+    exit 0
+fi
+CASSANDRA_FAULTS_DIR=$(mktemp -d)
+export CASSANDRA_FAULTS_DIR
+class_path "$CASSANDRA_FAULTS_DIR"
+runner=$(printf '"%s",' "${apart[@]}" "$HERE/faults.sh" --inside)
+if tests/support/cargo_test.sh --config "target.'cfg(all())'.runner=[$runner]" --test cassandra_faults -- --show-output --test-threads 1 "$@"; then
+    rm -rf "$CASSANDRA_FAULTS_DIR"
+else
+    die "the logs of the nodes and the servers are in $CASSANDRA_FAULTS_DIR"
+fi
