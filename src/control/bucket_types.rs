@@ -6,9 +6,10 @@ use crate::admin::types::bucket_type::BucketTypeState;
 use crate::admin::{Admin, AdminError};
 use crate::domain::datatype::DataType;
 use crate::domain::key::DEFAULT_TYPE;
-use crate::domain::props::{BucketProps, Property, PropertyError, PropsChange, PropsError, Reason};
+use crate::domain::props::{BucketProps, Property, PropsChange};
 use crate::engine::{CreateError, DeclaredType, TypeError};
 use crate::erlang::print;
+use crate::riak::props_reasons;
 
 const UNDEFINED: ControlReply = ControlReply::BucketTypeStatus { state: BucketTypeState::Undefined, props: Vec::new() };
 
@@ -40,7 +41,7 @@ pub(super) async fn activate(admin: &Admin, name: &str) -> ControlReply {
     match admin.activate_type(name).await {
         Ok(()) => ControlReply::BucketTypeActivated { none_active },
         Err(AdminError::Type(TypeError::Undefined)) => UNDEFINED,
-        Err(AdminError::Type(TypeError::Props(error))) => ControlReply::failed(reasons(&error).join("; ")),
+        Err(AdminError::Type(TypeError::Props(error))) => ControlReply::failed(props_reasons(&error).join("; ")),
         Err(error) => ControlReply::failed(error),
     }
 }
@@ -72,7 +73,7 @@ pub(crate) fn declared_type(name: &str, props: &str, n_val_default: u32) -> Resu
 /// Why a type cannot be created, in one line.
 pub(crate) fn creation_refusal(error: CreateError) -> String {
     match error {
-        CreateError::Props(error) => reasons(&error).join("; "),
+        CreateError::Props(error) => props_reasons(&error).join("; "),
         error => error.to_string(),
     }
 }
@@ -107,7 +108,7 @@ fn refusal(name: &str, error: AdminError) -> ControlReply {
     let reason = match error {
         AdminError::MalformedProps(problem) => return ControlReply::BucketTypeBadProps { problem },
         AdminError::Create(CreateError::Props(error)) | AdminError::Type(TypeError::Props(error)) => {
-            return ControlReply::BucketTypeRefused { reasons: reasons(&error) };
+            return ControlReply::BucketTypeRefused { reasons: props_reasons(&error) };
         }
         AdminError::Create(CreateError::Reserved) if name == "any" => "The name 'any' may not be used for bucket types",
         AdminError::Create(CreateError::Reserved) => "default_type",
@@ -117,17 +118,6 @@ fn refusal(name: &str, error: AdminError) -> ControlReply {
         error => return ControlReply::failed(error),
     };
     ControlReply::BucketTypeRefused { reasons: vec![reason.to_owned()] }
-}
-
-pub(super) fn reasons(error: &PropsError) -> Vec<String> {
-    let reason = |error: &PropertyError| match &error.reason {
-        Reason::Atom("not_integer") => format!("{} must be an integer", error.property),
-        Reason::Atom("not_boolean") => format!("{} should be \"true\" or \"false\"", error.property),
-        Reason::Atom("not_valid_quorum") => format!("{} must be an integer or (one|quorum|all)", error.property),
-        Reason::Atom(other) => format!("{}: {other}", error.property),
-        Reason::Text(text) => text.clone(),
-    };
-    error.0.iter().map(reason).collect()
 }
 
 /// The properties, sorted by name and printed as Erlang terms.
@@ -144,7 +134,7 @@ mod tests {
     /// Creates a type with these properties. Returns the properties that it shows, or the reasons why it was refused.
     fn created(props: &str) -> Result<Vec<(String, String)>, Vec<String>> {
         let change = change_of(&format!(r#"{{"props":{{{props}}}}}"#)).unwrap();
-        BucketProps::created(3, change).map(|props| printed(&props)).map_err(|error| reasons(&error))
+        BucketProps::created(3, change).map(|props| printed(&props)).map_err(|error| props_reasons(&error))
     }
 
     #[track_caller]

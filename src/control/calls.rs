@@ -7,7 +7,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::bucket_types::reasons;
 use super::client::send;
 use super::error::ControlError;
 use crate::admin::types::map::MapPlace;
@@ -19,7 +18,7 @@ use crate::engine::{EngineError, TypeError};
 use crate::erlang::print;
 use crate::group::Group;
 use crate::receipt::Receipt;
-use crate::riak::property_json;
+use crate::riak::{property_json, props_reasons};
 use crate::telemetry::task::caught;
 
 /// A request. Buckets are named by their type and their own name.
@@ -102,7 +101,7 @@ pub(super) async fn answer(admin: &Admin, group: Option<&Group>, call: Call) -> 
     };
     let reason = match caught("a control request", settled).await {
         Ok(Ok(result)) => return CallReply::Done { result },
-        Ok(Err(AdminError::Engine(EngineError::Props(error)))) => reasons(&error).join("; "),
+        Ok(Err(AdminError::Engine(EngineError::Props(error)))) => props_reasons(&error).join("; "),
         Ok(Err(error)) => error.to_string(),
         Err(panicked) => panicked.to_string(),
     };

@@ -4,6 +4,7 @@
 //! Must not know: connections, how a request is encoded, stores.
 #![deny(clippy::indexing_slicing)]
 
+pub(crate) mod content_message;
 pub mod continuation;
 pub(crate) mod datatype;
 mod index_failure;
@@ -13,6 +14,7 @@ pub mod job_error;
 mod metadata_limit;
 mod options;
 mod props;
+pub(crate) mod props_message;
 mod store_error;
 mod sum;
 mod switch;
@@ -26,7 +28,7 @@ pub use job_access::{check_job, read_guard};
 pub(crate) use metadata_limit::metadata_limit;
 pub use options::ServiceOptions;
 pub use props::{PropsProblem, parse_props};
-pub(crate) use props::{known_change, property_json};
+pub(crate) use props::{known_change, property_json, props_reasons};
 pub(crate) use store_error::{riak_text, store_error, stream_error};
 pub use sum::Sum;
 pub(crate) use switch::Off;

@@ -50,6 +50,18 @@ pub(crate) fn known_change(given: Vec<(String, Term)>, props: &BucketProps) -> R
     if unknown.is_empty() { Ok(PropsChange { properties }) } else { Err(PropsError(unknown)) }
 }
 
+/// Why properties were refused, as an administrator is told.
+pub(crate) fn props_reasons(error: &PropsError) -> Vec<String> {
+    let reason = |error: &PropertyError| match &error.reason {
+        Reason::Atom("not_integer") => format!("{} must be an integer", error.property),
+        Reason::Atom("not_boolean") => format!("{} should be \"true\" or \"false\"", error.property),
+        Reason::Atom("not_valid_quorum") => format!("{} must be an integer or (one|quorum|all)", error.property),
+        Reason::Atom(other) => format!("{}: {other}", error.property),
+        Reason::Text(text) => text.clone(),
+    };
+    error.0.iter().map(reason).collect()
+}
+
 /// The value of a property as JSON.
 pub(crate) fn property_json(property: &Property) -> Value {
     let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));

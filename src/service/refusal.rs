@@ -10,6 +10,7 @@ use crate::engine::{EngineError, TypeError};
 use crate::mapreduce::{Busy, JobError};
 use crate::message::MessageError;
 use crate::message::map_op::MapOpError;
+use crate::riak::props_message;
 use crate::riak::{Off, metadata_limit};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
@@ -130,10 +131,8 @@ pub(super) enum Defect {
     UpdateWithoutOperation,
     #[error("an index query of an unknown kind")]
     UnknownQuery,
-    #[error("an unknown replication mode")]
-    UnknownReplication,
-    #[error("a function without its name or module")]
-    HalfFunction,
+    #[error(transparent)]
+    Props(props_message::Defect),
 }
 
 /// A part of an object's name.

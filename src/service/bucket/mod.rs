@@ -1,6 +1,5 @@
 //! Requests about buckets and bucket types.
 
-pub(super) mod convert;
 pub(super) mod preflist;
 pub(super) mod props;
 pub(super) mod reset;

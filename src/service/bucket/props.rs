@@ -1,19 +1,19 @@
 //! RpbGetBucketReq and RpbSetBucketReq (`riak-behaviour.md#bucket-properties`).
 
-use super::convert::{self, detached};
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
 use crate::message::Reply;
 use crate::message::generated::{RpbGetBucketReq, RpbGetBucketResp, RpbSetBucketReq};
+use crate::riak::props_message::{self, detached};
 use crate::service::Service;
 use crate::service::fields::required;
 use crate::service::kv::name::no_bucket_type;
-use crate::service::refusal::Refusal;
+use crate::service::refusal::{Defect, Refusal};
 
 pub(in crate::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     match service.engine.buckets().props(&bucket) {
-        Some(props) => Ok(Reply::Bucket(Box::new(RpbGetBucketResp { props: convert::to_message(&props) }))),
+        Some(props) => Ok(Reply::Bucket(Box::new(RpbGetBucketResp { props: props_message::to_message(&props) }))),
         None => Err(no_bucket_type(&bucket.bucket_type)),
     }
 }
@@ -21,7 +21,7 @@ pub(in crate::service) fn get(service: &Service, request: RpbGetBucketReq) -> Re
 pub(in crate::service) async fn set(service: &Service, request: RpbSetBucketReq) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type.map(detached), detached(required(request.bucket)));
     let bucket_type = bucket.bucket_type.clone();
-    let change = convert::from_message(request.props.unwrap_or_default())?;
+    let change = props_message::from_message(request.props.unwrap_or_default()).map_err(Defect::Props)?;
     match service.engine.buckets().set_props(bucket, change).await {
         Ok(()) => Ok(Reply::SetBucket),
         Err(EngineError::NoSuchType) => Err(no_bucket_type(&bucket_type)),

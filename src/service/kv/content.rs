@@ -2,36 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::domain::content::{Content, Link};
+use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::engine::ObjectView;
 use crate::message::generated::{RpbContent, RpbLink, RpbPair};
 use crate::riak::ReplyValue;
-
-/// The content and the index entries in a put. The server sets the vtag and the modification time itself.
-pub(in crate::service) fn from_message(message: RpbContent) -> (Content, Vec<(Bytes, Option<Bytes>)>) {
-    // Riak stores this word for a missing part, and clients expect it.
-    let part = |part: Option<Bytes>| part.unwrap_or(Bytes::from_static(b"undefined"));
-    let pair = |pair: RpbPair| (part(pair.key), part(pair.value));
-    let indexes = message.indexes.into_iter().map(|pair| (pair.key.unwrap_or_default(), pair.value)).collect();
-    let content = Content {
-        value: message.value,
-        content_type: message.content_type,
-        charset: message.charset,
-        content_encoding: message.content_encoding,
-        links: message
-            .links
-            .into_iter()
-            .map(|link| Link { bucket: link.bucket, key: link.key, tag: link.tag })
-            .collect(),
-        user_metadata: message.usermeta.into_iter().map(pair).collect(),
-        deleted: message.deleted == Some(true),
-        ..Content::default()
-    };
-    (content, indexes)
-}
 
 /// The values and the vclock of an object. `typed_value` holds the encoded value of its data type content.
 pub(in crate::service) fn to_messages(
@@ -63,22 +40,5 @@ fn to_message(dot: Dot, content: Content, head: bool) -> RpbContent {
         // The field overflows in the year 2106.
         last_mod: Some(u32::try_from(content.modified.as_secs()).unwrap_or(u32::MAX)),
         last_mod_usecs: Some(content.modified.subsec_micros()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_a_metadata_pair_lacks_reads_back_as_undefined() {
-        let message = RpbContent {
-            usermeta: vec![RpbPair { key: Some("k".into()), value: None }, RpbPair::default()],
-            ..RpbContent::default()
-        };
-        assert_eq!(
-            from_message(message).0.user_metadata,
-            [("k".into(), "undefined".into()), ("undefined".into(), "undefined".into())]
-        );
     }
 }

@@ -8,6 +8,7 @@ use crate::message::Reply;
 use crate::message::generated::{RpbPutReq, RpbPutResp};
 use crate::receipt::Receipt;
 use crate::riak::ReplyValue;
+use crate::riak::content_message;
 use crate::service::Service;
 use crate::service::fields::{quorum, timeout};
 use crate::service::refusal::{Defect, Refusal};
@@ -26,7 +27,7 @@ pub(in crate::service) async fn put(
     let generated = is_new.then(|| name.key.clone());
     let head = request.return_head == Some(true);
     let is_said_live = content.deleted == Some(false);
-    let (content, indexes) = content::from_message(content);
+    let (content, indexes) = content_message::from_message(content);
     let put = PutRequest {
         content,
         indexes,

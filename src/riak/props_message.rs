@@ -6,10 +6,18 @@ use crate::domain::props::{BucketProps, Hook, ModFun, Property, PropsChange, Rep
 use crate::domain::quorum::Quorum;
 use crate::message::generated::rpb_bucket_props::RpbReplMode;
 use crate::message::generated::{RpbBucketProps, RpbCommitHook, RpbModFun};
-use crate::service::refusal::Defect;
+
+/// A missing or unknown part of a message with properties.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Defect {
+    #[error("an unknown replication mode")]
+    UnknownReplication,
+    #[error("a function without its name or module")]
+    HalfFunction,
+}
 
 /// The changes of properties that a message asks for.
-pub(super) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defect> {
+pub(crate) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defect> {
     let mut properties = Vec::new();
     let mut take = |property: Option<Property>| properties.extend(property);
     // The order is that of `Property`. Riak reports errors in the reverse order.
@@ -52,12 +60,12 @@ pub(super) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defec
 }
 
 /// A copy to be kept. A slice would keep the whole frame in memory for as long as the bucket has properties.
-pub(super) fn detached(bytes: Bytes) -> Bytes {
+pub(crate) fn detached(bytes: Bytes) -> Bytes {
     Bytes::copy_from_slice(&bytes)
 }
 
 /// The message with which clients see the properties (`riak-behaviour.md#bucket-properties`).
-pub(super) fn to_message(props: &BucketProps) -> RpbBucketProps {
+pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
     let mut message =
         RpbBucketProps { has_precommit: Some(true), has_postcommit: Some(true), ..RpbBucketProps::default() };
     for property in props.properties() {
