@@ -49,7 +49,7 @@ impl Registers {
         let mut next_index = 0;
         let mut is_valid = true;
         registers.for_each(|index, rank| {
-            is_valid &= index >= next_index && index < 1 << precision && (1..=rank_max(precision)).contains(&rank);
+            is_valid &= index >= next_index && index < 1 << precision && (1..=STORED_RANK_MAX).contains(&rank);
             next_index = index + 1;
         });
         is_valid.then_some(registers)
@@ -71,7 +71,7 @@ impl Registers {
     }
 
     /// Calls `visit` with the index and rank of each register that is not zero, in order.
-    fn for_each(&self, mut visit: impl FnMut(usize, u8)) {
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(usize, u8)) {
         match self.form {
             Form::Sparse => {
                 for &[high, low, rank] in self.packed.as_chunks().0 {
@@ -91,6 +91,9 @@ impl Registers {
 }
 
 const SPARSE_ENTRY_BYTES: usize = 3;
+
+/// The greatest rank at any precision. Riak keeps the ranks when it lowers a precision, and so does an import.
+pub(crate) const STORED_RANK_MAX: u8 = *PRECISIONS.end() + 1;
 
 fn dense_size_bytes(precision: u8) -> usize {
     (1 << precision) / 4 * 3
@@ -113,6 +116,11 @@ impl Sketch {
     pub fn new(precision: u8) -> Self {
         let precision = precision.clamp(*PRECISIONS.start(), *PRECISIONS.end());
         Self { precision, ranks: vec![0; 1 << precision] }
+    }
+
+    /// A HyperLogLog with these registers. Their number must be that of a precision.
+    pub(crate) fn of_ranks(ranks: &[u8]) -> Self {
+        Self { precision: ranks.len().ilog2() as u8, ranks: ranks.to_vec() }
     }
 
     /// The union of the registers of several actors, at the lowest of their precisions; `None` if there are none.
@@ -198,6 +206,9 @@ impl Sketch {
 /// added again.
 fn folded(index: usize, rank: u8, from: u8, to: u8) -> (usize, u8) {
     let lost_bits = from - to;
+    if lost_bits == 0 {
+        return (index, rank);
+    }
     let lost = index & ((1 << lost_bits) - 1);
     // The bits that the index loses come first among those that decide the rank.
     let folded = match lost {
@@ -346,7 +357,7 @@ mod tests {
         refused(4, Form::Dense, &[0xff; 12]);
         refused(4, Form::Sparse, &[0, 1]);
         refused(4, Form::Sparse, &[0, 16, 1]);
-        refused(4, Form::Sparse, &[0, 1, 6]);
+        refused(4, Form::Sparse, &[0, 1, 18]);
         refused(4, Form::Sparse, &[0, 1, 0]);
         refused(4, Form::Sparse, &[0, 2, 1, 0, 1, 1]);
         refused(4, Form::Sparse, &[0, 1, 1, 0, 1, 1]);
