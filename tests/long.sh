@@ -23,7 +23,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra limits nodes faults datacenters dump fuzz)
+parts=(readme power mixed starts set grpc group soak cassandra limits nodes faults datacenters dump import fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -90,6 +90,10 @@ datacenters() (
 dump() {
     OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture backup::
+}
+import() {
+    OMBAK_TEST_OBJECTS=${OMBAK_TEST_OBJECTS:-200000} run server --exact migration::second_ombak::an_import_that_is_killed_ten_times_ends_equal
+    tests/cassandra/with.sh tests/support/cargo_test.sh --release --test server -- --test-threads 1 migration::any_store::
 }
 readme() { tests/first_start.sh; }
 fuzz() { fuzz/run.sh 60; }

@@ -87,7 +87,7 @@ impl From<String> for Server {
 }
 
 /// Reads the password in a file. Without a file it is empty, for users who need none.
-pub(super) fn password(file: Option<&Path>) -> Result<Zeroizing<String>, CliError> {
+pub(crate) fn password(file: Option<&Path>) -> Result<Zeroizing<String>, CliError> {
     file.map_or_else(|| Ok(Zeroizing::default()), read_password)
 }
 

@@ -43,11 +43,12 @@ use crate::config::{Effective, Flags, Sources};
 pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, print_check, print_slots};
 pub use self::completions::completions;
 pub use self::config_show::ConfigCommand;
+pub(crate) use self::entry::password;
 pub use self::error::CliError;
 pub use self::outcome::Outcome;
 pub use self::output::{escaped, print, warn};
 pub use self::riak_names::translate_arguments;
-pub(crate) use self::target::parse_bucket;
+pub(crate) use self::target::{parse_bucket, parse_quorum, parse_timeout};
 pub use self::tools::ToolCommand;
 pub use crate::json::error::OperationError;
 

@@ -91,7 +91,7 @@ impl Target {
 }
 
 /// Parses a quorum: a number of replicas, or one of Riak's words. In the protocol, the words are the largest numbers.
-pub(super) fn parse_quorum(text: &str) -> Result<u32, String> {
+pub(crate) fn parse_quorum(text: &str) -> Result<u32, String> {
     match text {
         "one" => Ok(u32::MAX - 1),
         "quorum" => Ok(u32::MAX - 2),
@@ -102,7 +102,7 @@ pub(super) fn parse_quorum(text: &str) -> Result<u32, String> {
 }
 
 /// Parses a timeout. A number without a unit means seconds.
-pub(super) fn parse_timeout(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text, "s")?;
     if timeout.as_millis() == 0 { Err("must be at least 1ms".to_owned()) } else { Ok(timeout) }
 }

@@ -11,8 +11,8 @@ use crate::message::generated::dt_fetch_resp::DataType as WireType;
 use crate::message::generated::map_field::MapFieldType;
 use crate::message::generated::map_update::FlagOp;
 use crate::message::generated::{
-    CounterOp, DtFetchReq, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField, MapUpdate,
-    SetOp,
+    CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField,
+    MapUpdate, SetOp,
 };
 use crate::message::map_op::MapOp;
 use crate::message::{Reply, Request};
@@ -61,6 +61,12 @@ impl Client {
         let value = if return_body { Some(value_of(operation.data_type(), value)?) } else { None };
         Ok(DataTypeReply { data_type: operation.data_type(), key, value, context })
     }
+}
+
+/// The value in the bytes that a plain get of an Ombak shows for a data type.
+pub(crate) fn opaque_value(data_type: DataType, bytes: Bytes) -> Option<Value> {
+    let reply = <DtFetchResp as prost::Message>::decode(bytes).ok()?;
+    value_of(data_type, reply.value?).ok()
 }
 
 /// Builds the request for an update. `operation` replaces the one in `request`.

@@ -31,7 +31,7 @@ pub use crate::message::Request;
 pub use crate::message::generated::{
     DtFetchReq, DtUpdateReq, RpbContent, RpbDelReq, RpbGetReq, RpbGetResp, RpbLink, RpbPair, RpbPutReq, RpbPutResp,
 };
-pub(crate) use datatype::{DataTypeReply, data_type_update};
+pub(crate) use datatype::{DataTypeReply, data_type_update, opaque_value};
 pub(crate) use listing::{IndexQuery, Listing};
 pub use operation::{
     Datatype, Fetched, Field, FieldOperation, FieldValue, MapOperation, Operation, SetOperation, Updated, Value,
@@ -214,7 +214,13 @@ impl Client {
 
     /// Reads an object. If it does not exist, the reply has neither content nor vclock.
     pub async fn get(&mut self, request: RpbGetReq) -> Result<RpbGetResp, ClientError> {
-        match self.call(&Request::Get(request)).await? {
+        self.send(&Request::Get(request)).await?;
+        self.receive_get().await
+    }
+
+    /// Waits for the reply to the earliest get that has none.
+    pub(crate) async fn receive_get(&mut self) -> Result<RpbGetResp, ClientError> {
+        match self.receive().await? {
             Reply::Get(reply) => Ok(reply),
             reply => Err(unexpected(reply)),
         }
@@ -236,8 +242,21 @@ impl Client {
         }
     }
 
+    /// Makes a larger reply an error.
+    pub(crate) fn limit_replies(&mut self, size_bytes_max: usize) {
+        self.codec = FrameCodec::new(size_bytes_max.min(FRAME_SIZE_BYTES_MAX));
+    }
+
     async fn send(&mut self, request: &Request) -> Result<(), ClientError> {
-        let bytes = encode_request(request)?;
+        self.send_all(std::slice::from_ref(request)).await
+    }
+
+    /// Sends requests without waiting for their replies.
+    pub(crate) async fn send_all(&mut self, requests: &[Request]) -> Result<(), ClientError> {
+        let mut bytes = BytesMut::new();
+        for request in requests {
+            bytes.unsplit(encode_request(request)?);
+        }
         self.stream.write_all(&bytes).await.map_err(|cause| self.broken(cause))
     }
 

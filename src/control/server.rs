@@ -16,7 +16,7 @@ use super::error::ControlError;
 use super::message::{ControlReply, ControlRequest, decode};
 use super::security::{Printed, administer};
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
-use super::{backup, calls, checkpoint, compact, jsonl, stop};
+use super::{backup, calls, checkpoint, compact, jsonl, riak, stop};
 use crate::admin::Admin;
 use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
@@ -81,8 +81,9 @@ impl ControlServer {
         let stopping = shutdown.clone();
         let serve = |Accepted { stream, permit, .. }| {
             let (admin, group, shutdown) = (admin.clone(), group.clone(), shutdown.clone());
+            let data_dir = self.path.with_file_name("");
             async move {
-                if let Err(error) = converse(stream, &admin, group.as_ref(), &shutdown).await {
+                if let Err(error) = converse(stream, &admin, group.as_ref(), &data_dir, &shutdown).await {
                     tracing::debug!(%error, "control connection ended");
                 }
                 drop(permit);
@@ -100,6 +101,7 @@ async fn converse(
     stream: UnixStream,
     admin: &Admin,
     group: Option<&Group>,
+    data_dir: &Path,
     shutdown: &CancellationToken,
 ) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
@@ -143,6 +145,10 @@ async fn converse(
                 }
                 Err(_) if let Ok(request) = decode(&line) => {
                     let serving = jsonl::serve(request, &admin.engine, &mut reader, &mut writer);
+                    return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
+                }
+                Err(_) if let Ok(request) = decode(&line) => {
+                    let serving = riak::serve(request, &admin.engine, data_dir, &mut reader, &mut writer);
                     return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
                 }
                 Err(_) if checkpoint::is_request(&line) => {

@@ -150,7 +150,7 @@ impl PartialOrd for CausalContext {
 }
 
 /// The first byte of every context. Riak's own begin with 0x83 or 0x6b, so they are not taken for ours.
-const MAGIC: u8 = 0x0b;
+pub(super) const MAGIC: u8 = 0x0b;
 /// The second byte: the version of the format.
 const VERSION: u8 = 1;
 /// The length of magic, version and object identity.

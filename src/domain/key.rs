@@ -7,6 +7,9 @@ use crate::erlang::print;
 /// The bucket type that always exists. A request without a type means this one (`riak-behaviour.md#names`).
 pub const DEFAULT_TYPE: &[u8] = b"default";
 
+/// The bucket type of the ledger of imports. Riak reserves this name, so no type can have it.
+pub(crate) const LEDGER_TYPE: &[u8] = b"any";
+
 /// A bucket: a name inside a bucket type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName {

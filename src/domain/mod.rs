@@ -14,6 +14,7 @@ pub mod dot;
 pub(crate) mod expiry;
 pub mod floor;
 pub mod hll;
+pub(crate) mod imported;
 pub mod index;
 pub mod key;
 pub(crate) mod latin_1;
@@ -23,12 +24,15 @@ pub(crate) mod object_size;
 #[doc(hidden)]
 pub mod pattern;
 pub(crate) mod precondition;
+pub(crate) mod presence;
 pub(crate) mod printable;
 pub mod props;
 pub mod quorum;
 pub(crate) mod replacement;
 pub mod replica;
 pub(crate) mod riak_clock;
+#[doc(hidden)]
+pub mod riak_object;
 #[doc(hidden)]
 pub mod ring;
 pub mod selection;

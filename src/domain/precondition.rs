@@ -12,14 +12,14 @@ pub(crate) struct Version {
 }
 
 /// The entity tags that a condition names.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Tags {
     Any,
     OneOf(Vec<Bytes>),
 }
 
 /// The conditions of a request, named as in HTTP.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Preconditions {
     pub(crate) if_match: Option<Tags>,
     pub(crate) if_unmodified_since: Option<Duration>,

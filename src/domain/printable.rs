@@ -5,7 +5,7 @@
 use std::fmt::Write as _;
 
 /// Whether a character moves the cursor, begins a command to the terminal, or changes the direction of what follows.
-fn is_control(character: char) -> bool {
+pub(crate) fn is_control(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

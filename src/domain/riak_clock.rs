@@ -1,21 +1,42 @@
-//! Recognises the vclocks and data type contexts that Riak makes. Programs that copy objects from Riak send them along.
-//! They name only Riak's actors, so they cover nothing here.
+//! Reads the vclocks and data type contexts that Riak makes. They name only Riak's actors, so they cover nothing here
+//! but what was [imported](super::imported).
 
 use std::io::Read;
 
 use bytes::Bytes;
 use flate2::bufread::{DeflateDecoder, ZlibDecoder};
 
+use super::context::MAGIC;
 use crate::erlang::Term;
-use crate::erlang::external::{TermLimits, decode};
+use crate::erlang::external::{TermLimits, decode, encode};
 
 /// The largest clock, before and after it is inflated. This is enough for a thousand actors; Riak prunes at 50.
 const BYTES_MAX: usize = 64 * 1024;
 const LIMITS: TermLimits = TermLimits { depth_max: 8, terms_max: 16 * 1024 };
 
+/// What a clock has seen of one actor.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ClockEntry {
+    pub(crate) actor: Bytes,
+    pub(crate) count: u64,
+    /// The time of the last count. Only a vclock has it.
+    pub(crate) seconds: Option<i128>,
+}
+
+/// Whether the bytes are something else than a context of Ombak. This does not decode them.
+pub(crate) fn may_be_riak_clock(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|first| *first != MAGIC)
+}
+
 /// Whether the bytes begin with a clock in one of Riak's encodings.
 pub(crate) fn is_riak_clock(bytes: &[u8]) -> bool {
-    matches!(clock(&bytes[..bytes.len().min(BYTES_MAX)]), Some(Term::List(entries)) if entries.iter().all(is_entry))
+    entries(bytes).is_some()
+}
+
+/// The entries of the clock that the bytes begin with.
+pub(crate) fn entries(bytes: &[u8]) -> Option<Vec<ClockEntry>> {
+    let Term::List(entries) = clock(&bytes[..bytes.len().min(BYTES_MAX)])? else { return None };
+    entries.iter().map(entry).collect()
 }
 
 /// A vclock is deflated, or is in a pair with the name of its encoding. A context is a bare term.
@@ -49,12 +70,14 @@ fn inflate(decoder: impl Read) -> Option<Bytes> {
     Some(inflated.into())
 }
 
-/// Whether a term is `{Actor, Counter}` or `{Actor, {Counter, Seconds}}`. Any term can be an actor.
-fn is_entry(entry: &Term) -> bool {
-    let Term::Tuple(pair) = entry else { return false };
-    match &pair[..] {
-        [_, Term::Integer(0..)] => true,
-        [_, Term::Tuple(count)] => matches!(count[..], [Term::Integer(0..), Term::Integer(_)]),
-        _ => false,
-    }
+/// Reads `{Actor, Counter}` or `{Actor, {Counter, Seconds}}`. Any term can be an actor.
+fn entry(entry: &Term) -> Option<ClockEntry> {
+    let (actor, counted) = entry.as_pair()?;
+    let (count, seconds) = match (counted, counted.as_pair()) {
+        (&Term::Integer(count @ 0..), _) => (count, None),
+        (_, Some((&Term::Integer(count @ 0..), &Term::Integer(seconds)))) => (count, Some(seconds)),
+        _ => return None,
+    };
+    let actor = actor.as_binary().cloned().or_else(|| encode(actor).ok().map(Bytes::from))?;
+    Some(ClockEntry { actor, count: u64::try_from(count).unwrap_or(u64::MAX), seconds })
 }

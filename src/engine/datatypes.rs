@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::replicas::nonzero;
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
@@ -162,7 +163,9 @@ impl Engine {
         inner.check_name(name)?;
         let (elements, names_bytes) = inner.options.update_limits.measure(&operation)?;
         // A context means nothing to data types without removes.
-        let context = match context.filter(|bytes| data_type.has_context() && !bytes.is_empty()) {
+        let mut context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
+        inner.adopt(name, &mut context, Use::DataType, receipt).await?;
+        let context = match context {
             Some(bytes) => Some(inner.context(name, &bytes)?),
             None => None,
         };

@@ -1,17 +1,16 @@
 //! Writes the cells of a dump into a store that serves nobody. They keep their dots. No limit of the configuration
 //! applies, since a store has taken them before.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::clock::HybridClock;
-use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
+use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
-use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::key::ObjectName;
+use crate::domain::presence::presence_of;
 use crate::domain::quorum::Level;
 use crate::domain::selection::Selection;
 use crate::receipt::{Receipt, StoreError};
@@ -65,22 +64,9 @@ impl Loader {
     }
 
     async fn commit(&self, name: &ObjectName, cells: &[Cell]) -> Result<(), StoreError> {
+        // A dump of Cassandra may have read the presence before these cells were written.
         let cells = cells.iter().cloned().chain(presence_of(cells)).collect();
         let delta = Delta::merging(self.clock.draw()?, cells, Vec::new());
         self.store.commit(name.clone(), delta, self.demand, &mut Receipt::default()).await
     }
-}
-
-/// The presence that the writes of these cells have put. A dump of Cassandra may have read it before they were made,
-/// and without it no context would ever cover them.
-fn presence_of(cells: &[Cell]) -> impl Iterator<Item = Cell> {
-    let mut latest = BTreeMap::<(&Path, ActorId), Time>::new();
-    for cell in cells.iter().filter(|cell| !matches!(cell.key.element, Element::Sibling(_))) {
-        let time = latest.entry((&cell.key.path, cell.dot.actor)).or_default();
-        *time = cell.dot.time.max(*time);
-    }
-    latest.into_iter().flat_map(|((path, actor), time)| {
-        let keys = path.prefixes().map(|path| CellKey { path, element: Element::Presence });
-        keys.map(move |key| Cell { key, dot: Dot { actor, time }, payload: Payload::Mark })
-    })
 }

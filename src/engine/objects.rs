@@ -1,5 +1,6 @@
 //! Plain objects: get, put, delete.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 
 use super::datatypes::send_value;
+use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
 use crate::domain::cell::Path;
@@ -76,7 +78,7 @@ impl ObjectView {
 }
 
 /// What a client can demand of a put or a delete. The conditions are decided under the object's lock.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Guarantees {
     pub(crate) preconditions: Preconditions,
     /// The context that the object must have. It fails like [`PutCondition::if_not_modified`].
@@ -199,8 +201,10 @@ impl Engine {
     ) -> Result<Result<Option<ObjectView>, Unmet>, EngineError> {
         let _counted = tally::begin(Operation::Put);
         let inner = &self.inner;
-        let PutRequest { mut content, indexes, context, condition, options, return_view } = request;
+        let PutRequest { mut content, indexes, mut context, condition, options, return_view } = request;
         let props = self.plain_props(&name.bucket)?;
+        inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
+        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
         // Riak first checks the condition, with a separate read (`riak-behaviour.md#put`). So if this read fails, the
         // client gets its error, even if the put has another fault too. For `if_none_match`, a failed read means that
         // there is no object.
@@ -338,8 +342,10 @@ impl Engine {
     ) -> Result<Result<(), Unmet>, EngineError> {
         let _counted = tally::begin(Operation::Put);
         let inner = &self.inner;
-        let DeleteRequest { context, rw, mut read, mut write } = request;
+        let DeleteRequest { mut context, rw, mut read, mut write } = request;
         let props = self.plain_props(&name.bucket)?;
+        inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
+        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
         let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
         if read.r.is_none() && write.w.is_none() {
             // Once the client gives r or w, rw no longer counts for the read.
@@ -391,6 +397,20 @@ impl Engine {
         let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
         self.notice_tombstones(name, &seen.cells);
         Ok(Ok(()))
+    }
+
+    /// The same guarantees, with a context of this server for a vclock of Riak.
+    async fn adopted<'a>(
+        &self,
+        name: &ObjectName,
+        guarantees: &'a Guarantees,
+        receipt: &mut Receipt,
+    ) -> Result<Cow<'a, Guarantees>, EngineError> {
+        let mut guarantees = Cow::Borrowed(guarantees);
+        if guarantees.if_context.is_some() {
+            self.inner.adopt(name, &mut guarantees.to_mut().if_context, Use::Vclock, receipt).await?;
+        }
+        Ok(guarantees)
     }
 
     /// The precondition of a write that does not hold for these cells, if any.

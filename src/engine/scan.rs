@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Engine, EngineError, ObjectView};
 use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::quorum::Level;
 use crate::receipt::Receipt;
 use crate::store::{CellPages, Demand, OpenObject, Snapshot};
@@ -66,6 +66,9 @@ impl Scan {
     pub(crate) async fn next(&mut self) -> Result<Option<Scanned>, EngineError> {
         while let Some((name, OpenObject { values, pages })) = self.next_stored().await? {
             tokio::task::coop::consume_budget().await;
+            if name.bucket.bucket_type == LEDGER_TYPE {
+                continue;
+            }
             let props = self.engine.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
             let view = self.engine.view_of(&name, &props, &values, CausalContext::new());
             if !view.is_deleted() && !self.engine.inner.has_expired(&props, &values) {

@@ -203,7 +203,7 @@ impl<'a> Reader<'a> {
         Ok(self.bytes.slice(start..self.offset))
     }
 
-    fn bytes_left(&self) -> usize {
+    pub(crate) fn bytes_left(&self) -> usize {
         self.bytes.len() - self.offset
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 
 use super::directory::{check_stopped, failed};
+use super::import_riak::RiakArgs;
 use super::terminal::{self, objects_text};
 use crate::cli::{CliError, Outcome};
 use crate::config::Settings;
@@ -30,12 +31,19 @@ pub enum ImportCommand {
         /// The file, or - for standard input
         file: PathBuf,
     },
+    /// Copy bucket types, properties and objects from a running Riak, to which nothing is written
+    ///
+    /// Data types keep their causal state, and clients can go on with the contexts that they hold. What was written or
+    /// removed here stays as it is. An import that was cut off goes on where it was. The exit code is 3 if it has listed
+    /// problems, and 1 if it could not go on.
+    Riak(Box<RiakArgs>),
 }
 
 impl ImportCommand {
     pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let objects = match self {
             Self::Jsonl { file } => jsonl(file, settings).await?,
+            Self::Riak(args) => return args.run(settings).await,
         };
         Ok(Outcome::done(format!("Imported {}\n", objects_text(objects))))
     }

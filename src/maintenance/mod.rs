@@ -7,6 +7,7 @@ mod checkpoint;
 mod directory;
 mod export;
 mod import;
+mod import_riak;
 mod output;
 mod restore;
 mod terminal;
@@ -28,6 +29,7 @@ use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
 pub use self::backup::BackupArgs;
 pub use self::export::ExportArgs;
 pub use self::import::ImportCommand;
+pub use self::import_riak::RiakArgs;
 pub use self::restore::RestoreArgs;
 
 /// The exit code of `check` for a directory that is not sound.

@@ -10,6 +10,7 @@ mod files;
 mod grpc;
 mod http;
 mod logins;
+mod migration;
 mod pbc;
 mod receipts;
 mod releases;

@@ -9,7 +9,7 @@ use super::ready_made::{DEFAULT_TYPES, change_for};
 use super::records::{Change, TypeRecord};
 use super::{BucketType, Buckets, CreateError, TypeError};
 use crate::domain::datatype::DataType;
-use crate::domain::key::DEFAULT_TYPE;
+use crate::domain::key::{DEFAULT_TYPE, LEDGER_TYPE};
 use crate::domain::props::{BucketProps, PropertyError, PropsChange, PropsError, Reason};
 use crate::engine::error::EngineError;
 use crate::receipt::{Receipt, StoreError};
@@ -218,7 +218,7 @@ impl Buckets {
 }
 
 fn check_name(name: &[u8]) -> Result<(), CreateError> {
-    if name == DEFAULT_TYPE || name == b"any" { Err(CreateError::Reserved) } else { Ok(()) }
+    if name == DEFAULT_TYPE || name == LEDGER_TYPE { Err(CreateError::Reserved) } else { Ok(()) }
 }
 
 /// The property that makes these two different kinds of types, if there is one.

@@ -1,6 +1,6 @@
 //! `ombak export` and `ombak import jsonl`. `tests/cassandra` runs the tests of `any_store` too.
 
-mod any_store;
+pub mod any_store;
 mod expiry;
 
 use std::fs;

@@ -101,6 +101,8 @@ fn commands_of_ombak_work() {
             // The command follows the standby for as long as it runs.
             let follow_once = format!("--to {} --once", standby.grpc.unwrap());
             let script = commands.join("\n").replace("--to standby.example:5678", &follow_once);
+            let script = script.replace("riak1:8087", &standby.address.to_string());
+            let script = script.replace("--follow --pause", "--follow --passes 1 --pause");
             let mut shell = Command::new("sh");
             shell.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
             let output = shell

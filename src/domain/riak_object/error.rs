@@ -1,0 +1,51 @@
+//! Why the state of a data type cannot be decoded, and the limits that lead to it.
+
+use thiserror::Error;
+
+use crate::erlang::external::DecodeError;
+
+/// Why a state cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum StateError {
+    /// The bytes are no state of their data type. Riak ignores such a value.
+    #[error("{0}")]
+    Malformed(&'static str),
+    /// The state may be sound, but exceeds a limit of the decoder.
+    #[error("the data type is too large to import: {0}")]
+    TooLarge(&'static str),
+}
+
+impl From<DecodeError> for StateError {
+    fn from(_: DecodeError) -> Self {
+        Self::Malformed("it is no whole Erlang term")
+    }
+}
+
+/// What is left of a limit for one object.
+#[derive(Debug)]
+pub(super) struct Budget {
+    left: usize,
+    exceeded: &'static str,
+}
+
+impl Budget {
+    pub(super) fn inflated_bytes() -> Self {
+        Self { left: 64 * 1024 * 1024, exceeded: "it inflates to more than 64 MiB" }
+    }
+
+    /// Members, fields and entries of clocks.
+    pub(super) fn items() -> Self {
+        Self { left: 2_000_000, exceeded: "it has more than 2 million members, fields and entries of clocks" }
+    }
+
+    /// A merge can take far longer, and give far more, than its states have bytes.
+    pub(super) fn steps() -> Self {
+        Self { left: 32_000_000, exceeded: "its parts take too long to merge" }
+    }
+
+    pub(super) fn spend(&mut self, amount: usize) -> Result<(), StateError> {
+        self.left = self.left.checked_sub(amount).ok_or(StateError::TooLarge(self.exceeded))?;
+        Ok(())
+    }
+}

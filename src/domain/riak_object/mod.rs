@@ -1,0 +1,111 @@
+//! Decodes an object as a plain get of Riak shows it. Its data type becomes cells, with the dots that Riak gave to its
+//! parts (`riak-behaviour.md#raw-objects`).
+
+mod cells;
+mod error;
+mod hll;
+mod parse;
+mod state;
+mod terms;
+mod wrapper;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use self::cells::{Cells, OWN};
+use self::wrapper::Decoder;
+use super::cell::Cell;
+use super::content::Content;
+use super::datatype::value::fold;
+use super::datatype::{DataType, Value};
+use super::delta::Delta;
+use super::presence::presence_of;
+use super::selection::LiveCells;
+
+pub use self::error::StateError;
+pub(crate) use self::parse::ACTORS_MAX;
+
+/// An object of Riak.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct RiakObject {
+    /// Its plain values, and the tombstones among them.
+    pub siblings: Vec<Content>,
+    /// The cells of its data type, in order. An actor is a number in `clock`, from 1, and a time is Riak's count. The
+    /// actor 0 has the cells for which Riak keeps no dot.
+    pub cells: Vec<Cell>,
+    /// Riak's name of each actor, and its greatest count.
+    pub clock: Vec<(Bytes, u64)>,
+    /// The last change of its data type, since 1970.
+    pub modified: Duration,
+    /// Why a value that should be a state of the data type is among the plain ones.
+    pub damage: Option<StateError>,
+}
+
+impl RiakObject {
+    /// Decodes the values of an object in a bucket of this data type. Riak knows a data type by its bytes alone. All
+    /// states of the bucket's data type are merged, and anything else stays a plain value.
+    ///
+    /// # Errors
+    /// When a state exceeds a limit.
+    pub fn decode(
+        contents: Vec<Content>,
+        data_type: Option<DataType>,
+        is_default_type: bool,
+    ) -> Result<Self, StateError> {
+        let Some(data_type) = data_type else { return Ok(Self { siblings: contents, ..Self::default() }) };
+        let (mut object, mut decoder) = (Self::default(), Decoder::new(data_type, is_default_type));
+        for content in contents {
+            match decoder.take(&content.value) {
+                Ok(true) => object.modified = object.modified.max(content.modified),
+                Ok(false) => object.siblings.push(content),
+                Err(damage @ StateError::Malformed(_)) => {
+                    // In the default type, any value may begin like a counter.
+                    object.damage = Some(damage).filter(|_| !is_default_type);
+                    object.siblings.push(content);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let (cells, actors) = decoder.finish()?;
+        Ok(object.with(cells, actors))
+    }
+
+    /// An object whose data type is known by its value alone. `None` for a HyperLogLog.
+    pub(crate) fn of_value(value: &Value, modified: Duration, siblings: Vec<Content>) -> Option<Self> {
+        let mut cells = Cells::new();
+        value.write(&mut cells).ok()?;
+        Some(Self { siblings, modified, ..Self::default() }.with(cells.cells, Vec::new()))
+    }
+
+    fn with(mut self, mut cells: Vec<Cell>, actors: Vec<Bytes>) -> Self {
+        if cells.is_empty() {
+            return self;
+        }
+        // Riak keeps these until a plain put. Here the next update would remove them.
+        self.siblings.retain(|content| !content.deleted);
+        cells.extend(presence_of(&cells));
+        self.cells = Delta::merging(OWN, cells, Vec::new()).puts;
+        self.clock = actors.into_iter().map(|name| (name, 0)).collect();
+        for cell in self.cells.iter().take_while(|cell| cell.key.is_root_presence()) {
+            if let Some(entry) = (cell.dot.actor.0 as usize).checked_sub(1).and_then(|at| self.clock.get_mut(at)) {
+                entry.1 = cell.dot.time.0;
+            }
+        }
+        self
+    }
+
+    /// The value of its data type, if it has one, and its plain values.
+    pub fn into_values(self, data_type: Option<DataType>) -> (Option<Value>, Vec<Content>) {
+        let data_type = data_type.filter(|_| !self.cells.is_empty());
+        (data_type.map(|data_type| fold(data_type, &LiveCells::new(self.cells))), self.siblings)
+    }
+
+    /// The time of its last write, since 1970, if Riak tells it.
+    pub(crate) fn last_write(&self) -> Option<Duration> {
+        let of_data_type = (!self.cells.is_empty()).then_some(self.modified);
+        let times = || self.siblings.iter().map(|content| content.modified).chain(of_data_type);
+        times().max().filter(|_| times().all(|time| !time.is_zero()))
+    }
+}

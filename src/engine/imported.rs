@@ -1,0 +1,148 @@
+//! Stores the objects of Riak, and removes them again, unless they were written here.
+
+use std::mem;
+use std::time::Duration;
+
+use super::large::LARGE_BYTES_MIN;
+use super::ledger::Topic;
+use super::{Engine, EngineError, EngineOptions, check_lengths};
+use crate::domain::cell::Cell;
+use crate::domain::content::Content;
+use crate::domain::delta::Delta;
+use crate::domain::dot::Time;
+use crate::domain::expiry::floors_over;
+use crate::domain::imported::{self, Arrival, Here, Last, Record, Verdict};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::metadata::{MetadataLimits, MetadataSize};
+use crate::domain::props::BucketProps;
+use crate::domain::quorum::Level;
+use crate::domain::riak_object::RiakObject;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::domain::{index, object, object_size};
+use crate::receipt::Receipt;
+
+impl EngineOptions {
+    /// Checks an object against the limits, and puts its index entries in order. Hooks do not matter: Riak has run them.
+    pub(crate) fn check_import(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        object: &mut RiakObject,
+    ) -> Result<(), EngineError> {
+        check_lengths(&name.bucket, name.key.len(), self.key_size_bytes_max)?;
+        // A context also names the import and this server.
+        let actors = object.clock.iter().filter(|(_, count)| *count > 0).count() + 2;
+        if actors > self.context_actors_max {
+            return Err(EngineError::TooManyActors(actors));
+        }
+        let size_bytes = object_size::object_bytes(&object.siblings, props.dvv_enabled);
+        self.object_limits.check(object.siblings.len() + usize::from(!object.cells.is_empty()), size_bytes, props)?;
+        let metadata = object.siblings.iter().map(|content| MetadataSize::of(name, content, &content.indexes));
+        let limits = MetadataLimits::beside(self.update_limits);
+        metadata.reduce(|sum, size| sum + size).map_or(Ok(()), |sum| limits.check(sum))?;
+        for content in &mut object.siblings {
+            content.indexes_unchecked = props.is_write_once();
+            if !content.indexes_unchecked {
+                let entries = mem::take(&mut content.indexes).into_iter().map(|(name, term)| (name, Some(term)));
+                content.indexes = index::normalize(entries.collect())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Engine {
+    pub(crate) fn options(&self) -> &EngineOptions {
+        &self.inner.options
+    }
+
+    /// Whether an object of this bucket that was last written at this time has expired.
+    pub(crate) fn is_past_expiry(&self, bucket: &BucketName, written: Duration) -> bool {
+        self.inner.age_max_in(bucket).is_some_and(|age_max| self.inner.clock.wall().saturating_sub(written) > age_max)
+    }
+
+    /// Copies an object that has passed [`EngineOptions::check_import`], if the verdict says so or if it `overwrites`.
+    ///
+    /// # Errors
+    /// When the store fails. The object may have a part of the copy then, which the next import replaces.
+    pub(crate) async fn import_object(
+        &self,
+        name: &ObjectName,
+        arrival: Arrival,
+        overwrites: bool,
+        receipt: &mut Receipt,
+    ) -> Result<Verdict, EngineError> {
+        let (inner, props) = (&self.inner, self.plain_props(&name.bucket)?);
+        let demand = inner.demand(Level::majority(props.n_val), None);
+        let RiakObject { cells, siblings, .. } = &arrival.object;
+        let of_sibling =
+            |it: &Content| object_size::content_bytes(it) + MetadataSize::of(name, it, &it.indexes).names_bytes;
+        let size_bytes = cells.iter().map(Cell::size_bytes).chain(siblings.iter().map(of_sibling)).sum();
+        let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
+        let _permit = inner.permit(name, &props, size_bytes, demand).await?;
+        let mut record = inner.record(name, receipt).await?;
+        if let Some(record) = &mut record
+            && matches!(record.last, Last::Copied(digest) if digest != arrival.digest)
+            && self.is_past_expiry(&name.bucket, Duration::from_micros(record.written.0))
+        {
+            // The last copy has expired. So its absence does not show that a client has removed it.
+            record.last = Last::Removed;
+        }
+
+        let (mut verdict, mut new_record, mut pieces) = (Verdict::Unchanged, None, Vec::new().into_iter());
+        let resolve = |seen: LiveCells| {
+            let (here, exists) = (Here::of(&seen), object::exists(&seen));
+            verdict = match imported::verdict(here, exists, record.as_ref(), arrival.digest) {
+                Verdict::Keep | Verdict::Conflict(_) if overwrites => Verdict::Replace,
+                verdict => verdict,
+            };
+            if !matches!(verdict, Verdict::Copy | Verdict::Replace) {
+                // Without a record, a later import would not know that the object was removed here.
+                let generation = imported::last_generation(&seen, None);
+                new_record = record.is_none().then(|| Record::refused(generation));
+                return Ok(None);
+            }
+            let dot = inner.clock.draw()?;
+            let generation = imported::last_generation(&seen, record.as_ref()).next(dot.time);
+            let (cells, copied) = arrival.copy(generation, Time(inner.clock.wall().as_micros() as u64));
+            (new_record, pieces) = (Some(copied), imported::pieces(cells).into_iter());
+            Ok(pieces.next().map(|first| Delta::merging(dot, first, floors_over(&seen))))
+        };
+        large.run(inner.update(name, Selection::values(), demand, receipt, resolve)).await?;
+        for piece in pieces {
+            tokio::task::yield_now().await;
+            let resolve = |_| Ok(Some(Delta::merging(inner.clock.draw()?, piece, Vec::new())));
+            inner.update(name, Vec::new(), demand, receipt, resolve).await?;
+        }
+        if let Some(record) = new_record {
+            inner.write_entry(Topic::Object(name), Some(record.encode()), receipt).await?;
+        }
+        Ok(verdict)
+    }
+
+    /// Removes the copy of an object that the source no longer has, if the verdict says so.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub(crate) async fn import_absence(
+        &self,
+        name: &ObjectName,
+        receipt: &mut Receipt,
+    ) -> Result<Verdict, EngineError> {
+        let (inner, props) = (&self.inner, self.plain_props(&name.bucket)?);
+        let demand = inner.demand(Level::majority(props.n_val), None);
+        let _permit = inner.permit(name, &props, 0, demand).await?;
+        let record = inner.record(name, receipt).await?;
+        let seen = inner.store.inspect(name, demand, receipt).await?.values.cells;
+        let verdict = imported::verdict_on_absence(Here::of(&seen), object::exists(&seen), record.as_ref());
+        if verdict == Verdict::Remove {
+            // The record comes first. After a crash in between, the removal would pass for that of a client.
+            let removed = Record::removed(imported::last_generation(&seen, record.as_ref()));
+            inner.write_entry(Topic::Object(name), Some(removed.encode()), receipt).await?;
+            let resolve =
+                |_| Ok(Some(Delta { dot: inner.clock.draw()?, puts: Vec::new(), floors: floors_over(&seen) }));
+            inner.update(name, Selection::values(), demand, receipt, resolve).await?;
+        }
+        Ok(verdict)
+    }
+}

@@ -1,0 +1,122 @@
+//! The ledger of imports: what they have copied, and how far they are. Its entries are plain objects of a bucket type
+//! that nobody can create. So no client sees them, and both stores and all backups keep them.
+
+use bytes::Bytes;
+
+use super::{Engine, EngineError, Inner};
+use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
+use crate::domain::content::Content;
+use crate::domain::delta::Delta;
+use crate::domain::dot::Time;
+use crate::domain::expiry::floors_over;
+use crate::domain::imported::{Last, Record, put_bytes};
+use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
+use crate::domain::quorum::Level;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::receipt::{Receipt, StoreError};
+use crate::store::Demand;
+
+/// The subject of an entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Topic<'a> {
+    /// The [`Record`] of an object.
+    Object(&'a ObjectName),
+    /// The properties that were last copied.
+    TypeProps(&'a Bytes),
+    BucketProps(&'a BucketName),
+    /// An import of a type has begun, and has not ended.
+    Unfinished(&'a Bytes),
+    /// An import follows a type. It writes this entry again and again.
+    Following(&'a Bytes),
+}
+
+impl Topic<'_> {
+    fn name(self) -> ObjectName {
+        let none = &Bytes::new();
+        let (letter, bucket_type, bucket, key) = match self {
+            Self::Object(name) => (b'o', &name.bucket.bucket_type, &name.bucket.bucket, &name.key),
+            Self::BucketProps(name) => (b'b', &name.bucket_type, none, &name.bucket),
+            Self::TypeProps(name) => (b't', none, none, name),
+            Self::Unfinished(name) => (b'u', none, none, name),
+            Self::Following(name) => (b'f', none, none, name),
+        };
+        let mut group = vec![letter];
+        put_bytes(bucket_type, &mut group);
+        group.extend_from_slice(bucket);
+        let bucket = BucketName { bucket_type: Bytes::from_static(LEDGER_TYPE), bucket: group.into() };
+        ObjectName { bucket, key: key.clone() }
+    }
+}
+
+impl Inner {
+    fn ledger_demand(&self) -> Demand {
+        self.demand(Level::majority(self.options.n_val_default), None)
+    }
+
+    /// An entry, and when it was written.
+    pub(super) async fn entry(
+        &self,
+        topic: Topic<'_>,
+        receipt: &mut Receipt,
+    ) -> Result<Option<(Time, Bytes)>, StoreError> {
+        let seen = self.store.read(&topic.name(), &[Selection::Siblings], self.ledger_demand(), receipt).await?;
+        Ok(seen.cells.siblings().map(|(dot, content)| (dot.time, content.value.clone())).max())
+    }
+
+    pub(super) async fn record(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<Option<Record>, EngineError> {
+        let entry = self.entry(Topic::Object(name), receipt).await?;
+        let unknown = EngineError::LaterRelease { what: "records of imports" };
+        entry.map(|(_, bytes)| Record::decode(bytes).ok_or(unknown)).transpose()
+    }
+
+    /// Writes or removes an entry. The caller holds a permit for it, or for its object.
+    pub(super) async fn write_entry(
+        &self,
+        topic: Topic<'_>,
+        value: Option<Bytes>,
+        receipt: &mut Receipt,
+    ) -> Result<(), EngineError> {
+        let resolve = |seen: LiveCells| {
+            let dot = self.clock.draw()?;
+            let cell = |value| Cell {
+                key: CellKey { path: Path::root(), element: Element::Sibling(dot.time) },
+                dot,
+                payload: Payload::Content(Box::new(Content { value, ..Content::default() })),
+            };
+            let delta = Delta { dot, puts: value.map(cell).into_iter().collect(), floors: floors_over(&seen) };
+            Ok(Some(delta).filter(|delta| !delta.is_empty()))
+        };
+        self.update(&topic.name(), Selection::values(), self.ledger_demand(), receipt, resolve).await.map(drop)
+    }
+}
+
+impl Engine {
+    /// Prepares the store for the ledger.
+    pub(crate) async fn open_ledger(&self) -> Result<(), StoreError> {
+        self.inner.store.settle_type(&Bytes::from_static(LEDGER_TYPE), self.inner.options.n_val_default).await
+    }
+
+    /// An entry of the ledger, and when it was written.
+    pub(crate) async fn ledger_entry(&self, topic: Topic<'_>) -> Result<Option<(Time, Bytes)>, StoreError> {
+        self.inner.entry(topic, &mut Receipt::default()).await
+    }
+
+    /// When an import has last copied an object.
+    pub(crate) async fn copied_at(&self, name: &ObjectName) -> Result<Option<Time>, StoreError> {
+        let is_copy =
+            |bytes: &Bytes| Record::decode(bytes.clone()).is_some_and(|it| matches!(it.last, Last::Copied(_)));
+        Ok(self.ledger_entry(Topic::Object(name)).await?.filter(|(_, bytes)| is_copy(bytes)).map(|(time, _)| time))
+    }
+
+    /// Writes or removes an entry that belongs to no object.
+    pub(crate) async fn write_ledger_entry(
+        &self,
+        topic: Topic<'_>,
+        value: Option<Bytes>,
+        receipt: &mut Receipt,
+    ) -> Result<(), EngineError> {
+        let (inner, bytes) = (&self.inner, value.as_ref().map_or(0, Bytes::len));
+        let _permit = inner.bare_permit(&topic.name(), bytes, inner.options.request_timeout_default).await?;
+        inner.write_entry(topic, value, receipt).await
+    }
+}

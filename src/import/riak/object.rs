@@ -1,0 +1,69 @@
+//! Turns the reply to a get into an object. The source may also be an Ombak, which shows a data type by its value.
+
+use std::time::Duration;
+
+use prost::Message;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::client::{RpbContent, RpbGetResp, opaque_value};
+use crate::domain::content::Content;
+use crate::domain::datatype::DataType;
+use crate::domain::imported::Arrival;
+use crate::domain::key::BucketName;
+use crate::domain::props::BucketProps;
+use crate::domain::riak_clock::may_be_riak_clock;
+use crate::domain::riak_object::RiakObject;
+use crate::engine::decode_aside;
+use crate::riak::content_message;
+
+/// A compressed state takes about this many times as long as a plain value of its size.
+const DECODING_WEIGHT: usize = 32;
+
+/// The object in a reply; `None` if there is none.
+///
+/// # Errors
+/// Why it cannot be copied.
+pub(super) fn arrival(reply: RpbGetResp, bucket: &BucketName, props: &BucketProps) -> Result<Option<Arrival>, String> {
+    if reply.unchanged() {
+        return Err("its vclock is empty, so the source does not show it".to_owned());
+    }
+    if reply.content.iter().all(RpbContent::deleted) {
+        return Ok(None);
+    }
+    let (vclock, data_type) = (reply.vclock.unwrap_or_default(), props.data_type_in(bucket));
+    let size_bytes: usize = reply.content.iter().map(|content| content.value.len()).sum();
+    decode_aside(size_bytes.saturating_mul(DECODING_WEIGHT), || {
+        let mut digest = 0_u128;
+        let contents = reply.content.into_iter().map(|message| {
+            // The vtag tells two writes of one value apart. The order of siblings may change from one get to the next.
+            digest = digest.wrapping_add(xxh3_128(&message.encode_to_vec()));
+            content(message)
+        });
+        let contents = contents.collect();
+        let object = match data_type {
+            Some(data_type) if !vclock.is_empty() && !may_be_riak_clock(&vclock) => of_ombak(contents, data_type)?,
+            _ => RiakObject::decode(contents, data_type, bucket.is_default_type()).map_err(|it| it.to_string())?,
+        };
+        Ok(Some(Arrival { object, vclock, digest }))
+    })
+}
+
+fn content(message: RpbContent) -> Content {
+    let modified =
+        Duration::from_secs(message.last_mod().into()) + Duration::from_micros(message.last_mod_usecs().into());
+    let (content, indexes) = content_message::from_message(message);
+    let indexes = indexes.into_iter().map(|(name, term)| (name, term.unwrap_or_default())).collect();
+    Content { modified, indexes, ..content }
+}
+
+/// An Ombak shows the data type first.
+fn of_ombak(mut contents: Vec<Content>, data_type: DataType) -> Result<RiakObject, String> {
+    let media_type = format!("application/riak_{}", data_type.name());
+    let first = contents.first().filter(|first| first.content_type.as_deref() == Some(media_type.as_bytes()));
+    let Some(value) = first.and_then(|first| opaque_value(data_type, first.value.clone())) else {
+        return RiakObject::decode(contents, None, false).map_err(|error| error.to_string());
+    };
+    let modified = contents.remove(0).modified;
+    RiakObject::of_value(&value, modified, contents)
+        .ok_or_else(|| "an Ombak shows only the estimate of a HyperLogLog: use `ombak export` there".to_owned())
+}

@@ -1,0 +1,284 @@
+//! Reads from Riak, and tries again when that fails. It sends no request that writes.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{sleep, timeout};
+use zeroize::Zeroizing;
+
+use super::plan::Access;
+use super::{Stop, spool::Spool};
+use crate::client::{Client, ClientError, Entry, Listing, Login, Request, RpbGetReq, RpbGetResp};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::message::Reply;
+use crate::message::generated::{RpbBucketProps, RpbGetBucketReq, RpbGetBucketTypeReq};
+use crate::tls::{TlsClient, TlsClientFiles};
+
+/// The pause before the first retry. It doubles with each further one.
+const PAUSE_FIRST: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// The room in a reply for what the size of its object does not count.
+const REPLY_SPARE_BYTES: usize = 16 * 1024 * 1024;
+
+/// Parts of refusals that no retry changes, each with what to do.
+const LASTING: [(&str, &str); 6] = [
+    ("Security is enabled", ": log in with --user and --password-file"),
+    ("Security not enabled", ": leave out the options for TLS and login"),
+    ("Permission denied", ""),
+    ("is not enabled", ": name the keys with --keys-from"),
+    ("Invalid bucket type", ""),
+    ("No bucket-type named", ""),
+];
+
+/// The result of a request, or the reason for its last failure. The import goes on with other requests.
+pub(super) type Answer<T> = Result<T, String>;
+
+/// Why one attempt has failed.
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    #[error("the source has not answered in time")]
+    Late,
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+impl Fault {
+    fn advice(&self) -> Option<&'static str> {
+        let Self::Client(ClientError::Refused { reason }) = self else { return None };
+        LASTING.iter().find(|(part, _)| reason.contains(part)).map(|(_, advice)| *advice)
+    }
+
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Client(ClientError::Refused { .. }))
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Client(ClientError::Refused { reason }) => {
+                format!("the source answers `{reason}`{}", self.advice().unwrap_or_default())
+            }
+            Self::Client(ClientError::ConnectionRefused { address }) => format!("nothing listens on {address}"),
+            Self::Client(error @ ClientError::Frame(_)) => {
+                format!("{error}: check that the port is that of Protocol Buffers, and see object_size_bytes_max")
+            }
+            other => other.to_string(),
+        }
+    }
+}
+
+async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, ClientError>>) -> Result<T, Fault> {
+    Ok(timeout(limit, call).await.map_err(|_| Fault::Late)??)
+}
+
+async fn pause(failures: u32) {
+    sleep(PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(PAUSE_MAX)).await;
+}
+
+/// A connection to the source, which is made again when it breaks.
+pub(super) struct Link {
+    access: Access,
+    entry: Entry,
+    reply_bytes_max: usize,
+    client: Option<Client>,
+    /// Whether the source has left a request unanswered. It may hang as a whole.
+    is_suspect: bool,
+}
+
+impl Link {
+    pub(super) fn new(access: Access, object_bytes_max: usize) -> Result<Self, Stop> {
+        let files =
+            access.tls.clone().map(|it| TlsClientFiles { authorities: it.authorities, certificate: it.certificate });
+        let tls = files.map(|files| TlsClient::new(&files)).transpose()?;
+        let login = access.login.clone().map(|(user, password)| Login { user, password: Zeroizing::new(password) });
+        let reply_bytes_max = object_bytes_max.saturating_add(REPLY_SPARE_BYTES);
+        let entry = Entry { tls, asks_for_tls: true, login };
+        Ok(Self { access, entry, reply_bytes_max, client: None, is_suspect: false })
+    }
+
+    /// One more connection to the same source.
+    pub(super) fn another(&self) -> Self {
+        Self { access: self.access.clone(), entry: self.entry.clone(), client: None, ..*self }
+    }
+
+    async fn connect(&self) -> Result<Client, Fault> {
+        let mut client = within(self.access.timeout, Client::connect_with(&self.access.address, &self.entry)).await?;
+        client.limit_replies(self.reply_bytes_max);
+        if self.is_suspect {
+            within(self.access.timeout, client.ping()).await?;
+        }
+        Ok(client)
+    }
+
+    async fn client(&mut self) -> Result<&mut Client, Stop> {
+        let mut failures = 0;
+        let client = loop {
+            let connected = match self.client.take() {
+                Some(client) => Ok(client),
+                None => self.connect().await,
+            };
+            match connected {
+                Ok(client) => break client,
+                // A wrong password must not be tried again and again.
+                Err(fault) if fault.is_refusal() || failures == self.access.retries => {
+                    return Err(Stop::Source(fault.text()));
+                }
+                Err(_) => failures += 1,
+            }
+            pause(failures).await;
+        };
+        self.is_suspect = false;
+        Ok(self.client.insert(client))
+    }
+
+    /// Notes a failure, and returns whether the request is tried again.
+    fn survives(&mut self, fault: &Fault, failures: &mut u32) -> bool {
+        if !fault.is_refusal() {
+            // Replies to earlier requests may still come.
+            (self.client, self.is_suspect) = (None, matches!(fault, Fault::Late));
+        }
+        *failures += 1;
+        *failures <= self.access.retries && fault.advice().is_none()
+    }
+
+    pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<RpbBucketProps>, Stop> {
+        self.props(&Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.clone()) })).await
+    }
+
+    pub(super) async fn bucket_props(&mut self, name: &BucketName) -> Result<Answer<RpbBucketProps>, Stop> {
+        let request = RpbGetBucketReq { r#type: type_field(name), bucket: Some(name.bucket.clone()) };
+        self.props(&Request::GetBucket(request)).await
+    }
+
+    async fn props(&mut self, request: &Request) -> Result<Answer<RpbBucketProps>, Stop> {
+        let mut failures = 0;
+        loop {
+            let fault = match within(self.access.timeout, self.client().await?.call(request)).await {
+                Ok(Reply::Bucket(reply)) => return Ok(Ok(reply.props)),
+                Ok(reply) => ClientError::UnexpectedReply { reply: Box::new(reply) }.into(),
+                Err(fault) => fault,
+            };
+            if !self.survives(&fault, &mut failures) {
+                return Ok(Err(fault.text()));
+            }
+            pause(failures).await;
+        }
+    }
+
+    /// Lists names, and gives each part to `take`. A retry begins again.
+    pub(super) async fn list(
+        &mut self,
+        listing: Listing,
+        take: &mut (dyn FnMut(Vec<Bytes>) -> std::io::Result<()> + Send),
+    ) -> Result<Answer<()>, Stop> {
+        let (limit, mut failures) = (self.access.listing_timeout, 0);
+        let request = listing.request(Some(limit));
+        loop {
+            let client = self.client().await?;
+            let listed = within(limit, async {
+                let mut parts = client.call_stream(&request).await?;
+                while let Some(page) = parts.next_page().await? {
+                    if let Err(error) = take(page.names) {
+                        return Ok(Err(error));
+                    }
+                }
+                Ok(Ok(()))
+            });
+            let fault = match listed.await {
+                Ok(taken) => return Ok(Ok(taken?)),
+                Err(fault) => fault,
+            };
+            // Riak may send more parts after an error.
+            self.client = None;
+            if !self.survives(&fault, &mut failures) {
+                return Ok(Err(fault.text()));
+            }
+            pause(failures).await;
+        }
+    }
+
+    /// Adds the keys of a bucket to a spool, and tells `count` how many they were.
+    pub(super) async fn list_keys(
+        &mut self,
+        bucket: &BucketName,
+        spool: &mut Spool,
+        count: &(dyn Fn(usize) + Sync),
+    ) -> Result<Answer<()>, Stop> {
+        let mut take = |keys: Vec<Bytes>| {
+            count(keys.len());
+            keys.iter().try_for_each(|key| spool.push(bucket, key))
+        };
+        self.list(Listing::Keys(bucket.clone()), &mut take).await
+    }
+
+    fn get_request(&self, name: &ObjectName) -> Request {
+        let quorum = Some(self.access.quorum);
+        Request::Get(RpbGetReq {
+            r#type: type_field(&name.bucket),
+            bucket: Some(name.bucket.bucket.clone()),
+            key: Some(name.key.clone()),
+            r: quorum,
+            // A fallback node does not have the object, and would say so.
+            pr: quorum,
+            // Otherwise the first replica without the object would decide.
+            notfound_ok: Some(true),
+            basic_quorum: Some(false),
+            timeout: Some(u32::try_from(self.access.timeout.as_millis()).unwrap_or(u32::MAX)),
+            ..RpbGetReq::default()
+        })
+    }
+}
+
+/// Releases before 2.0 know no types.
+fn type_field(bucket: &BucketName) -> Option<Bytes> {
+    (!bucket.is_default_type()).then(|| bucket.bucket_type.clone())
+}
+
+/// Gets that are sent together. Each name comes with the number of its failures.
+pub(super) struct Gets {
+    waiting: VecDeque<(ObjectName, u32)>,
+    sent: VecDeque<(ObjectName, u32)>,
+    /// A broken connection does not show which request broke it. So from then on, they are sent one by one.
+    is_careful: bool,
+}
+
+impl Gets {
+    pub(super) fn new(names: Vec<ObjectName>) -> Self {
+        Self { waiting: names.into_iter().map(|name| (name, 0)).collect(), sent: VecDeque::new(), is_careful: false }
+    }
+
+    /// The next answer; `None` after the last one.
+    pub(super) async fn next(&mut self, link: &mut Link) -> Result<Option<(ObjectName, Answer<RpbGetResp>)>, Stop> {
+        let limit = link.access.timeout;
+        loop {
+            let mut requests = Vec::new();
+            if self.sent.is_empty() {
+                let count = self.waiting.len().min(if self.is_careful { 1 } else { usize::MAX });
+                self.sent.extend(self.waiting.drain(..count));
+                requests.extend(self.sent.iter().map(|(name, _)| link.get_request(name)));
+                if let Some(failures @ 1..) = self.sent.iter().map(|(_, failures)| *failures).max() {
+                    pause(failures).await;
+                }
+            }
+            let Some((name, mut failures)) = self.sent.pop_front() else { return Ok(None) };
+            let client = link.client().await?;
+            let reply = within(limit, async {
+                client.send_all(&requests).await?;
+                client.receive_get().await
+            });
+            let fault = match reply.await {
+                Ok(reply) => return Ok(Some((name, Ok(reply)))),
+                Err(fault) => fault,
+            };
+            let mut survives = link.survives(&fault, &mut failures);
+            if !fault.is_refusal() && !self.is_careful {
+                (self.is_careful, survives, failures) = (true, true, failures - 1);
+                self.waiting.append(&mut self.sent);
+            }
+            if !survives {
+                return Ok(Some((name, Err(fault.text()))));
+            }
+            self.waiting.push_back((name, failures));
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Compares an object of the source with the one here, as clients see them. Times, vtags and contexts may differ.
+
+use std::time::Duration;
+
+use crate::domain::content::Content;
+use crate::domain::datatype::Value;
+use crate::domain::datatype::value::ValueBuilder;
+use crate::domain::key::ObjectName;
+use crate::domain::riak_object::RiakObject;
+use crate::engine::{Engine, EngineError};
+use crate::receipt::Receipt;
+
+/// How the two sides differ; `None` if they do not.
+///
+/// # Errors
+/// When the object cannot be read here.
+pub(super) async fn difference(
+    engine: &Engine,
+    name: &ObjectName,
+    there: Option<RiakObject>,
+    receipt: &mut Receipt,
+) -> Result<Option<&'static str>, EngineError> {
+    let data_type = engine.content_data_type(name)?;
+    let mut value = ValueBuilder::new(data_type);
+    let view = engine.look(name, Some(&mut value), receipt).await?;
+    Ok(match (there, view.is_deleted()) {
+        (None, true) => None,
+        (None, false) => Some("it is only here"),
+        (Some(_), true) => Some("it is missing here"),
+        (Some(there), false) => {
+            let siblings = view.siblings.into_iter().map(|(_, content)| content).collect();
+            compare(there.into_values(Some(data_type)), (view.typed.map(|_| value.finish()), siblings))
+        }
+    })
+}
+
+fn compare(there: (Option<Value>, Vec<Content>), here: (Option<Value>, Vec<Content>)) -> Option<&'static str> {
+    if there.0 != here.0 {
+        return Some("its data type has another value");
+    }
+    let [there, here] = [there.1, here.1].map(|mut contents| {
+        // Beside a value, a tombstone comes and goes with `delete_mode`.
+        contents.retain(|content| !content.deleted);
+        contents.iter_mut().for_each(|content| content.modified = Duration::ZERO);
+        contents.sort();
+        contents
+    });
+    let pairs = || there.iter().zip(&here);
+    if there.len() != here.len() {
+        Some("it has another number of siblings")
+    } else if pairs().any(|(a, b)| a.value != b.value) {
+        Some("its value differs")
+    } else if pairs().any(|(a, b)| a.indexes != b.indexes) {
+        Some("its index entries differ")
+    } else {
+        (there != here).then_some("its metadata differs")
+    }
+}

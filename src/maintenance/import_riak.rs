@@ -1,0 +1,218 @@
+//! `ombak import riak`: its options, its file of keys, and its output.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Write};
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{self, Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use clap::builder::RangedU64ValueParser;
+use indicatif::ProgressBar;
+
+use super::directory::{check_stopped, failed};
+use super::terminal;
+use crate::cli::{self, CliError, Outcome, parse_quorum, parse_timeout, password};
+use crate::config::Settings;
+use crate::control::{ControlError, RemoteImport};
+use crate::domain::key::ObjectName;
+use crate::import::riak::{self, Access, Event, KEY_LINE_BYTES_MAX, Mode, Plan, Spool, Target, Tls, parse_line};
+use crate::server::options::engine_options;
+use crate::server::with_engine;
+use crate::text_file::Lines;
+
+/// The exit code of an import that has listed problems.
+const INCOMPLETE: u8 = 3;
+
+/// The options of `ombak import riak`.
+#[derive(Debug, Args)]
+pub struct RiakArgs {
+    /// A node of Riak, with the port of Protocol Buffers
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
+    from: String,
+    /// A bucket type to copy; repeat it for more. Riak cannot list its types on this port [default: default]
+    #[arg(long = "type", value_name = "NAME")]
+    types: Vec<OsString>,
+    /// Read the keys in this file and list none: one TYPE/BUCKET/KEY on each line, or - for standard input
+    #[arg(long, value_name = "FILE")]
+    keys_from: Option<PathBuf>,
+    /// Write nothing: print sizes, and what would not be copied or served
+    #[arg(long, group = "mode")]
+    dry_run: bool,
+    /// Write nothing: list what differs between both sides
+    #[arg(long, group = "mode")]
+    verify: bool,
+    /// Repeat the import until it is stopped, and also remove what is gone there
+    #[arg(long, group = "mode")]
+    follow: bool,
+    /// Copy the keys of --keys-from even if they were written or removed here
+    #[arg(long, group = "mode", requires = "keys_from")]
+    overwrite: bool,
+    /// End after so many passes
+    #[arg(long, value_name = "COUNT", requires = "follow", conflicts_with_all = ["dry_run", "verify", "overwrite"])]
+    passes: Option<NonZeroU32>,
+    /// The pause between two passes
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_timeout, requires = "follow")]
+    pause: Duration,
+    /// Connections that read side by side, from 1 to 256
+    #[arg(long, value_name = "COUNT", default_value_t = 8, help_heading = "Load")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=256))]
+    readers: usize,
+    /// Read at most so many objects each second
+    #[arg(long, value_name = "COUNT", help_heading = "Load")]
+    rate: Option<NonZeroU32>,
+    /// The primary replicas that must answer each get: a number, one, quorum or all
+    #[arg(long, value_name = "QUORUM", default_value = "all", value_parser = parse_quorum, help_heading = "Load")]
+    quorum: u32,
+    /// How long a get may take
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_timeout, help_heading = "Load")]
+    timeout: Duration,
+    /// How long the listing of one bucket may take
+    #[arg(long, value_name = "TIME", default_value = "6h", value_parser = parse_timeout, help_heading = "Load")]
+    listing_timeout: Duration,
+    /// How often a failed request is tried again
+    #[arg(long, value_name = "COUNT", default_value_t = 5, help_heading = "Load")]
+    retries: u16,
+    /// Ask for TLS, as Riak's clients do; each of the other options implies it
+    #[arg(long, visible_alias = "starttls", help_heading = "Security")]
+    tls: bool,
+    /// Authorities that may sign Riak's certificate [default: those of the system]
+    #[arg(long, value_name = "FILE", help_heading = "Security")]
+    tls_ca: Option<PathBuf>,
+    /// Client certificate
+    #[arg(long, value_name = "FILE", requires = "tls_key", help_heading = "Security")]
+    tls_cert: Option<PathBuf>,
+    /// Key of the client certificate
+    #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = "Security")]
+    tls_key: Option<PathBuf>,
+    /// User to log in as
+    #[arg(long, value_name = "NAME", help_heading = "Security")]
+    user: Option<String>,
+    /// File with the user's password in its first line
+    #[arg(long, value_name = "FILE", requires = "user", help_heading = "Security")]
+    password_file: Option<PathBuf>,
+}
+
+fn parse_address(text: &str) -> Result<String, &'static str> {
+    let port = text.rsplit_once(':').filter(|(host, _)| !host.is_empty() && !host.contains('/'));
+    port.and_then(|(_, port)| port.parse::<u16>().ok()).map(|_| text.to_owned()).ok_or("write it like riak1:8087")
+}
+
+type Keys = Box<dyn Iterator<Item = Result<ObjectName, CliError>>>;
+
+impl RiakArgs {
+    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+        let config = &settings.config;
+        let plan = self.plan()?;
+        let keys = self.keys_from.as_deref().map_or(Ok(Box::new(std::iter::empty()) as Keys), read_keys)?;
+        if self.dry_run {
+            let target = Target { engine: None, limits: engine_options(config), scratch: std::env::temp_dir() };
+            return run_here(plan, keys, target).await;
+        }
+        let mut remote = match RemoteImport::request(&config.data_dir, plan.clone()).await {
+            Err(ControlError::NoServer { .. }) => {
+                check_stopped(config)?;
+                let run = async |engine: &_| run_here(plan, keys, Target::of(engine, std::env::temp_dir())).await;
+                return with_engine(settings, run).await.map_err(failed)?;
+            }
+            remote => remote?,
+        };
+        remote.begin(keys).await?;
+        let progress = terminal::spinner("connecting");
+        loop {
+            if let Some(outcome) = show(remote.next().await?, &progress) {
+                return outcome;
+            }
+        }
+    }
+
+    fn plan(&self) -> Result<Plan, CliError> {
+        let mode = match self {
+            Self { dry_run: true, .. } => Mode::DryRun,
+            Self { verify: true, .. } => Mode::Verify,
+            Self { follow: true, .. } => Mode::Follow { pause: self.pause, passes: self.passes },
+            Self { overwrite: true, .. } => Mode::Overwrite,
+            _ => Mode::Copy,
+        };
+        // The server reads these files, and has another current directory.
+        let absolute = |file: &Option<PathBuf>| file.as_deref().map(path::absolute).transpose().map_err(failed);
+        let certificate = absolute(&self.tls_cert)?.zip(absolute(&self.tls_key)?);
+        let tls = Tls { authorities: absolute(&self.tls_ca)?, certificate };
+        let speaks_tls = self.tls || tls.authorities.is_some() || tls.certificate.is_some() || self.user.is_some();
+        let login = match &self.user {
+            Some(user) => Some((user.clone(), password(self.password_file.as_deref())?.to_string())),
+            None => None,
+        };
+        let access = Access {
+            address: self.from.clone(),
+            tls: speaks_tls.then_some(tls),
+            login,
+            quorum: self.quorum,
+            timeout: self.timeout,
+            listing_timeout: self.listing_timeout,
+            retries: self.retries.into(),
+        };
+        let types = self.types.iter().map(|name| Bytes::copy_from_slice(name.as_bytes())).collect();
+        let readers = NonZeroUsize::new(self.readers).unwrap_or(NonZeroUsize::MIN);
+        Ok(Plan { access, types, has_keys: self.keys_from.is_some(), mode, readers, rate: self.rate })
+    }
+}
+
+/// The keys in a file. A bad line is an error, and so is a file without keys.
+fn read_keys(path: &Path) -> Result<Keys, CliError> {
+    let is_stdin = path == Path::new("-");
+    let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
+    let bad = move |reason: String| CliError::Argument { argument: "--keys-from", reason: format!("{name}: {reason}") };
+    let unreadable = |error: io::Error| bad(error.to_string());
+    let input: Box<dyn Read> =
+        if is_stdin { Box::new(io::stdin()) } else { Box::new(File::open(path).map_err(unreadable)?) };
+    let lines = Lines::new(BufReader::new(input), KEY_LINE_BYTES_MAX).map_err(unreadable)?;
+    let parsed = (1_u64..).zip(lines).map(|(number, line)| {
+        parse_line(&line.map_err(|error| error.to_string())?).map_err(|reason| format!("line {number} {reason}"))
+    });
+    let mut keys = parsed.filter_map(Result::transpose).peekable();
+    if keys.peek().is_none() {
+        return Err(bad("it has no keys".to_owned()));
+    }
+    Ok(Box::new(keys.map(move |key| key.map_err(&bad))))
+}
+
+/// Runs an import in this process.
+async fn run_here(plan: Plan, keys: Keys, target: Target) -> Result<Outcome, CliError> {
+    let unwritable = |error| failed(format!("cannot keep the keys in {}: {error}", target.scratch.display()));
+    let mut spool = Spool::new(&target.scratch).map_err(unwritable)?;
+    for key in keys {
+        let ObjectName { bucket, key } = key?;
+        spool.push(&bucket, &key).map_err(unwritable)?;
+    }
+    let keys = plan.has_keys.then_some(spool);
+    let (mut events, progress) = (riak::start(plan, keys, target), terminal::spinner("connecting"));
+    while let Some(event) = events.recv().await {
+        if let Some(outcome) = show(event, &progress) {
+            return outcome;
+        }
+    }
+    Err(failed("a fault in the program ended the import"))
+}
+
+/// Shows an event. The last one gives the outcome.
+fn show(event: Event, progress: &ProgressBar) -> Option<Result<Outcome, CliError>> {
+    match event {
+        Event::Warning(text) => progress.suspend(|| cli::warn(&text)),
+        // The import goes on if nobody reads its output.
+        Event::Line(line) => _ = progress.suspend(|| writeln!(io::stdout(), "{line}")),
+        Event::Listing { keys } => terminal::show_progress(progress, format!("listed {keys} keys"), None),
+        Event::Reading { keys, of } => {
+            let percent = (keys * 100).checked_div(of).and_then(|percent| u8::try_from(percent).ok());
+            terminal::show_progress(progress, format!("read {keys} of {of} keys"), percent);
+        }
+        Event::Ended(ended) => {
+            let outcome = |is_clean| Outcome { exit_code: if is_clean { 0 } else { INCOMPLETE }, ..Outcome::default() };
+            return Some(ended.map(outcome).map_err(failed));
+        }
+    }
+    None
+}
