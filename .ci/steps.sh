@@ -95,6 +95,8 @@ case $1 in
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
         benches/chart.py | cmp - docs/performance.svg
+        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64
+        FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
     transcripts | compat | http | metrics | prometheus | security | grpc) "tests/suites/$1/run.sh" ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
@@ -103,7 +105,9 @@ case $1 in
     python-http) OVER_HTTP=1 client_suite python_suite.sh ;;
     python-javascript) CLIENTS_ALL=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh test_mapreduce ;;
     node-*) client_suite node.sh "${1#node-}" ;;
-    cassandra-servers) cargo_test --test cassandra ;;
+    cassandra-servers)
+        cargo_test --test cassandra
+        cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     cassandra-login) tests/cassandra/login.sh ;;
     # The environment names the cluster.
     cassandra-*) exec .ci/steps.sh "${1#cassandra-}" ;;

@@ -30,6 +30,7 @@ tail -1 "$work/replayed"
 stop_recorder
 stop_server
 python3 "$here/http_seeds.py" "$out/http"
+python3 "$here/riak_seeds.py" "$out/riak_object"
 for target in "$out"/*/; do
     echo "$(basename "$target"): $(find "$target" -type f | wc -l) inputs"
 done

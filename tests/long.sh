@@ -18,6 +18,8 @@
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
 #              It needs etcd and Go
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
+#   import     an import of 200,000 objects from a second server, killed ten times (OMBAK_TEST_OBJECTS), and the
+#              recordings of Riak imported into Cassandra
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 #   readme     the first steps of README.md in a new clone, with the optimised build
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
