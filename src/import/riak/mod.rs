@@ -9,15 +9,16 @@ mod reader;
 mod settings;
 mod source;
 mod spool;
+mod stop;
 mod survey;
 mod verify;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use std::{io, mem};
 
 use bytes::Bytes;
 use indicatif::HumanBytes;
@@ -29,13 +30,13 @@ use self::names::type_text;
 use self::plan::{Sizes, Tally, counted};
 use self::source::Link;
 use self::spool::Sorted;
+use self::stop::{Stop, TYPES_MAX};
 use self::survey::Survey;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::printable;
 use crate::engine::{EngineError, FOLLOWING_LEASE, Topic};
-use crate::receipt::{Receipt, StoreError};
-use crate::telemetry::task::{self, Panicked};
-use crate::tls::TlsError;
+use crate::receipt::Receipt;
+use crate::telemetry::task;
 
 pub(crate) use self::job::Target;
 pub(crate) use self::names::{KEY_LINE_BYTES_MAX, object_text, parse_line};
@@ -45,26 +46,6 @@ pub(crate) use self::spool::Spool;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// So many events wait for a command that is slow. Then the import waits.
 const EVENTS_MAX: usize = 64;
-const TYPES_MAX: usize = 1000;
-
-/// Why a pass cannot go on.
-#[derive(Debug, thiserror::Error)]
-enum Stop {
-    #[error("cannot read from the source: {0}")]
-    Source(String),
-    #[error("cannot keep the names of the keys in a temporary file: {0}")]
-    Spool(#[from] io::Error),
-    #[error("the keys name more than {TYPES_MAX} bucket types: does each line begin with its type?")]
-    TooManyTypes,
-    #[error(transparent)]
-    Tls(#[from] TlsError),
-    #[error(transparent)]
-    Engine(#[from] EngineError),
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    #[error(transparent)]
-    Panicked(#[from] Panicked),
-}
 
 /// Starts an import, of these keys or of all. Its last event is [`Event::Ended`]. It stops if the receiver is dropped.
 pub(crate) fn start(plan: Plan, keys: Option<Spool>, target: Target) -> mpsc::Receiver<Event> {

@@ -8,7 +8,8 @@ use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
 use super::plan::Access;
-use super::{Stop, spool::Spool};
+use super::spool::Spool;
+use super::stop::Stop;
 use crate::client::{Client, ClientError, Entry, Listing, Login, Request, RpbGetReq, RpbGetResp};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::message::Reply;

@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::Stop;
 use super::job::{Job, Type, Types};
 use super::names::{bucket_text, type_text};
 use super::plan::{Event, Mode};
 use super::settings::Settings;
 use super::source::Link;
 use super::spool::{Sorted, Spool};
+use super::stop::Stop;
 use crate::client::Listing;
 use crate::domain::dot::Time;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};

@@ -61,8 +61,8 @@ fn play(connection: &mut Connection, record: &Json, noted: &str) -> usize {
         let mut values: Vec<_> = values.iter().map(|content| base64(&content.value)).collect();
         let mut recorded = list(&after["values"]).to_vec();
         has_seen_all |= step["covers_all"] == true;
-        if has_seen_all && (name[0] == "nodvv" || name[2] == "plain-vclock-sixty") {
-            // Without dotted version vectors, or with a very long vclock, Riak keeps even what the client has seen.
+        if has_seen_all && (name[0] == "nodvv" || list(&record["tags"]).contains(&json!("crafted"))) {
+            // These values have no dots in Riak, so it may keep them even if the client has seen them.
             recorded.retain(|value| list(&record["steps"]).iter().any(|step| step["value"] == *value));
         }
         // A get does not show the dots of siblings. So one stays that Riak has dropped, and none may be lost.
