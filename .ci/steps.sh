@@ -95,7 +95,6 @@ case $1 in
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
         benches/chart.py | cmp - docs/performance.svg
-        benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
     transcripts | compat | http | metrics | prometheus | security | grpc) "tests/suites/$1/run.sh" ;;
