@@ -277,20 +277,20 @@ pub(super) fn cell(id: RowId, key: &CellKey, actor: ActorId) -> RowKey {
     RowKey::of(bytes)
 }
 
-/// Makes the keys of one data type's cells in a buffer. Cells that follow each other at a path share its encoding.
+/// Makes the keys of cells in a buffer. Cells that follow each other at a path share its encoding.
 #[derive(Default)]
 pub(super) struct CellKeys<'a> {
     buffer: Vec<u8>,
-    /// The last path, and where it ends in the buffer.
-    path: Option<(&'a Path, usize)>,
+    /// The last id and path, and where they end in the buffer.
+    last: Option<(RowId, &'a Path, usize)>,
 }
 
 impl<'a> CellKeys<'a> {
     /// The buffer with the whole key of a cell. The caller may append to it.
     #[inline(always)]
     pub(super) fn whole(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> &mut Vec<u8> {
-        match self.path {
-            Some((path, end)) if path.is_clone_of(&key.path) => self.buffer.truncate(end),
+        match self.last {
+            Some((last, path, end)) if path.is_clone_of(&key.path) && last == id => self.buffer.truncate(end),
             _ => self.begin(id, &key.path),
         }
         put_element(&mut self.buffer, &key.element);
@@ -299,13 +299,11 @@ impl<'a> CellKeys<'a> {
     }
 
     fn begin(&mut self, id: RowId, path: &'a Path) {
-        if self.path.is_none() {
-            self.buffer = Vec::with_capacity(CELL_ROW_BYTES);
-            self.buffer.extend_from_slice(&table_of(CELLS, id));
-        }
-        self.buffer.truncate(PREFIX_BYTES);
+        self.buffer.clear();
+        self.buffer.reserve(CELL_ROW_BYTES);
+        self.buffer.extend_from_slice(&table_of(CELLS, id));
         put_path(&mut self.buffer, path);
-        self.path = Some((path, self.buffer.len()));
+        self.last = Some((id, path, self.buffer.len()));
     }
 
     /// The key of a cell's row.

@@ -3,11 +3,11 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use std::cell::{Cell, OnceCell};
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 use std::ops::{Bound, ControlFlow};
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 use prost::length_delimiter_len;
 
@@ -19,8 +19,6 @@ const DAMAGED: StoreError = StoreError::Damaged { what: "packed rows" };
 /// The first capacity of an index is one entry for so many bytes, up to this number of entries.
 const ROW_BYTES: usize = 24;
 const FIRST_ENTRIES_MAX: usize = 256;
-/// The room for rows that a change adds, in bytes.
-const SPARE_BYTES: usize = 128;
 
 /// Rows in the order of their keys. They stay encoded: a read borrows from them, and a change is spliced in. So damage
 /// shows only when the rows are used.
@@ -35,8 +33,6 @@ pub(crate) struct PackedRows {
     changed: Option<Vec<u8>>,
     /// An entry for each row, from the first look-up on.
     index: OnceCell<Vec<Entry>>,
-    /// The index after the row that was found last. A search begins there, since the cells of a field are neighbours.
-    after_found: Cell<usize>,
 }
 
 /// The offset of a row, and the [head](Key::head) of its key.
@@ -150,7 +146,8 @@ impl PackedRows {
             // Most cells are written again with nothing but another time.
             Ok((at, value_bytes)) if value_bytes == value.len() => {
                 let end = self.start(at + 1);
-                self.changed().get_mut(end - value_bytes..end).ok_or(DAMAGED)?.copy_from_slice(value);
+                let changed = self.changed.get_or_insert_with(|| self.stored.to_vec());
+                changed.get_mut(end - value_bytes..end).ok_or(DAMAGED)?.copy_from_slice(value);
             }
             Ok((at, _)) => self.splice(at..at + 1, Some((key, value))),
             Err(at) => self.splice(at..at, Some((key, value))),
@@ -198,15 +195,6 @@ impl PackedRows {
     }
 
     #[inline]
-    fn changed(&mut self) -> &mut Vec<u8> {
-        self.changed.get_or_insert_with(|| {
-            let mut copy = Vec::with_capacity(self.stored.len() + SPARE_BYTES);
-            copy.extend_from_slice(&self.stored);
-            copy
-        })
-    }
-
-    #[inline]
     fn index(&self) -> Result<&[Entry], StoreError> {
         match self.index.get() {
             Some(index) => Ok(index),
@@ -236,14 +224,13 @@ impl PackedRows {
     fn find(&self, key: Key<'_>) -> Result<Found, StoreError> {
         let (index, bytes, head) = (self.index()?, self.bytes(), key.head());
         let (mut from, mut to) = (0_usize, index.len());
-        let mut at = self.after_found.get().min(to.saturating_sub(1));
+        let mut at = from.midpoint(to);
         while let Some(entry) = index.get(at).filter(|_| from < to) {
             let mut order = entry.head.cmp(&head);
             if order.is_eq() {
                 let Some((other, rest)) = bytes.get(entry.start..).and_then(take_key) else { return Err(DAMAGED) };
                 order = other.suffix.cmp(key.suffix);
                 if order.is_eq() {
-                    self.after_found.set(at + 1);
                     return take_part(rest).map(|(value, _)| Ok((at, value.len()))).ok_or(DAMAGED);
                 }
             }
@@ -263,19 +250,18 @@ impl PackedRows {
         let part_bytes = |part: &[u8]| length_delimiter_len(part.len()) + part.len();
         let (start, end) = (self.start(replaced.start), self.start(replaced.end));
         let new_end = start + row.map_or(0, |(key, value)| 1 + part_bytes(key.suffix) + part_bytes(value));
-        let bytes = self.changed();
-        let following_bytes = bytes.len() - end;
-        bytes.resize(new_end.max(end) + following_bytes, 0);
-        bytes.copy_within(end..end + following_bytes, new_end);
-        bytes.truncate(new_end + following_bytes);
+        let before = self.bytes();
+        let mut bytes = Vec::with_capacity(new_end + before.len() - end);
+        bytes.extend_from_slice(&before[..start]);
         if let Some((key, value)) = row {
-            let mut out = &mut bytes[start..new_end];
-            out.put_u8(key.table);
+            bytes.push(key.table);
             for part in [key.suffix, value] {
-                encode_varint(part.len() as u64, &mut out);
-                out.put_slice(part);
+                encode_varint(part.len() as u64, &mut bytes);
+                bytes.extend_from_slice(part);
             }
         }
+        bytes.extend_from_slice(&before[end..]);
+        self.changed = Some(bytes);
         if let Some(index) = self.index.get_mut() {
             index[replaced.end..].iter_mut().for_each(|entry| entry.start = entry.start - end + new_end);
             index.splice(replaced, row.map(|(key, _)| Entry { head: key.head(), start }));

@@ -166,7 +166,7 @@ impl Filter {
             return Ok(None);
         };
         if let Some(from) = &self.from {
-            if is_before(&self.at, &element, from) {
+            if precedes(&self.at, &element, from) {
                 return Ok(None);
             }
             self.from = None;
@@ -198,7 +198,7 @@ impl Filter {
 }
 
 #[cold]
-fn is_before(path: &Path, element: &BorrowedElement<'_>, key: &CellKey) -> bool {
+fn precedes(path: &Path, element: &BorrowedElement<'_>, key: &CellKey) -> bool {
     CellKey { path: path.clone(), element: element.to_element() } < *key
 }
 
