@@ -13,7 +13,6 @@ use crate::domain::delta::Delta;
 use crate::domain::expiry;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
-use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{Demand, Seen};
@@ -112,12 +111,6 @@ impl Inner {
         // Unlike a read, this leaves large values in a database.
         let values = self.store.inspect(name, self.majority_in(&name.bucket), receipt).await?.values.cells;
         Ok(!values.all().is_empty() && !expiry::has_expired(&values, age_max, self.clock.wall()))
-    }
-
-    /// The demand of work that has no quorum of its own.
-    pub(super) fn majority_in(&self, bucket: &BucketName) -> Demand {
-        let n_val = self.buckets.props(bucket).map_or(self.options.n_val_default, |props| props.n_val);
-        self.demand(Level::majority(n_val), None)
     }
 
     /// Leaves out the results of a listing or a query whose objects have expired.

@@ -15,7 +15,6 @@ use crate::domain::imported::{self, Arrival, Here, Last, Record, Verdict};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::props::BucketProps;
-use crate::domain::quorum::Level;
 use crate::domain::riak_object::RiakObject;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{index, object, object_size};
@@ -73,7 +72,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<Verdict, EngineError> {
         let (inner, props) = (&self.inner, self.plain_props(&name.bucket)?);
-        let demand = inner.demand(Level::majority(props.n_val), None);
+        let demand = inner.majority_of(&props);
         let RiakObject { cells, siblings, .. } = &arrival.object;
         let of_sibling =
             |it: &Content| object_size::content_bytes(it) + MetadataSize::of(name, it, &it.indexes).names_bytes;
@@ -130,7 +129,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<Verdict, EngineError> {
         let (inner, props) = (&self.inner, self.plain_props(&name.bucket)?);
-        let demand = inner.demand(Level::majority(props.n_val), None);
+        let demand = inner.majority_of(&props);
         let _permit = inner.permit(name, &props, 0, demand).await?;
         let record = inner.record(name, receipt).await?;
         let seen = inner.store.inspect(name, demand, receipt).await?.values.cells;

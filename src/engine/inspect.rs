@@ -12,7 +12,6 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Kind, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
-use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{CellPages, Demand, Layout, ObjectState, Seen};
@@ -229,7 +228,7 @@ impl Engine {
     /// The demand on the replicas. These requests have no quorum of their own.
     fn demand_of_part(&self, name: &ObjectName) -> Result<Demand, EngineError> {
         let props = self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
-        Ok(self.inner.demand(Level::majority(props.n_val), None))
+        Ok(self.inner.majority_of(&props))
     }
 
     /// Checks that there is something at a path, and returns its kind. If `also` is given, the cells at that key are
@@ -315,7 +314,7 @@ mod tests {
             let mut puts = vec![at(Path::root(), Element::Presence), at(set.clone(), Element::Presence)];
             puts.extend(members.map(|member| at(set.clone(), Element::Member(member.into()))));
             let timeout = Duration::from_secs(1);
-            let demand = Demand { level: Level::majority(3), timeout, is_conditional: false };
+            let demand = Demand { level: crate::domain::quorum::Level::majority(3), timeout, is_conditional: false };
             store.commit(name(), Delta { dot, puts, floors: vec![] }, demand, &mut Receipt::default()).await.unwrap();
         }
         Engine::start(store, options).await.unwrap()

@@ -7,7 +7,6 @@ use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
 use crate::domain::floor::Floor;
 use crate::domain::key::ObjectName;
-use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
 
@@ -32,7 +31,7 @@ impl Engine {
         inner.check_name(name)?;
         let brought_bytes = cells.iter().map(Cell::size_bytes).sum();
         let props = inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
-        let demand = inner.demand(Level::majority(props.n_val), None);
+        let demand = inner.majority_of(&props);
         let _permit = inner.permit(name, &props, brought_bytes, demand).await?;
         if inner.age_max(&props).is_some() && inner.has_expired(&props, &values_among(&cells)) {
             cells.clear();

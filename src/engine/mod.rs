@@ -9,6 +9,7 @@ pub mod buckets;
 mod clock;
 mod datatypes;
 mod error;
+mod expirer;
 mod expiry;
 mod held;
 mod imported;
@@ -27,7 +28,6 @@ mod replace;
 mod replicas;
 mod scan;
 mod start;
-mod sweeper;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -93,7 +93,7 @@ pub struct Engine {
     /// `None` where tombstones are kept for ever.
     reaper: Option<Reaper>,
     /// The task that removes expired objects. It ends with the last handle.
-    _sweeper: Option<Arc<AbortOnDropHandle<()>>>,
+    _expirer: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 /// The state that all operations share.
@@ -276,6 +276,17 @@ impl Inner {
         Demand { level, timeout, is_conditional: false }
     }
 
+    /// The demand of work that has no quorum of its own.
+    fn majority_of(&self, props: &BucketProps) -> Demand {
+        self.demand(Level::majority(props.n_val), None)
+    }
+
+    /// The same for a bucket whose type may not exist.
+    fn majority_in(&self, bucket: &BucketName) -> Demand {
+        let n_val = self.buckets.props(bucket).map_or(self.options.n_val_default, |props| props.n_val);
+        self.demand(Level::majority(n_val), None)
+    }
+
     /// Checks the name of an object that is to be written.
     ///
     /// # Errors
@@ -319,7 +330,7 @@ impl Inner {
     async fn reap(self: Arc<Self>, name: ObjectName, context: CausalContext) -> Result<(), EngineError> {
         let _permit = self.bare_permit(&name, 0, self.options.request_timeout_default).await?;
         let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
-        let demand = self.demand(Level::majority(props.n_val), None);
+        let demand = self.majority_of(&props);
         let resolve = |seen: LiveCells| {
             let is_unchanged = object::context_of(&seen) == context;
             if is_unchanged { Ok(object::reap(&seen, self.clock.draw()?)) } else { Ok(None) }

@@ -22,7 +22,7 @@ use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
 use crate::domain::precondition::{Preconditions, Unmet, Version};
 use crate::domain::props::{BucketProps, SyncOnWrite};
-use crate::domain::quorum::{Level, Quorum};
+use crate::domain::quorum::Quorum;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{base62, index, object_size};
 use crate::receipt::Receipt;
@@ -169,7 +169,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
-        let demand = self.inner.demand(Level::majority(props.n_val), None);
+        let demand = self.inner.majority_of(&props);
         let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?;
         self.view(name, &props, self.inner.unexpired(&props, seen), sink, demand, receipt).await
     }
@@ -307,7 +307,7 @@ impl Engine {
         condition: PutCondition,
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
-        let demand = self.inner.demand(Level::majority(props.n_val), None);
+        let demand = self.inner.majority_of(props);
         let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?;
         let seen = self.inner.unexpired(props, seen).cells;
         match self.inner.context(name, context) {

@@ -21,7 +21,6 @@ use crate::domain::metadata::MetadataSize;
 use crate::domain::object::{self, Put, PutCondition};
 use crate::domain::object_size;
 use crate::domain::props::BucketProps;
-use crate::domain::quorum::Level;
 use crate::domain::replacement::{self, Replacement};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
@@ -108,7 +107,7 @@ impl Engine {
     pub(crate) async fn replace(&self, checked: CheckedReplacement, receipt: &mut Receipt) -> Result<(), EngineError> {
         let CheckedReplacement { name, props, writes, is_continued } = checked;
         let inner = &self.inner;
-        let demand = inner.demand(Level::majority(props.n_val), None);
+        let demand = inner.majority_of(&props);
         for (index, write) in writes.into_iter().enumerate() {
             let is_first = index == 0 && !is_continued;
             let (size_bytes, selections) = match &write {

@@ -6,7 +6,6 @@ use super::{Engine, EngineError, ObjectView};
 use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
-use crate::domain::quorum::Level;
 use crate::receipt::Receipt;
 use crate::store::{CellPages, Demand, OpenObject, Snapshot};
 
@@ -50,7 +49,7 @@ impl Engine {
             None => Source::Snapshot(self.inner.store.snapshot().await?),
             Some(bucket) => {
                 let props = self.inner.buckets.props(&bucket).ok_or(EngineError::NoSuchType)?;
-                let demand = self.inner.demand(Level::majority(props.n_val), None);
+                let demand = self.inner.majority_of(&props);
                 Source::Bucket { bucket, demand, keys: Vec::new().into_iter(), last: None }
             }
         };

@@ -7,7 +7,7 @@ use super::clock::HybridClock;
 use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
-use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, sweeper};
+use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer};
 use crate::store::Store;
 
 impl Engine {
@@ -54,7 +54,7 @@ impl Engine {
                 Some(Reaper::start(inner.store.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
             }
         };
-        let _sweeper = expiry.sweeps.then(|| Arc::new(sweeper::start(&inner)));
-        Ok(Self { inner, reaper, _sweeper })
+        let _expirer = expiry.sweeps.then(|| Arc::new(expirer::start(&inner)));
+        Ok(Self { inner, reaper, _expirer })
     }
 }
