@@ -426,6 +426,27 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_expiry_that_an_earlier_release_stored_stays_without_effect() {
+        let (store, _) = buckets().await;
+        let props = r#""version":1,"props":{"others":{"expire_after_ms":"5"}}"#;
+        for (name, record) in [
+            ("type/t", format!(r#"{{{props},"active":true}}"#)),
+            ("bucket/b", format!(r#"{{{props},"bucket_type":[116],"bucket":[120]}}"#)),
+        ] {
+            store.put_record(name.into(), Some(record.into()), None, &mut Receipt::default()).await.unwrap();
+        }
+        let buckets = load(store.clone()).await.unwrap();
+        let own = BucketName { bucket_type: "t".into(), bucket: "x".into() };
+        for props in [buckets.type_props(b"t").unwrap(), buckets.props(&own).unwrap()] {
+            assert_eq!((props.expire_after(), &props.others["unused_expire_after_ms"][..]), (None, "5"));
+        }
+        let expiry = Property::Other("expire_after_ms".into(), "7".into());
+        buckets.update_type("t".into(), change(&[expiry])).await.unwrap();
+        let props = load(store).await.unwrap().type_props(b"t").unwrap();
+        assert_eq!(props.expire_after().map(|age| age.as_millis()), Some(7));
+    }
+
+    #[tokio::test]
     async fn records_may_lack_properties_and_have_unknown_ones_but_no_later_version() {
         let (store, _) = buckets().await;
         let write = async |record: &'static str| {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ready_made::looks_ready_made;
 use crate::domain::key::BucketName;
-use crate::domain::props::BucketProps;
+use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
 use crate::engine::error::EngineError;
 use crate::receipt::StoreError;
 use crate::store::{Records, Store, records};
@@ -17,6 +17,10 @@ use crate::store::{Records, Store, records};
 /// The version of the records. A release that changes their meaning raises it, and can read all earlier versions. The
 /// first records had no version. They count as version 0, and lack some properties.
 const RECORD_VERSION: u32 = 1;
+
+/// 1b90bd7 stored any property without effect. If it had the name of the expiry, it gets this one, so that an upgrade
+/// removes no objects.
+const UNUSED_EXPIRY: &str = "unused_expire_after_ms";
 
 // The names of the records begin with these.
 pub(super) const TYPE_RECORDS: &[u8] = records::TYPES.as_bytes();
@@ -113,9 +117,11 @@ impl Change {
     /// What a record says; `None` if it is of another kind.
     fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<Self>, EngineError> {
         Ok(if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
-            Some(Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, decode(value)?)))
+            let stored = decode(value, |stored: &mut StoredType| &mut stored.props)?;
+            Some(Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, stored)))
         } else if key.starts_with(BUCKET_RECORDS) {
-            let BucketRecord { bucket_type, bucket, props } = decode(value)?;
+            let BucketRecord { bucket_type, bucket, props } =
+                decode(value, |stored: &mut BucketRecord| &mut stored.props)?;
             Some(Self::Bucket(BucketName { bucket_type, bucket }, Some(props.into())))
         } else {
             None
@@ -178,6 +184,7 @@ fn bucket_key(bucket: &BucketName) -> Bytes {
 #[derive(Serialize)]
 struct Versioned<T> {
     version: u32,
+    knows_expiry: bool,
     #[serde(flatten)]
     record: T,
 }
@@ -187,19 +194,27 @@ struct Versioned<T> {
 struct VersionOnly {
     #[serde(default)]
     version: u32,
+    /// Earlier releases pass over this field, and so can share a cluster with this one.
+    #[serde(default)]
+    knows_expiry: bool,
 }
 
 #[expect(clippy::expect_used, reason = "JSON can express all that records hold")]
 fn encode(record: impl Serialize) -> Bytes {
-    let record = Versioned { version: RECORD_VERSION, record };
+    let record = Versioned { version: RECORD_VERSION, knows_expiry: true, record };
     serde_json::to_vec(&record).expect("records hold nothing that JSON cannot").into()
 }
 
-fn decode<T: DeserializeOwned>(stored: &[u8]) -> Result<T, EngineError> {
+fn decode<T: DeserializeOwned>(stored: &[u8], props_of: fn(&mut T) -> &mut BucketProps) -> Result<T, EngineError> {
     let damaged = |_| StoreError::Damaged { what: "bucket properties" };
-    let VersionOnly { version } = serde_json::from_slice(stored).map_err(damaged)?;
+    let VersionOnly { version, knows_expiry } = serde_json::from_slice(stored).map_err(damaged)?;
     if version > RECORD_VERSION {
         return Err(EngineError::LaterRelease { what: "bucket properties" });
     }
-    Ok(serde_json::from_slice(stored).map_err(damaged)?)
+    let mut record = serde_json::from_slice(stored).map_err(damaged)?;
+    let others = &mut props_of(&mut record).others;
+    if !knows_expiry && let Some(value) = others.remove(EXPIRE_AFTER_MS) {
+        others.insert(UNUSED_EXPIRY.to_owned(), value);
+    }
+    Ok(record)
 }
