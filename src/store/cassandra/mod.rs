@@ -59,13 +59,13 @@ pub mod statements;
 mod writes;
 mod yields;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::claims::{Claim, Claims};
 use self::database::Database;
@@ -248,6 +248,7 @@ impl CassandraStore {
         let records = Arc::new(RecordKeeper::new(database));
         let is_closed = Arc::new(AtomicBool::new(false));
         task::spawn("what keeps the lease", keep_lease(Arc::downgrade(&reader), options.lease / 5));
+        task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what follows the records", records::follow(Arc::downgrade(&records)));
         Ok(Self { identity, options, reader, writer, records, claims, is_closed })
     }
@@ -339,14 +340,24 @@ fn time_to_read(demand: Demand) -> Duration {
     if demand.timeout.is_zero() { READ_TIME } else { demand.timeout }
 }
 
-/// Renews the lease until the store is dropped.
-async fn keep_lease(reader: std::sync::Weak<Reader>, pause: Duration) {
+/// Renews the lease until the store is dropped. An attempt that has timed out is followed by the next at once.
+async fn keep_lease(reader: Weak<Reader>, period: Duration) {
+    let mut next = Instant::now() + period;
     loop {
-        sleep(pause).await;
+        sleep_until(next).await;
+        next = Instant::now() + period;
         let Some(reader) = reader.upgrade() else { return };
         if let Err(error) = reader.leases.keep(&reader.flights).await {
             tracing::warn!(%error, left = ?reader.leases.left(), "the lease cannot be renewed");
         }
+    }
+}
+
+/// Compares the clocks until the store is dropped. This waits for silent nodes, so it must not hold up the lease.
+async fn check_clock(reader: Weak<Reader>, pause: Duration) {
+    loop {
+        sleep(pause).await;
+        let Some(reader) = reader.upgrade() else { return };
         if let Err(error) = reader.leases.check_clock().await {
             tracing::debug!(%error, "the clocks of the database cannot be read");
         }
