@@ -145,3 +145,48 @@ impl Engine {
         Ok(verdict)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::domain::dot::ActorId;
+    use crate::domain::imported::Conflict;
+    use crate::domain::object::PutCondition;
+    use crate::engine::{DeleteMode, DeleteRequest, PutRequest};
+    use crate::store::memory::MemoryStore;
+
+    #[tokio::test]
+    async fn a_copy_that_lost_its_record_in_a_crash_stays_removed() {
+        let options = EngineOptions { delete_mode: DeleteMode::Immediate, ..EngineOptions::default() };
+        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap();
+        let receipt = &mut Receipt::default();
+        for (key, is_overwritten) in [("deleted", false), ("overwritten", true)] {
+            let name = ObjectName {
+                bucket: BucketName { bucket_type: "default".into(), bucket: "b".into() },
+                key: key.into(),
+            };
+            let arrival = || {
+                let object = RiakObject { siblings: vec![Content::default()], ..RiakObject::default() };
+                Arrival { object, vclock: Default::default(), digest: 1 }
+            };
+            assert_eq!(engine.import_object(&name, arrival(), false, receipt).await.unwrap(), Verdict::Copy);
+            engine.write_ledger_entry(Topic::Object(&name), None, receipt).await.unwrap();
+            if is_overwritten {
+                let (content, indexes, options) = Default::default();
+                let condition = PutCondition::default();
+                let put = PutRequest { content, indexes, context: None, condition, options, return_view: false };
+                engine.put(&name, put, None, receipt).await.unwrap();
+            }
+            let (read, write) = Default::default();
+            engine.delete(&name, DeleteRequest { context: None, rw: None, read, write }, receipt).await.unwrap();
+            let demand = engine.inner.majority_in(&name.bucket);
+            while !engine.inner.store.inspect(&name, demand, receipt).await.unwrap().values.cells.all().is_empty() {
+                tokio::task::yield_now().await;
+            }
+            let verdict = engine.import_object(&name, arrival(), false, receipt).await.unwrap();
+            assert_eq!(verdict, Verdict::Conflict(Conflict::RemovedHere), "{key}");
+        }
+    }
+}

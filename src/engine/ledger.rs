@@ -9,7 +9,7 @@ use crate::domain::content::Content;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::expiry::floors_over;
-use crate::domain::imported::{Last, Record, put_bytes};
+use crate::domain::imported::{Generation, Last, Record, put_bytes};
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
@@ -67,6 +67,28 @@ impl Inner {
         let entry = self.entry(Topic::Object(name), receipt).await?;
         let unknown = EngineError::LaterRelease { what: "records of imports" };
         entry.map(|(_, bytes)| Record::decode(bytes).ok_or(unknown)).transpose()
+    }
+
+    /// Follows a write of a client that has found cells of a copy. A crash may have come between the copy and its record.
+    /// Without one, a later import would not know that the copy was removed here.
+    pub(super) async fn note_written(
+        &self,
+        name: &ObjectName,
+        copy: Generation,
+        receipt: &mut Receipt,
+    ) -> Result<(), EngineError> {
+        let noted = async {
+            if self.record(name, receipt).await?.is_some_and(|record| record.last != Last::Removed) {
+                return Ok(());
+            }
+            self.write_entry(Topic::Object(name), Some(Record::refused(copy).encode()), receipt).await
+        };
+        // The future is large, and few requests need it.
+        Box::pin(noted).await.map_err(|error| {
+            tracing::warn!(%error, "the ledger of imports cannot be used");
+            // The client's write was made, so the error must not deny that.
+            EngineError::Timeout
+        })
     }
 
     /// Writes or removes an entry. The caller holds a permit for it, or for its object.

@@ -17,6 +17,7 @@ use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::dot::Dot;
+use crate::domain::imported;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
@@ -235,7 +236,7 @@ impl Engine {
         let permit = inner.permit(name, &props, size_bytes, demand).await?;
         let deleted = content.deleted;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
-        let mut unmet = None;
+        let (mut unmet, mut copy) = (None, None);
         let resolve = |seen: LiveCells| {
             unmet = self.unmet(name, &props, &seen, guarantees, false)?;
             if unmet.is_some() {
@@ -252,10 +253,14 @@ impl Engine {
             }
             self.note_size(name, &written);
             count_entries(&written);
+            copy = imported::generation_of(&seen);
             Ok(Some(written.delta))
         };
         let written = large.run(inner.update(name, Selection::values(), demand, receipt, resolve)).await;
         written.map_err(|error| options.failure(&props, error))?;
+        if let Some(copy) = copy {
+            inner.note_written(name, copy, receipt).await?;
+        }
         if unmet.is_some() || (!return_view && !deleted) {
             return Ok(unmet.map_or(Ok(None), Err));
         }
@@ -371,7 +376,7 @@ impl Engine {
 
         let _permit = inner.permit(name, &props, 0, demand).await?;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
-        let mut unmet = None;
+        let (mut unmet, mut copy) = (None, None);
         let resolve = |seen: LiveCells| {
             unmet = self.unmet(name, &props, &seen, guarantees, true)?;
             if unmet.is_some() {
@@ -388,11 +393,15 @@ impl Engine {
             let dot = inner.clock.draw()?;
             let written = tombstone.resolve(&seen, dot, &props, inner.options.object_limits)?;
             count_entries(&written);
+            copy = imported::generation_of(&seen);
             Ok(Some(written.delta))
         };
         let written = inner.update(name, Selection::values(), demand, receipt, resolve).await;
         if !written.map_err(|error| write.failure(&props, error))? {
             return Ok(unmet.map_or(Ok(()), Err));
+        }
+        if let Some(copy) = copy {
+            inner.note_written(name, copy, receipt).await?;
         }
         let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
         self.notice_tombstones(name, &seen.cells);

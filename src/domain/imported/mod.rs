@@ -31,10 +31,14 @@ impl Here {
     }
 }
 
+/// The generation of the imported ones among some cells.
+pub(crate) fn generation_of(cells: &LiveCells) -> Option<Generation> {
+    cells.all().iter().filter_map(|cell| Generation::of(cell.dot.actor)).max()
+}
+
 /// The latest generation that an object has had.
 pub(crate) fn last_generation(values: &LiveCells, record: Option<&Record>) -> Generation {
-    let stored = values.all().iter().filter_map(|cell| Generation::of(cell.dot.actor));
-    stored.chain(record.map(|record| record.generation)).max().unwrap_or_default()
+    generation_of(values).max(record.map(|record| record.generation)).unwrap_or_default()
 }
 
 /// What an import does with an object.
