@@ -159,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_copy_that_lost_its_record_in_a_crash_stays_removed() {
-        let options = EngineOptions { delete_mode: DeleteMode::Immediate, ..EngineOptions::default() };
+        let options = EngineOptions { delete_mode: DeleteMode::After(Duration::ZERO), ..EngineOptions::default() };
         let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap();
         let receipt = &mut Receipt::default();
         for (key, is_overwritten) in [("deleted", false), ("overwritten", true)] {

@@ -19,6 +19,16 @@ fn a_node_is_added_and_taken_out() {
 }
 
 #[test]
+fn all_nodes_are_repaired() {
+    let mut site = site();
+    let run = Run::new(&mut site);
+    for node in ALL {
+        run.site.nodes.ask("tool", node, &["repair", "--full", "-pr", &run.site.servers.keyspace]);
+    }
+    run.finish(&ALL);
+}
+
+#[test]
 fn a_lost_node_is_replaced() {
     let mut site = site();
     let mut run = Run::new(&mut site);

@@ -205,3 +205,14 @@ async fn a_check_and_a_backup_wait_until_the_nodes_notice_that_one_has_died() {
     kill();
     assert!(front.store.snapshot().await.unwrap().next().await.unwrap().is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_outlasts_two_renewals_that_time_out() {
+    let front = Front::start_with(Network::Calm, |options| options.lease = Duration::from_secs(15)).await;
+    *front.link.slot_timeouts.lock().unwrap() = vec![Duration::from_secs(4); 2];
+    for second in 0..30 {
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(front.store.problem(), None, "after {second} s");
+    }
+    assert!(front.link.slot_timeouts.lock().unwrap().is_empty());
+}

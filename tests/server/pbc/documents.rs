@@ -15,9 +15,9 @@ use std::process::Command;
 use crate::examples::{Block, blocks, expect_output};
 use crate::support::{Server, ombak, text};
 
-/// Begins commands that are not run here: `tests/suites/grpc/run.sh` runs those of `grpcurl`, and `.ci/run` builds, and runs the scripts, with
-/// arguments of its own.
-const RUN_ELSEWHERE: [&str; 7] = ["grpcurl ", "cargo ", ".ci/", "benches/", "fuzz/", "tests/", "openssl "];
+/// Begins commands that are not run here. `tests/cassandra/faults.sh` runs those of `nodetool`, and `tests/suites/grpc/run.sh` those of
+/// `grpcurl`. `.ci/run` builds, and runs the scripts, with arguments of its own.
+const RUN_ELSEWHERE: [&str; 8] = ["nodetool ", "grpcurl ", "cargo ", ".ci/", "benches/", "fuzz/", "tests/", "openssl "];
 
 /// This document sets up a server step by step. `security.rs` runs all of it.
 pub const SET_UP: &str = "docs/security.md";

@@ -49,6 +49,8 @@ pub struct ServerLink {
     reading: AtomicUsize,
     /// The number of replicas that the server is told its keyspace has.
     pub replicas: AtomicUsize,
+    /// The next changes of slots time out after these times.
+    pub slot_timeouts: Mutex<Vec<Duration>>,
 }
 
 /// The requests of a server.
@@ -78,6 +80,7 @@ impl ServerLink {
             latency: Mutex::default(),
             reading: AtomicUsize::new(0),
             replicas: AtomicUsize::new(REPLICAS),
+            slot_timeouts: Mutex::default(),
         })
     }
 
@@ -243,6 +246,12 @@ impl Database for ServerLink {
     fn put_slot<'a>(&'a self, number: u32, since: Option<u64>, slot: &'a Slot) -> Answer<'a, bool> {
         if self.is_undecided.load(Ordering::Relaxed) {
             return Box::pin(async { Err(DatabaseError::Broken { reason: "lost".into() }) });
+        }
+        if let Some(time) = self.slot_timeouts.lock().unwrap().pop() {
+            return Box::pin(async move {
+                sleep(time).await;
+                Err(timed_out(2, 1))
+            });
         }
         Box::pin(self.when_awake(self.cluster.decide(move |state| {
             let is_as_seen = state.slots.get(&number).map(|slot| slot.version) == since;
