@@ -81,6 +81,7 @@ impl Engine {
         let _permit = inner.permit(name, &props, size_bytes, demand).await?;
         let mut record = inner.record(name, receipt).await?;
         if let Some(record) = &mut record
+            && !record.is_written_here
             && matches!(record.last, Last::Copied(digest) if digest != arrival.digest)
             && self.is_past_expiry(&name.bucket, Duration::from_micros(record.written.0))
         {

@@ -69,8 +69,8 @@ impl Inner {
         entry.map(|(_, bytes)| Record::decode(bytes).ok_or(unknown)).transpose()
     }
 
-    /// Follows a write of a client that has found cells of a copy. A crash may have come between the copy and its record.
-    /// Without one, a later import would not know that the copy was removed here.
+    /// Notes that a client has overwritten or deleted a copy. Otherwise a later import could take the removal for an expiry,
+    /// or know nothing of it if a crash has come between the copy and its record.
     pub(super) async fn note_written(
         &self,
         name: &ObjectName,
@@ -78,10 +78,15 @@ impl Inner {
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
         let noted = async {
-            if self.record(name, receipt).await?.is_some_and(|record| record.last != Last::Removed) {
-                return Ok(());
-            }
-            self.write_entry(Topic::Object(name), Some(Record::refused(copy).encode()), receipt).await
+            let record = match self.record(name, receipt).await? {
+                Some(record) if record.is_written_here || record.last == Last::Refused => return Ok(()),
+                Some(mut record) if record.last != Last::Removed => {
+                    record.is_written_here = true;
+                    record
+                }
+                _ => Record::refused(copy),
+            };
+            self.write_entry(Topic::Object(name), Some(record.encode()), receipt).await
         };
         // The future is large, and few requests need it.
         Box::pin(noted).await.map_err(|error| {

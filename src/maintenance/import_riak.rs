@@ -33,7 +33,7 @@ pub struct RiakArgs {
     /// A node of Riak, with the port of Protocol Buffers
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     from: String,
-    /// A bucket type to copy; repeat it for more. Riak cannot list its types on this port [default: default]
+    /// A bucket type to copy; repeat it for more. Riak cannot list its types on this port [default: default, or all types of --keys-from]
     #[arg(long = "type", value_name = "NAME")]
     types: Vec<OsString>,
     /// Read the keys in this file and list none: one TYPE/BUCKET/KEY on each line, or - for standard input

@@ -25,6 +25,8 @@ pub(crate) enum Last {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) last: Last,
+    /// Whether a client has overwritten or deleted the copy.
+    pub(crate) is_written_here: bool,
     pub(crate) generation: Generation,
     /// The time of Riak's last write.
     pub(crate) written: Time,
@@ -48,7 +50,8 @@ impl Arrival {
     pub(crate) fn copy(self, generation: Generation, now: Time) -> (Vec<Cell>, Record) {
         let clock = self.object.clock.clone();
         let (cells, written) = generation.stamp(self.object, now);
-        (cells, Record { last: Last::Copied(self.digest), generation, written, vclock: self.vclock, clock })
+        let last = Last::Copied(self.digest);
+        (cells, Record { last, is_written_here: false, generation, written, vclock: self.vclock, clock })
     }
 }
 
@@ -66,7 +69,7 @@ impl Record {
         match self.last {
             Last::Refused => out.put_u8(0),
             Last::Copied(digest) => {
-                out.put_u8(1);
+                out.put_u8(if self.is_written_here { 3 } else { 1 });
                 out.put_u128(digest);
             }
             Last::Removed => out.put_u8(2),
@@ -82,9 +85,10 @@ impl Record {
     }
 
     pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let last = match bytes.try_get_u16().ok()?.to_be_bytes() {
+        let head = bytes.try_get_u16().ok()?.to_be_bytes();
+        let last = match head {
             [VERSION, 0] => Last::Refused,
-            [VERSION, 1] => Last::Copied(bytes.try_get_u128().ok()?),
+            [VERSION, 1 | 3] => Last::Copied(bytes.try_get_u128().ok()?),
             [VERSION, 2] => Last::Removed,
             _ => return None,
         };
@@ -93,7 +97,7 @@ impl Record {
         while !bytes.is_empty() {
             clock.push((take_bytes(&mut bytes)?, bytes.try_get_u64().ok()?));
         }
-        Some(Self { last, generation, written, vclock, clock })
+        Some(Self { last, is_written_here: head[1] == 3, generation, written, vclock, clock })
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) fn object_text(name: &ObjectName) -> String {
 /// # Errors
 /// What is wrong with the line.
 pub(crate) fn parse_line(line: &str) -> Result<Option<ObjectName>, &'static str> {
-    let line = line.trim();
+    let line = line.trim_start();
     if line.is_empty() || line.starts_with('#') {
         return Ok(None);
     }
@@ -54,6 +54,10 @@ pub(crate) fn parse_line(line: &str) -> Result<Option<ObjectName>, &'static str>
     }
     if line.contains('\t') {
         return Err("has a tab: write TYPE/BUCKET/KEY and nothing else, and a tab in a name as %09");
+    }
+    if line.ends_with(char::is_whitespace) {
+        // With it and without it, the line names different keys.
+        return Err("ends with a blank: remove it, or write it as %20 if it belongs to the key");
     }
     let is_escape = |after: &str| after.get(..2).is_some_and(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()));
     if !line.split('%').skip(1).all(is_escape) {

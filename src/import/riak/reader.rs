@@ -34,7 +34,13 @@ const OBJECTS_BYTES_MAX: usize = 1024 * 1024;
 pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &Sorted) -> Result<Receipt, Stop> {
     let (mut names, mut total) = (keys.names()?, 0);
     while let Some(name) = names.next().await? {
-        total += u64::from(types.contains_key(&name.bucket.bucket_type));
+        let bucket_type = &name.bucket.bucket_type;
+        if types.contains_key(bucket_type) {
+            total += 1;
+        } else if !job.plan.types.is_empty() && !job.plan.types.contains(bucket_type) {
+            total += 1;
+            *job.tally().fates.entry(Fate::OtherType).or_default() += 1;
+        }
     }
     job.total.store(total, Ordering::Relaxed);
 

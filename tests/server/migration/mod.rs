@@ -111,6 +111,7 @@ fn a_file_of_keys_takes_the_place_of_listings() {
         ("default/b/k\n\nt/b/50% off", "line 3 has a % without"),
         ("t/b/k\tnote", "line 1 has a tab"),
         ("\"t/b/k\"", "line 1 is in quotes"),
+        ("t/b/k \n", "line 1 ends with a blank"),
         ("# none\n", "has no keys"),
     ] {
         std::fs::write(&file, bad).unwrap();
@@ -119,14 +120,14 @@ fn a_file_of_keys_takes_the_place_of_listings() {
     }
     assert_eq!(source.data().gets, 0);
 
-    std::fs::write(&file, "\u{feff}# keys\r\n t/b/50%25 off \r\n\r\ndefault/b/é/1\r\nt/b/50%25%20off\r\nt/b/typo")
+    std::fs::write(&file, "\u{feff}# keys\r\n t/b/50%25 off\r\n\r\ndefault/b/é/1\r\nt/b/50%25%20off\r\nt/b/typo")
         .unwrap();
     let (lines, last) = imported(&server, source.address, &options, INCOMPLETE);
     assert_eq!(lines, ["t/b/typo: the source does not have it"]);
     assert_eq!(last, "3 keys, 2 copied, 1 without an object; 1 problem");
     assert_eq!(
         imported(&server, source.address, &format!("{options} --type default"), 0).1,
-        "1 key, 1 unchanged; no problems"
+        "3 keys, 1 unchanged, 2 left out by --type; no problems"
     );
     let keys: Vec<_> = exported(&server, &[]).iter().map(|line| line["key"].to_string()).collect();
     assert!(keys == ["\"é/1\"", "\"50% off\""] && source.data().listings == 0, "{keys:?}");

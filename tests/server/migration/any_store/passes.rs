@@ -180,7 +180,7 @@ fn properties_are_copied_when_they_change_there() {
 
 #[test]
 fn objects_keep_their_age_and_expire_by_it() {
-    let (source, server) = (Source::start(), Server::start());
+    let (source, server) = (Source::start(), Server::start_with(&[("OMBAK_DELETE_MODE", "immediate")]));
     source.add_type("sets", Some("set"));
     source.add_type("mult", None);
     let put = |key: &str, days: u32| {
@@ -204,4 +204,17 @@ fn objects_keep_their_age_and_expire_by_it() {
     keys[..2].iter().for_each(|key| put(key, 1));
     assert_eq!(imported(&server, source.address, types, 0).1, "4 keys, 2 copied, 2 unchanged; no problems");
     assert_eq!(keys.map(|key| shown(&server, key)), ["v"; 4]);
+
+    // What a client has removed stays removed, even when the copy would have expired by now.
+    for key in &keys[2..] {
+        erase(&server, key);
+        put(key, 0);
+        let name = key.split('/').next().unwrap();
+        server.printed(&["bucket-type", "update", name, r#"{"props":{"expire_after_ms":172800000}}"#]);
+    }
+    assert_eq!(
+        imported(&server, source.address, types, INCOMPLETE).1,
+        "4 keys, 2 unchanged, 2 in conflict; 2 problems"
+    );
+    assert_eq!(keys.map(|key| shown(&server, key)), ["v", "v", "", ""]);
 }
