@@ -53,7 +53,7 @@ END
     servers+=($!)
 done
 for name in a b c; do
-    "$ombak" --config "$dir/$name.toml" wait-for-service --timeout 60 >/dev/null || { tail -n 5 "$dir"/*.log >&2; exit 1; }
+    "$ombak" --config "$dir/$name.toml" wait-for-service --timeout 60 >/dev/null 2>&1 || { tail -n 5 "$dir"/*.log >&2; exit 1; }
 done
 
 cat <<END

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::receipt::StoreError;
 use crate::store::{Grant, Store};
@@ -48,8 +49,22 @@ impl HybridClock {
         (self.wall)()
     }
 
-    /// The current actor, with the last time that was issued.
-    pub(super) fn issued(&self) -> Dot {
+    /// Makes a context cover no dot of this server that is not issued yet.
+    ///
+    /// # Errors
+    /// When it has a later one, and the store grants no times.
+    pub(super) fn clamp(&self, context: &mut CausalContext) -> Result<(), StoreError> {
+        let issued = self.issued();
+        if context.time_of(issued.actor).is_some_and(|time| time > issued.time) {
+            // The grant may have ended, and another server may have written as the actor since. Only a draw shows that.
+            let Dot { actor, time } = self.draw()?;
+            context.clamp_to_issued(actor, time);
+        }
+        Ok(())
+    }
+
+    /// The actor of the last dot, with the last time that was issued.
+    fn issued(&self) -> Dot {
         // The actor is read first. So the time is never before one that this actor has issued.
         let actor = ActorId(self.actor.load(Ordering::Acquire));
         Dot { actor, time: Time(self.issued.load(Ordering::Acquire)) }
@@ -92,7 +107,8 @@ impl HybridClock {
         if until.0 < needed {
             return Err(StoreError::NotGranted);
         }
-        if self.actor.load(Ordering::Acquire) != actor.0 {
+        // Another server may have had the same actor in between.
+        if self.actor.load(Ordering::Acquire) != actor.0 || self.issued.load(Ordering::Acquire) < after.0 {
             self.go_on_as(actor, after);
         }
         self.asks_after.store(needed.midpoint(until.0), Ordering::Release);

@@ -41,7 +41,6 @@ use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
-use crate::domain::dot::Dot;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
@@ -320,8 +319,7 @@ impl Inner {
             _ if is_riak_clock(bytes) => Ok(CausalContext::new()),
             other => Err(other.into()),
         })?;
-        let Dot { actor, time } = self.clock.issued();
-        context.clamp_to_issued(actor, time);
+        self.clock.clamp(&mut context)?;
         self.store.note_seen(name, &context);
         Ok(context)
     }

@@ -3,20 +3,22 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
+use ombak::domain::dot::Time;
 use ombak::domain::props::Property;
 use ombak::domain::quorum::Quorum;
-use ombak::message::Request;
 use ombak::message::generated::{
     DtFetchReq, DtUpdateReq, RpbDelReq, RpbGetReq, RpbIndexReq, RpbListBucketsReq, RpbPair, RpbPutReq,
 };
+use ombak::message::{Reply, Request};
 use ombak::receipt::{Receipt, StoreError};
 use ombak::store::cassandra::database::{Change, Consistency, DatabaseError, Part, Table};
 use ombak::store::{Store, StoreBase};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Call, Network};
+use super::cluster::{Call, Cluster, Network, TestClock};
 use super::front::{Front, LEASE};
-use crate::requests::{fetch_req, get, put, set, update, update_req};
+use crate::requests::{counter, fetch, fetch_req, get, put, set, update, update_req, update_with};
 
 const NO_NODE: DatabaseError = DatabaseError::Unavailable { wanted: 1, had: 0 };
 const ONE_NODE: DatabaseError = DatabaseError::Unavailable { wanted: 2, had: 1 };
@@ -215,4 +217,58 @@ async fn a_lease_outlasts_two_renewals_that_time_out() {
         assert_eq!(front.store.problem(), None, "after {second} s");
     }
     assert!(front.link.slot_timeouts.lock().unwrap().is_empty());
+}
+
+/// Two servers with leases of 15 seconds. The clock of the second is ahead by 200 ms.
+async fn two_servers() -> [Front; 2] {
+    let (cluster, start) = (Cluster::new(Network::Calm, 0), Instant::now());
+    let join = |number: usize| {
+        let clock = TestClock::new(start, Duration::from_millis(1_000_000 + 200 * number as u64));
+        Front::join(cluster.clone(), number, clock, |options| options.lease = Duration::from_secs(15))
+    };
+    [join(0).await, join(1).await]
+}
+
+/// Makes a server lose its lease, and take another one after so many seconds.
+fn lose_lease(front: &Front, seconds: u64) {
+    *front.link.slot_timeouts.lock().unwrap() = vec![Duration::from_secs(seconds)];
+}
+
+async fn members_and_context(front: &Front) -> (Vec<Bytes>, Bytes) {
+    let Some(Reply::DtFetch(found)) = front.ask(&fetch("sets", "k")).await.unwrap().pop() else { panic!() };
+    (found.value.unwrap().set_value, found.context.unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_context_covers_what_another_server_wrote_as_the_former_actor_of_this_one() {
+    let [first, second] = two_servers().await;
+    let actor = |front: &Front| front.store.grant(Time(0)).unwrap().actor;
+    let former = actor(&first);
+    lose_lease(&first, 30);
+    lose_lease(&second, 20);
+    sleep(Duration::from_secs(40)).await;
+    assert!(actor(&second) == former && actor(&first) != former);
+
+    assert_eq!(second.outcome(&update("sets", "k", set(&["a", "b"], &[]))).await, "ok");
+    let context = members_and_context(&first).await.1;
+    assert_eq!(first.outcome(&update_with("sets", "k", set(&[], &["a"]), &context)).await, "ok");
+    assert_eq!(members_and_context(&first).await.0, ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_gets_its_actor_back_writes_after_the_server_that_had_it() {
+    let [first, second] = two_servers().await;
+    lose_lease(&first, 30);
+    lose_lease(&second, 20);
+    // The first server takes its slot again just after the second one has left it.
+    sleep(Duration::from_millis(32_950)).await;
+    assert_eq!(second.outcome(&update("counters", "k", counter(1))).await, "ok");
+    let actor = second.store.grant(Time(0)).unwrap().actor;
+    second.store.leave().await.unwrap();
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(first.store.grant(Time(0)).unwrap().actor, actor);
+
+    assert_eq!(first.outcome(&update("counters", "k", counter(2))).await, "ok");
+    let Some(Reply::DtFetch(found)) = first.ask(&fetch("counters", "k")).await.unwrap().pop() else { panic!() };
+    assert_eq!(found.value.unwrap().counter_value, Some(3));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ombak::domain::props::{Property, PropsChange};
-use ombak::engine::{Engine, EngineOptions};
+use ombak::engine::{Engine, EngineOptions, ExpiryOptions};
 use ombak::message::{Reply, Request};
 use ombak::service::{Answer, Service, ServiceOptions};
 use ombak::store::cassandra::{CassandraOptions, CassandraStore, Clock, SystemClock};
@@ -31,15 +31,25 @@ impl Front {
     }
 
     pub async fn start_with(network: Network, change: impl FnOnce(&mut CassandraOptions)) -> Self {
-        let cluster = Cluster::new(network, 0);
-        let link = ServerLink::new(&cluster, 0, Duration::ZERO);
-        // The engine's times are real, and those of the store stand still while the test works. The lease covers the gap.
-        let mut options = CassandraOptions { turns: 16, lease: LEASE, ..CassandraOptions::new(1) };
-        change(&mut options);
         let clock = TestClock::new(Instant::now(), Duration::from_micros(SystemClock.wall().0));
-        let store = Arc::new(CassandraStore::open(link.clone(), clock, options).await.unwrap());
+        Self::join(Cluster::new(network, 0), 0, clock, change).await
+    }
+
+    /// Starts one of several servers.
+    pub async fn join(
+        cluster: Arc<Cluster>,
+        number: usize,
+        clock: Arc<TestClock>,
+        change: impl FnOnce(&mut CassandraOptions),
+    ) -> Self {
+        let link = ServerLink::new(&cluster, number, Duration::ZERO);
+        let mut options = CassandraOptions { turns: 16, lease: LEASE, ..CassandraOptions::new(number as u128 + 1) };
+        change(&mut options);
+        let store = Arc::new(CassandraStore::open(link.clone(), clock.clone(), options).await.unwrap());
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
-        let engine = Engine::start(store.clone(), options).await.unwrap();
+        let mut expiry = ExpiryOptions::default();
+        expiry.wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+        let engine = Engine::start_with(store.clone(), options, expiry).await.unwrap();
         let options = ServiceOptions {
             reply_size_bytes_max: usize::MAX,
             list_keys_chunk: 1_000,
