@@ -67,16 +67,16 @@ case $1 in
     program) cargo test --locked --no-run --test house ;;
     tests) cargo_test ;;
     unit-tests) cargo_test --lib --test house ;;
-    # The step `tests` plays only 1,000 and 200 of them.
+    # The step `tests` plays the first 1,000 and 200 of them, and tests/long.sh plays many more.
     histories)
-        OMBAK_SEEDS=0..20000 cargo_test --test core cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=1000..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # These tests mostly wait for leases.
     group) RUST_TEST_THREADS=6 cargo_test --test group ;;
     # One round of some faults. tests/long.sh plays all of them.
     faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
-    # Optimising would double the time of these two builds. tests/long.sh does it.
-    first-start) CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off tests/first_start.sh ;;
+    # tests/long.sh makes the optimised builds for these two.
+    first-start) tests/first_start.sh ;;
     fuzz) FUZZ_DEBUG=1 fuzz/run.sh 10 ;;
     # These three check only that the benches run. The speed does not matter.
     bench)

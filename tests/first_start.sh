@@ -2,6 +2,7 @@
 # first_start.sh : follows the first steps of README.md in a new clone of the last commit. It builds and starts the server, and sends a
 # ping.
 #   CARGO_TARGET_DIR   the target directory of the build (default: target/first-start)
+#   OMBAK              the absolute path of a program that takes the place of the build
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$root/target/first-start}
@@ -10,11 +11,15 @@ server=
 trap '[ -z "$server" ] || signal KILL || true; rm -rf "$work"' EXIT
 
 # Signals the server itself. `cargo run` usually becomes the server, but where `cargo` is a script, the server is its child.
-signal() { pkill "-$1" -f "^$CARGO_TARGET_DIR/release/ombak serve"; }
+signal() { pkill "-$1" -f "^$CARGO_TARGET_DIR/release/ombak serve" || kill "-$1" "$server"; }
 
 git clone -q "$root" "$work/ombak"
 cd "$work/ombak"
 command=$(awk '/^```sh$/ { take = 1; next } /^```$/ { if (take) exit } take' README.md)
+if [ -n "${OMBAK:-}" ]; then
+    command="$OMBAK ${command#cargo run --release -- }"
+    unset OMBAK
+fi
 echo "$command"
 OMBAK_PBC_LISTEN=127.0.0.1:0 OMBAK_HTTP_LISTEN=off OMBAK_GRPC_LISTEN=off bash -c "exec $command" >"$work/out" &
 server=$!

@@ -10,6 +10,7 @@
 #   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
 #              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
+#   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
 #   limits     the limits of docs/cassandra.md at their full size, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
 #   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 1b90bd7 for
@@ -25,7 +26,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra limits nodes faults datacenters dump import fuzz)
+parts=(readme power mixed starts set grpc group soak cassandra histories limits nodes faults datacenters dump import fuzz)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -62,6 +63,7 @@ cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture disasters::
 }
+histories() { OMBAK_SEEDS=${OMBAK_SEEDS:-0..20000} run core cassandra_sim::nothing_acknowledged; }
 limits() {
     OMBAK_TEST_FULL_SIZE=1 tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 limits::
@@ -97,7 +99,7 @@ import() {
     OMBAK_TEST_OBJECTS=${OMBAK_TEST_OBJECTS:-200000} run server --exact migration::second_ombak::an_import_that_is_killed_ten_times_ends_equal
     tests/cassandra/with.sh tests/support/cargo_test.sh --release --test server -- --test-threads 1 migration::any_store::
 }
-readme() { tests/first_start.sh; }
+readme() { OMBAK='' tests/first_start.sh; }
 fuzz() { fuzz/run.sh 60; }
 
 for part in "$@"; do
