@@ -15,7 +15,7 @@ use scylla::policies::load_balancing::{DefaultPolicy, LoadBalancingPolicy};
 use scylla::policies::retry::FallthroughRetryPolicy;
 use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
 use thiserror::Error;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::database::DatabaseError;
@@ -35,6 +35,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a server tries to connect when it starts.
 const CONNECTS_MAX: usize = 5;
+/// The limit of one such attempt. If a connection breaks just while it is set up, the driver may wait for ever.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// How to connect to the database.
 #[derive(Clone, Debug)]
@@ -163,13 +165,16 @@ async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOption
     if let Some((user, password)) = &options.login {
         builder = builder.user(user, password);
     }
-    for _ in 1..CONNECTS_MAX {
-        match builder.build().await {
-            Err(error) if may_pass(&error) => tracing::info!(%error, "the nodes do not answer: connecting again"),
-            built => return Ok(built?),
+    for attempt in 1..=CONNECTS_MAX {
+        match timeout(CONNECT_TIMEOUT, builder.build()).await {
+            Ok(Err(error)) if may_pass(&error) && attempt < CONNECTS_MAX => {
+                tracing::info!(%error, "the nodes do not answer: connecting again");
+            }
+            Ok(built) => return Ok(built?),
+            Err(_) => tracing::info!("the nodes have not answered in time"),
         }
     }
-    Ok(builder.build().await?)
+    Err(SessionError::Connect { reason: "the nodes do not answer".to_owned() })
 }
 
 /// Runs [`EARLIER_TIMER`] again and again.
