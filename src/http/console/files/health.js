@@ -1,0 +1,60 @@
+// The first view: the server's checks, its rates and its latency.
+
+import { chart } from "./chart.js";
+import { h, setText } from "./dom.js";
+import { changing } from "./show.js";
+import { server } from "./status.js";
+import { welcome } from "./welcome.js";
+
+const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
+
+/** @param {number} seconds */
+function duration(seconds) {
+  if (seconds >= 1) return `${short(seconds)} s`;
+  return seconds >= 0.001 || seconds === 0 ? `${short(seconds * 1e3)} ms` : `${short(seconds * 1e6)} µs`;
+}
+
+/** @param {import("./status.js").Status["checks"]} checks */
+function checkItems(checks) {
+  return checks.map(({ name, problem }) =>
+    h("li", { class: problem === null ? "state good" : "state" }, h("b", {}, `${name}:`), ` ${problem ?? "ok"}`),
+  );
+}
+
+/** @param {AbortSignal} signal */
+export function healthView(signal) {
+  document.title = "Health · Ombak";
+  const readiness = h("span", { class: "state", role: "status" });
+  const identity = h("span", { class: "end hint" });
+  const checks = h("ul", { class: "checks", "aria-label": "Checks" });
+  const showChecks = changing(checks, checkItems, false);
+  const charts = [
+    chart({
+      title: "Requests per second",
+      series: { pbc: "Protocol Buffers", http: "HTTP", grpc: "gRPC", errors: "Errors" },
+      format: (rate) => `${short(rate)}/s`,
+      least: 10,
+    }),
+    chart({ title: "Latency", series: { p50: "Median", p95: "95th percentile", p99: "99th percentile" }, format: duration, least: 0.001 }),
+  ];
+
+  function draw() {
+    const { status, error, samples } = server;
+    setText(readiness, status ? (status.ready ? "Ready" : "Not ready") : error ? "Unknown" : "");
+    readiness.classList.toggle("good", Boolean(status?.ready));
+    if (status) setText(identity, `${status.node} · version ${status.version}`);
+    showChecks(status?.checks ?? []);
+    for (const { draw } of charts) draw(samples);
+  }
+  server.events.addEventListener("change", draw, { signal });
+  window.addEventListener("resize", draw, { signal });
+  // The charts need their width, which they have once they are on the page.
+  requestAnimationFrame(draw);
+
+  return [
+    h("div", { class: "heading" }, h("h1", { tabindex: -1 }, "Health"), readiness, identity),
+    checks,
+    welcome(signal),
+    h("div", { class: "charts" }, ...charts.map(({ node }) => node)),
+  ];
+}

@@ -1,0 +1,142 @@
+// The view of one key, which follows its changes.
+
+import { get, hasCode, isPassing, pathOf } from "./api.js";
+import { counterButtons } from "./counter.js";
+import { createKey } from "./create.js";
+import { ask } from "./dialog.js";
+import { button, fill, h, messageOf, notice, setText } from "./dom.js";
+import { loader } from "./live.js";
+import { mapPanel } from "./map.js";
+import { Part } from "./part.js";
+import { heading } from "./route.js";
+import { addMemberButton, setPanel } from "./set.js";
+import { changing, showBytes, showInteger, spell } from "./show.js";
+import { deleteKey, siblingsPanel } from "./siblings.js";
+import { watch } from "./watch.js";
+
+/** @import { Bytes } from "./bytes.js" */
+/** @import { State } from "./watch.js" */
+/** @typedef {{node: HTMLElement, show: (state: State) => void}} Body */
+
+/**
+ * @param {string} caption
+ * @param {HTMLElement[]} buttons
+ * @returns {Body}
+ */
+function numberBody(caption, buttons) {
+  const number = h("output", { class: "number", "aria-label": caption, "aria-live": "off" });
+  const draw = changing(number, (/** @type {number | string} */ value) => [showInteger(value)]);
+  const node = h("div", {}, h("h2", {}, caption), number, h("div", { class: "tools" }, ...buttons));
+  return { node, show: (state) => draw(state.value) };
+}
+
+/**
+ * @param {Exclude<State["type"], "object" | null>} type
+ * @param {Part} part
+ * @param {string} name
+ * @returns {Body}
+ */
+function dataTypeBody(type, part, name) {
+  if (type === "counter") return numberBody("Value", counterButtons(name, (increment) => part.update({ increment })));
+  if (type === "hll") return numberBody("Estimated number of members", [addMemberButton(part, name)]);
+  const { node, refresh } = type === "map" ? mapPanel(part, name) : setPanel(part, name, type === "set");
+  return { node, show: refresh };
+}
+
+/**
+ * @param {State["type"]} type
+ * @param {Bytes[]} names
+ * @param {Part} part
+ * @returns {Body}
+ */
+function bodyFor(type, names, part) {
+  if (type === "object") return siblingsPanel(part.path, true);
+  if (type === null) {
+    const text = h("p", {}, "There is nothing at this key. When a client writes it, it appears here.");
+    const create = button("Create it", () => createKey(names), { class: "primary" });
+    return { node: h("div", { class: "card" }, text, create), show() {} };
+  }
+  const bodies = [dataTypeBody(type, part, spell(names[2])), siblingsPanel(part.path, false)];
+  return {
+    node: h("div", {}, h("div", { class: "card" }, bodies[0].node), bodies[1].node),
+    show: (state) => bodies.forEach((body) => body.show(state)),
+  };
+}
+
+/**
+ * @param {Bytes[]} names
+ * @param {State} shown
+ */
+function askToDelete(names, shown) {
+  const context = shown.type === "object" ? shown.context : undefined;
+  const content = [
+    h("p", {}, showBytes(names[2])),
+    h("p", {}, context ? "This deletes the values that you see." : "This deletes all that it holds at that moment."),
+  ];
+  const submit = () => deleteKey(pathOf(names), context).then(() => notice("Deleted."));
+  ask({ title: "Delete this key?", content, verb: "Delete", loss: true, submit });
+}
+
+/**
+ * Sets and maps read their own parts. The other types need the value that an event may lack.
+ * @param {State} state
+ * @param {Part} part
+ * @returns {Promise<State>}
+ */
+async function completed(state, part) {
+  if (!state.too_large || state.type === "map" || state.type === "set" || state.type === "gset") return state;
+  return get(part.path, [], part.signal).catch((error) => (hasCode(error, "not_found") ? { type: null } : Promise.reject(error)));
+}
+
+/**
+ * @param {Bytes[]} names
+ * @param {AbortSignal} signal
+ */
+export function keyView(names, signal) {
+  const part = new Part(pathOf(names), signal);
+  /** @type {State} */
+  let latest;
+  /** @type {State} */
+  let shown;
+  /** @type {Body | undefined} */
+  let body;
+  const kind = h("span", { class: "kind" });
+  const link = h("span", { class: "state", role: "status" });
+  const deletion = button("Delete key", () => askToDelete(names, shown), { class: "loss", hidden: true });
+  const ended = h("p", { class: "problem", role: "alert" });
+  const slot = h("div", { tabindex: -1 });
+
+  const { problem, refresh } = loader(signal, async () => {
+    const state = await completed(latest, part);
+    if (!body || state.type !== shown.type) {
+      if ([slot, deletion].some((node) => node.contains(document.activeElement))) slot.focus();
+      body = bodyFor(state.type, names, part);
+      fill(slot, body.node);
+      setText(kind, state.type ?? "");
+      deletion.hidden = state.type === null;
+    }
+    shown = state;
+    body.show(state);
+  });
+
+  /**
+   * @param {string} text
+   * @param {string} failure
+   */
+  function showLink(text, failure = "") {
+    setText(link, text);
+    link.classList.toggle("good", text === "Live");
+    setText(ended, failure);
+  }
+  watch(
+    part.path,
+    signal,
+    (state) => {
+      latest = state;
+      showLink("Live");
+      refresh();
+    },
+    (error) => showLink(isPassing(error) ? "Reconnecting" : "Not live", messageOf(error)),
+  );
+  return [heading(names, kind, link, h("span", { class: "end" }, deletion)), ended, problem, slot];
+}

@@ -1,0 +1,64 @@
+// Plain objects and their siblings.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { becomes } from "./browser.mjs";
+
+const CART = ["plain/carts", "alice"];
+const card = (tab, text) => tab.page.getByRole("listitem").filter({ hasText: text });
+const values = (server) => server.siblings(...CART).map(({ value }) => value).sort();
+
+function createType(server) {
+  server.run(["bucket-type", "create", "plain"]);
+  server.run(["bucket-type", "activate", "plain"]);
+}
+
+export default {
+  async "siblings stand side by side, and one is kept with its bytes and metadata"(tab, server) {
+    createType(server);
+    const metadata = "--content-type image/png --meta by=phone --index n_int=9007199254740993 --link shops/one/at";
+    server.put(...CART, Buffer.from([0xff, 0, 13, 10]), ...metadata.split(" "));
+    const [kept] = server.siblings(...CART);
+    await tab.openKey(...CART);
+    await tab.sees("by = phone");
+    server.put(...CART, "milk");
+    const [left, right] = [await card(tab, "Sibling 1").boundingBox(), await card(tab, "Sibling 2").boundingBox()];
+    assert.ok(left.y === right.y && left.x + left.width <= right.x);
+
+    await tab.click("Keep this one", card(tab, "hex ff 00 0d 0a"));
+    await tab.answer("Keep");
+    const timeless = (sibling) => ({ ...sibling, last_modified_us: 0, last_modified: 0, vtag: 0 });
+    assert.deepEqual(server.siblings(...CART).map(timeless), [timeless(kept)]);
+  },
+
+  async "a merge or delete covers the siblings that were shown, and no later one"(tab, server) {
+    createType(server);
+    server.put(...CART, "milk");
+    server.put(...CART, "tea");
+    await tab.openKey(...CART);
+    await tab.click("Merge into this one", card(tab, "milk"));
+    server.put(...CART, "rice");
+    await tab.sees("3 siblings");
+    await tab.answer("Save", ["Value", "milk\ntea"]);
+    assert.deepEqual(values(server), ["milk\ntea", "rice"]);
+
+    await tab.sees("2 siblings");
+    await tab.click("Delete key");
+    server.put(...CART, "salt");
+    await tab.answer("Delete");
+    assert.deepEqual(values(server).filter(Boolean), ["salt"]);
+  },
+
+  async "a large value is cut for display, but downloaded and edited whole"(tab, server) {
+    const value = `${"0123456789".repeat(10000)}end`;
+    server.put("notes", "long", value);
+    await tab.openKey("default/notes", "long");
+    await tab.sees("100,003 bytes in all");
+    assert.ok((await tab.page.locator("pre").textContent()).length < 5000);
+    const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.click("Download")]);
+    assert.ok(readFileSync(await download.path(), "utf8") === value);
+    await tab.click("Edit");
+    await tab.answer("Save", ["Content type", "text/csv"]);
+    await becomes(() => server.siblings("notes", "long").map((now) => [now.value === value, now.content_type]), [[true, "text/csv"]]);
+  },
+};

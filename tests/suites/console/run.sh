@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# run.sh [WORDS] : tests the console in Chromium. With WORDS, it runs only the tests that have them in their name.
+# run.sh --picture : makes docs/console.png.
+#   OMBAK           the program (default: target/release/ombak)
+#   CHROMIUM        the browser (default: chromium)
+#   CONSOLE_FILES   a folder whose files replace those inside the program, to try a change without a build
+#   PATIENCE_MS     how long a test waits for something (default: 30000)
+#   CLIENTS_DIR     where packages of npm are kept
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=tests/support/server.sh
+. "$here/../../support/server.sh"
+need_program
+need_tools "${CHROMIUM:-chromium}" node npm openssl curl flock
+
+playwright="playwright-core@1.64.1"
+packages=${CLIENTS_DIR:-${TMPDIR:-/tmp}/riak-clients}/$playwright
+mkdir -p "$packages"
+(
+    flock 9
+    [ -e "$packages/.done" ] || npm install --no-audit --no-fund --prefix "$packages" "$playwright" >&2
+    touch "$packages/.done"
+) 9>"$packages.lock"
+
+CHROMIUM=$(command -v "${CHROMIUM:-chromium}")
+export OMBAK CHROMIUM NODE_PATH=$packages/node_modules
+[ "${1:-}" != --picture ] || exec node "$here/picture.mjs" "$here/../../../docs/console.png"
+exec node "$here/main.mjs" "$@"
