@@ -97,7 +97,9 @@ case $1 in
         benches/chart.py | cmp - docs/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
-    transcripts | compat | http | metrics | prometheus | security | grpc) "tests/suites/$1/run.sh" ;;
+    transcripts | compat | http | metrics | prometheus | security | grpc | console) "tests/suites/$1/run.sh" ;;
+    # tests/long.sh makes all runs.
+    openapi) EXAMPLES=5 tests/suites/openapi/run.sh maps ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
     python-client) tests/suites/clients/python.sh ;;
     python-suite) client_suite python_suite.sh ;;

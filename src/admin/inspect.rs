@@ -63,12 +63,7 @@ struct Parts {
 
 impl ValueSink for Parts {
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
-        let bytes = match &part {
-            Part::Member(bytes) | Part::Register(Some(bytes)) => bytes.len(),
-            Part::FieldStart(field) => field.name.len(),
-            _ => 0,
-        };
-        self.size_bytes += PART_SIZE_BYTES + bytes;
+        self.size_bytes += PART_SIZE_BYTES + part.size_bytes();
         if self.size_bytes > REPLY_SIZE_BYTES_MAX {
             return Err(Full);
         }

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::CliError;
 use crate::client::{Client, ClientError, Entry, Login};
-use crate::config::Config;
+use crate::config::{Config, OFF};
 use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
@@ -44,16 +44,31 @@ pub(super) struct ServerArgs {
 /// A server with its TLS and login options.
 #[derive(Debug)]
 pub(super) struct Server {
-    address: String,
-    entry: Entry,
+    pub(super) address: String,
+    pub(super) entry: Entry,
 }
 
 impl ServerArgs {
     pub(super) fn server(&self, config: &Config) -> Result<Server, CliError> {
-        let address = match &self.host {
-            Some(host) => host.clone(),
-            None => connectable(config.pbc_listen.first().map_or("", String::as_str)),
-        };
+        self.server_or(config, |_| Ok(config.pbc_listen.first().map_or("", String::as_str)))
+    }
+
+    /// The same, but the default is a listener for HTTP.
+    pub(super) fn http_server(&self, config: &Config) -> Result<Server, CliError> {
+        self.server_or(config, |speaks_tls| {
+            let (key, listen) =
+                if speaks_tls { ("https_listen", &config.https_listen) } else { ("http_listen", &config.http_listen) };
+            let reason = format!("is needed, because {key} is off");
+            if listen == OFF { Err(CliError::Argument { argument: "--host", reason }) } else { Ok(listen) }
+        })
+    }
+
+    /// `default` tells the listener to use without `--host`, with TLS or without.
+    fn server_or<'a>(
+        &self,
+        config: &Config,
+        default: impl FnOnce(bool) -> Result<&'a str, CliError>,
+    ) -> Result<Server, CliError> {
         let login = match &self.user {
             Some(user) => Some(Login { user: user.clone(), password: password(self.password_file.as_deref())? }),
             None => None,
@@ -61,6 +76,10 @@ impl ServerArgs {
         let speaks_tls =
             self.tls || self.starttls || self.tls_ca.is_some() || self.tls_cert.is_some() || login.is_some();
         let tls = if speaks_tls { Some(TlsClient::new(&self.files(config))?) } else { None };
+        let address = match &self.host {
+            Some(host) => host.clone(),
+            None => connectable(default(speaks_tls)?),
+        };
         Ok(Server { address, entry: Entry { tls, asks_for_tls: self.starttls, login } })
     }
 

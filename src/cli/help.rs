@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run a server", &["serve", "stop", "status", "ping", "test", "ringready", "wait-for-service"]),
     ("Set it up", &["config", "bucket-type", "props", "security", "cassandra"]),
-    ("Read and write data", &["get", "put", "del", "fetch", "update", "map"]),
+    ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "map"]),
     ("Find data", &["buckets", "keys", "index", "inspect"]),
     ("Copy and maintain data", &["backup", "restore", "export", "import", "check", "repair", "compact"]),
     ("Other commands", &[]),

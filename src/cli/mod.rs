@@ -32,6 +32,7 @@ mod status;
 mod target;
 mod tools;
 mod update;
+mod watch;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -3,10 +3,10 @@
 
 use clap::Subcommand;
 
-use super::{CliError, Outcome, list, node, props};
+use super::{CliError, Outcome, list, node, props, watch};
 use crate::config::Config;
 
-/// A command that probes or stops a server, or works on whole buckets.
+/// A command that probes or stops a server, watches an object, or works on whole buckets.
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum ToolCommand {
@@ -31,6 +31,8 @@ pub enum ToolCommand {
     /// Print and change the properties of a bucket
     #[command(subcommand)]
     Props(props::PropsCommand),
+    /// Print the state of an object, again after each change
+    Watch(Box<watch::WatchArgs>),
 }
 
 impl ToolCommand {
@@ -48,6 +50,7 @@ impl ToolCommand {
             Self::Buckets(args) => list::buckets(args, config).await,
             Self::Keys(args) => list::keys(args, config).await,
             Self::Index(args) => list::index(args, config).await,
+            Self::Watch(args) => watch::run(args, config).await,
             Self::Props(command) => props::run(command, &config.data_dir).await,
         }
     }

@@ -327,6 +327,10 @@ config_keys! {
         "Directory whose files NAME.dt declare further bucket types. Each holds a data type, or properties as JSON.";
     expire_after_ms_default: u64 = 0,
         "Objects expire this long after their last write, in every bucket of every type that does not set the property expire_after_ms. 0 means never.";
+    watchers_max: usize = 8000,
+        "Watches over HTTP at once; further ones are refused. Over HTTP/1.1, each takes one of connections_max.";
+    watch_interval_ms: u32 = 1000,
+        "How often a watched object is read to find changes by other servers over Cassandra, and its expiry. At least 50.";
     #[serde(deserialize_with = "deserialize_addresses")]
     group_etcd_endpoints: Vec<String> = Vec::new(),
         "URLs of an etcd cluster, such as `http://10.0.0.1:2379`: a list, or one text with commas. With group_name and group_member, the server is a member of a group that replicates the Atomix maps.";

@@ -110,6 +110,9 @@ impl Settings {
         defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
         check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         proxies::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
+        if extra.watch_interval_ms < 50 {
+            return Err(bad_value(&origins, "watch_interval_ms", "must be at least 50".to_owned()));
+        }
         group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra })
     }

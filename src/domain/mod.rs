@@ -22,6 +22,7 @@ pub(crate) mod metadata;
 pub mod object;
 pub(crate) mod object_size;
 #[doc(hidden)]
+pub(crate) mod part;
 pub mod pattern;
 pub(crate) mod precondition;
 pub(crate) mod presence;

@@ -112,12 +112,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<Fetched, EngineError> {
         let data_type = bucket.data_type()?;
-        let _counted = tally::begin(match data_type {
-            DataType::Counter => Timed::GetCounter,
-            DataType::Set | DataType::GSet => Timed::GetSet,
-            DataType::Map => Timed::GetMap,
-            DataType::Hll => Timed::GetHll,
-        });
+        let _counted = tally::begin(timed_fetch(data_type));
         options.check(&bucket.props)?;
         let level = options.level(&bucket.props).at_least_majority();
         let demand = self.inner.demand(level, nonzero(options.timeout));
@@ -203,6 +198,16 @@ impl Engine {
         // The pages show the state of this moment, even if they are read slowly. So the next update need not wait.
         drop(permit);
         send_value(data_type, content.pages, sink).await.map(Some)
+    }
+}
+
+/// The operation as which a fetch is counted.
+pub(super) fn timed_fetch(data_type: DataType) -> Timed {
+    match data_type {
+        DataType::Counter => Timed::GetCounter,
+        DataType::Set | DataType::GSet => Timed::GetSet,
+        DataType::Map => Timed::GetMap,
+        DataType::Hll => Timed::GetHll,
     }
 }
 

@@ -125,8 +125,7 @@ impl Engine {
         if !kind.is_set() && !kind.is_map() {
             return Err(InspectError::NotACollection);
         }
-        let mut pages =
-            self.inner.store.open_object(name, path.clone(), None, self.demand_of_part(name)?, receipt).await?.pages;
+        let mut pages = self.open_part(name, path, None, receipt).await?;
         let mut count = 0;
         let mut last: Option<CellKey> = None;
         while let Some(page) = next_page(&mut pages).await? {
@@ -153,13 +152,22 @@ impl Engine {
         range: MemberRange,
         receipt: &mut Receipt,
     ) -> Result<Members, InspectError> {
+        Ok(self.members_and_context(name, path, range, receipt).await?.0)
+    }
+
+    pub(super) async fn members_and_context(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        range: MemberRange,
+        receipt: &mut Receipt,
+    ) -> Result<(Members, CausalContext), InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         if !kind.is_set() {
             return Err(InspectError::NotASet);
         }
         let from = range.from.map(|member| CellKey { path: path.clone(), element: Element::Member(member) });
-        let mut pages =
-            self.inner.store.open_object(name, path.clone(), from, self.demand_of_part(name)?, receipt).await?.pages;
+        let mut pages = self.open_part(name, path, from, receipt).await?;
         let mut found = Members::default();
         let mut size_bytes = 0;
         while let Some(page) = next_page(&mut pages).await? {
@@ -172,12 +180,12 @@ impl Engine {
                 if found.members.len() == range.count_max || size_bytes > range.size_bytes_max {
                     let progress = !found.members.is_empty() || range.count_max == 0;
                     found.next = Some(member);
-                    return if progress { Ok(found) } else { Err(EngineError::ValueTooLarge.into()) };
+                    return if progress { Ok((found, pages.seen())) } else { Err(EngineError::ValueTooLarge.into()) };
                 }
                 found.members.push(member);
             }
         }
-        Ok(found)
+        Ok((found, pages.seen()))
     }
 
     /// Sends the value at a path to the sink, and returns its kind.
@@ -192,11 +200,38 @@ impl Engine {
         sink: &mut (dyn ValueSink + Send),
         receipt: &mut Receipt,
     ) -> Result<Kind, InspectError> {
+        Ok(self.value_and_context(name, path, sink, receipt).await?.0)
+    }
+
+    pub(super) async fn value_and_context(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<(Kind, CausalContext), InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
-        let mut pages =
-            self.inner.store.open_object(name, path.clone(), None, self.demand_of_part(name)?, receipt).await?.pages;
-        super::datatypes::fold(&mut *pages, Folder::at(path, kind, sink)).await?;
-        Ok(kind)
+        let mut pages = self.open_part(name, path, None, receipt).await?;
+        let first = pages.next().await?;
+        if first.is_empty() && !path.fields().is_empty() {
+            // It was removed just now.
+            return Err(InspectError::NoSuchField);
+        }
+        let mut folder = Folder::at(path, kind, sink);
+        first.iter().try_for_each(|cell| folder.push(cell)).map_err(|_| EngineError::ValueTooLarge)?;
+        super::datatypes::fold(&mut *pages, folder).await?;
+        Ok((kind, pages.seen()))
+    }
+
+    /// Opens the cells at and under a path, without those before `from`.
+    pub(super) async fn open_part(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        from: Option<CellKey>,
+        receipt: &mut Receipt,
+    ) -> Result<Box<dyn CellPages>, EngineError> {
+        Ok(self.inner.store.open_object(name, path.clone(), from, self.demand_of_part(name)?, receipt).await?.pages)
     }
 
     /// Returns the causal state of an object, whatever it holds.
@@ -233,7 +268,7 @@ impl Engine {
 
     /// Checks that there is something at a path, and returns its kind. If `also` is given, the cells at that key are
     /// read at the same moment.
-    async fn find(
+    pub(super) async fn find(
         &self,
         name: &ObjectName,
         path: &Path,
@@ -273,7 +308,7 @@ impl Engine {
 }
 
 /// Reads the next page; `None` at the end. Other requests get their turn first.
-async fn next_page(pages: &mut Box<dyn CellPages>) -> Result<Option<Vec<Cell>>, StoreError> {
+pub(super) async fn next_page(pages: &mut Box<dyn CellPages>) -> Result<Option<Vec<Cell>>, StoreError> {
     tokio::task::yield_now().await;
     let page = pages.next().await?;
     Ok((!page.is_empty()).then_some(page))

@@ -71,6 +71,11 @@ impl Listing {
         Self { engine: engine.clone(), names, deadline, page_max, last: None, ended: false, work }
     }
 
+    /// The same listing, which begins after a name.
+    pub(super) fn after(self, last: Option<Bytes>) -> Self {
+        Self { last, ..self }
+    }
+
     /// Reads the next page; `None` at the end.
     ///
     /// # Errors

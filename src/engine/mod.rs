@@ -20,14 +20,19 @@ mod ledger;
 mod listing;
 mod load;
 mod merge;
+mod name_pages;
 mod object_locks;
 mod objects;
 mod options;
+mod parts;
 mod reaper;
 mod replace;
 mod replicas;
 mod scan;
 mod start;
+mod watch;
+mod watched;
+mod watched_state;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -39,6 +44,7 @@ use self::clock::HybridClock;
 use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
+use self::watched::Watched;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
 use crate::domain::key::{BucketName, ObjectName};
@@ -67,12 +73,17 @@ pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_ele
 pub(crate) use self::ledger::Topic;
 pub use self::listing::Listing;
 pub(crate) use self::load::Loader;
+pub(crate) use self::name_pages::NamesRequest;
 pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, generate_key};
 pub(crate) use self::objects::{Guarantees, name_to_write};
 pub use self::options::{DeleteMode, EngineOptions};
+pub(crate) use self::parts::PageRequest;
 pub(crate) use self::replace::CheckedReplacement;
 pub use self::replicas::{ReadOptions, WriteOptions};
 pub(crate) use self::scan::Scanned;
+pub(crate) use self::watch::{Watch, WatchOptions};
+pub(crate) use self::watched::WatchError;
+pub(crate) use self::watched_state::State;
 
 #[doc(hidden)]
 pub use crate::compat::engine::*;
@@ -106,6 +117,7 @@ struct Inner {
     expire_after_default: Duration,
     /// The number of expired objects that were removed.
     objects_expired: AtomicU64,
+    watched: Watched,
 }
 
 impl Engine {
@@ -248,6 +260,10 @@ impl Inner {
         let updated = self.store.update(name, selections, demand, receipt, &mut resolve).await;
         if let Err(StoreError::NotGranted) = updated {
             self.clock.give_up();
+        }
+        if let Ok(true) = outcome {
+            // A write that has failed may have been made.
+            self.watched.note_write(name);
         }
         updated?;
         if let Ok(true) = outcome {

@@ -45,6 +45,7 @@ impl Engine {
             options,
             expire_after_default: expiry.after_default,
             objects_expired: AtomicU64::new(0),
+            watched: Default::default(),
         });
         let reaper = match inner.options.delete_mode {
             DeleteMode::Keep => None,

@@ -35,7 +35,9 @@ pub(super) trait Api {
     ) -> impl Future<Output = Result<Response, Self::Error>> + Send;
 
     /// The names of those headers of an answer that are not written with a capital for each word.
-    fn spellings(response: &Response) -> Spellings;
+    fn spellings(_response: &Response) -> Spellings {
+        Spellings::default()
+    }
 
     /// Adds the headers that all answers have, errors too.
     fn add_headers(&self, response: &mut Response);

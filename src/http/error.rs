@@ -17,6 +17,8 @@ pub(super) enum HttpError {
     Body(hyper::Error),
     #[error("The body does not have the Content-MD5 of the request.")]
     Checksum,
+    #[error("The JSON is in UTF-16: send it in UTF-8.")]
+    Utf16,
 }
 
 impl HttpError {
@@ -26,7 +28,7 @@ impl HttpError {
             Self::Stranger => StatusCode::FORBIDDEN,
             Self::BodyTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
-            Self::Body(_) | Self::Checksum => StatusCode::BAD_REQUEST,
+            Self::Body(_) | Self::Checksum | Self::Utf16 => StatusCode::BAD_REQUEST,
         }
     }
 }

@@ -1,43 +1,54 @@
-//! Job: serve Riak's HTTP API. Turns a request into operations of the engine, and their result into an answer.
-//! The server is here, and Riak's API is in `riak`. They meet in `api`, and only this file puts them together.
+//! Job: serve HTTP. Turns a request into operations of the engine, and their result into an answer.
+//! The server is here, and the APIs are in `riak`, `v1` and `console`. They meet in `api`, and only this file puts them
+//! together.
 //! Knows: HTTP, the engine, the domain, and Riak's error texts for HTTP.
 //! Must not know: Riak's protocol, the service behind it, stores.
 
 mod answer;
 mod api;
 mod body;
+mod bom;
 mod connection;
+mod console;
 mod error;
 mod exchange;
 mod framing;
+mod login;
 mod options;
 mod oversize;
+mod problem;
 mod request;
 mod response;
 mod riak;
 mod spelling;
 mod stranger;
 mod token;
+mod v1;
 mod wire;
 mod work;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use hyper::Request;
+use hyper::body::Incoming;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::connection::Server;
+use self::console::Console;
 use self::riak::RiakApi;
+use self::v1::{Shared, V1, V1_PATH};
 use crate::door::{Accepted, Accepting, Budget, Listener, accept};
-use crate::engine::Engine;
+use crate::engine::{Engine, WatchOptions};
 use crate::riak::ServiceOptions;
 use crate::security::Logins;
 use crate::telemetry::report::Report;
 use crate::tls::{self, Entrance, Protocols};
 
 pub use self::connection::Client;
+pub(crate) use self::console::CONSOLE_PATH;
 pub use self::options::HttpOptions;
 pub use self::token::MetricsToken;
 
@@ -46,6 +57,8 @@ pub use self::token::MetricsToken;
 pub struct HttpService {
     server: Arc<Server>,
     riak: Arc<RiakApi>,
+    /// `None` without `/v1` and the console.
+    v1: Option<Arc<Shared>>,
 }
 
 impl HttpService {
@@ -60,7 +73,7 @@ impl HttpService {
         let (active_content, is_for_report) = (options.active_content, false);
         let (metrics_token, report, stats) = Default::default();
         let riak = RiakApi { engine, service, active_content, metrics_token, report, is_for_report, stats, address };
-        Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak) }
+        Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak), v1: None }
     }
 
     /// The same service, which checks logins if security is enabled.
@@ -75,6 +88,12 @@ impl HttpService {
         let riak = Arc::make_mut(&mut self.riak);
         (riak.report, riak.metrics_token) = (report, metrics_token);
         self
+    }
+
+    /// The same service, with `/v1` and the console. They show the report that it has now.
+    pub(crate) fn with_v1(self, watches: WatchOptions) -> Self {
+        let RiakApi { engine, service, report, .. } = (*self.riak).clone();
+        Self { v1: Some(Arc::new(Shared { engine, service, report, watches })), ..self }
     }
 
     /// The same service, which serves only health and metrics.
@@ -95,12 +114,37 @@ impl HttpService {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let caller = client.caller;
-        let answer = |request, at_work| {
-            let (server, riak) = (self.server.clone(), self.riak.clone());
-            async move { Ok(answer::answer(&server, &*riak, caller, request, at_work).await) }
+        let answer = |request: Request<Incoming>, at_work| {
+            let server = self.server.clone();
+            let api = match &self.v1 {
+                Some(shared) if is_under(&request, V1_PATH) => {
+                    Chosen::V1(V1 { shared: shared.clone(), stopping: stopping.clone() })
+                }
+                Some(_) if is_under(&request, CONSOLE_PATH) => Chosen::Console,
+                _ => Chosen::Riak(self.riak.clone()),
+            };
+            async move {
+                Ok(match api {
+                    Chosen::Riak(riak) => answer::answer(&server, &*riak, caller, request, at_work).await,
+                    // Boxed, these do not make the futures of Riak's requests larger.
+                    Chosen::V1(v1) => Box::pin(answer::answer(&server, &v1, caller, request, at_work)).await,
+                    Chosen::Console => Box::pin(answer::answer(&server, &Console, caller, request, at_work)).await,
+                })
+            }
         };
         self.server.serve(stream, client, stopping, answer).await;
     }
+}
+
+/// The API that answers a request.
+enum Chosen {
+    Riak(Arc<RiakApi>),
+    V1(V1),
+    Console,
+}
+
+fn is_under(request: &Request<Incoming>, path: &str) -> bool {
+    request.uri().path().strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// A listener and its service.

@@ -69,6 +69,17 @@ impl Head {
         self.parameters.iter().find(|(found, _)| found == name).map(|(_, value)| value)
     }
 
+    /// The names and values of all parameters, in their order.
+    pub(super) fn parameters(&self) -> &[(Bytes, Bytes)] {
+        &self.parameters
+    }
+
+    /// The media type of the body, without its parameters.
+    pub(super) fn media_type(&self) -> Option<&str> {
+        let value = self.headers.get(hyper::header::CONTENT_TYPE)?.to_str().ok()?;
+        Some(value.split(';').next().unwrap_or_default().trim())
+    }
+
     /// Whether a parameter has exactly this value.
     pub(super) fn says(&self, name: &str, word: &str) -> bool {
         self.parameter(name).is_some_and(|value| value == word)

@@ -5,6 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Map, Value as Json, json};
 
+use super::error::{Fault, OperationError};
+use super::operation::Parser;
 use super::shape::{self, Mismatch};
 use super::value::bytes;
 use crate::domain::content::{Content, Link};
@@ -31,6 +33,14 @@ pub(crate) fn write(content: &Content) -> Map<String, Json> {
         ("deleted", content.deleted.then_some(Json::Bool(true))),
     ];
     members.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
+/// Reads a sibling to put, and the context among its members if there is one.
+pub(crate) fn parse(parser: &Parser, text: &str) -> Result<(Content, Option<Bytes>), OperationError> {
+    let (term, context) = parser.term_and_context(text)?;
+    let invalid =
+        |error: Mismatch| Fault::Invalid { kind: "object", excerpt: String::new(), reason: error.to_string() };
+    Ok((read(&term).map_err(invalid)?, context))
 }
 
 /// Reads a sibling. Its index entries are unchecked. Without a time, `modified` is zero.

@@ -16,7 +16,7 @@ const SUFFIXES: [(FieldKind, &[u8]); 5] = [
     (FieldKind::Map, b"_map"),
 ];
 
-const BASE64_PREFIX: &[u8] = b"base64:";
+pub(super) const BASE64_PREFIX: &[u8] = b"base64:";
 
 fn needs_base64(name: &[u8]) -> bool {
     name.starts_with(BASE64_PREFIX) || std::str::from_utf8(name).is_err()
@@ -27,14 +27,23 @@ fn needs_base64(name: &[u8]) -> bool {
 pub(crate) fn parse(text: &[u8], dialect: Dialect) -> Result<FieldName, OperationError> {
     let found = SUFFIXES.iter().find_map(|&(kind, suffix)| Some((text.strip_suffix(suffix)?, kind)));
     let (name, kind) = found.ok_or_else(|| Fault::FieldName(print::text(text)))?;
-    let encoded = name.strip_prefix(BASE64_PREFIX).filter(|_| dialect == Dialect::Extended);
+    let encoded = name.strip_prefix(BASE64_PREFIX).filter(|_| dialect != Dialect::Riak);
     let decoded = encoded.and_then(|encoded| BASE64.decode(encoded).ok()).filter(|name| needs_base64(name));
     Ok(FieldName { name: decoded.unwrap_or_else(|| name.to_vec()).into(), kind })
 }
 
-pub(super) fn text(field: &FieldName, dialect: Dialect) -> Vec<u8> {
-    let suffix = SUFFIXES.iter().find(|(kind, _)| *kind == field.kind).map_or(&[][..], |(_, suffix)| suffix);
-    if dialect == Dialect::Extended && needs_base64(&field.name) {
+fn suffix(kind: FieldKind) -> &'static [u8] {
+    SUFFIXES.iter().find(|(of, _)| *of == kind).map_or(&[][..], |(_, suffix)| suffix)
+}
+
+/// The name of a kind, such as `counter`.
+pub(crate) fn kind_name(kind: FieldKind) -> &'static str {
+    std::str::from_utf8(suffix(kind)).unwrap_or_default().trim_start_matches('_')
+}
+
+pub(crate) fn text(field: &FieldName, dialect: Dialect) -> Vec<u8> {
+    let suffix = suffix(field.kind);
+    if dialect != Dialect::Riak && needs_base64(&field.name) {
         [BASE64_PREFIX, BASE64.encode(&field.name).as_bytes(), suffix].concat()
     } else {
         [&field.name, suffix].concat()

@@ -8,6 +8,7 @@ pub(crate) mod field;
 pub(crate) mod line;
 pub(crate) mod operation;
 pub(crate) mod shape;
+pub(crate) mod url_name;
 pub(crate) mod value;
 
 /// The spellings that are read and written.
@@ -18,4 +19,7 @@ pub(crate) enum Dialect {
     /// Those of Riak, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, and a member
     /// or a list after each verb of a set.
     Extended,
+    /// Those of `Extended`, for clients whose numbers are floats: an integer may be a text of digits, and is written
+    /// so beyond 2^53 - 1.
+    Web,
 }

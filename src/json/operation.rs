@@ -18,6 +18,9 @@ use crate::erlang::print::{self, QUOTED_BYTES_MAX};
 
 type Result<T, E = OperationError> = std::result::Result<T, E>;
 
+/// The greatest number of values in the body of a request, including nested ones.
+pub(crate) const TERMS_MAX: usize = 2_000_000;
+
 /// Refuses a body with far more than `max` members and fields, before it is parsed.
 pub(crate) fn check_elements(body: &[u8], max: usize) -> Result<(), LimitError> {
     // Each has a comma, and a field may have another between two empty lists. The context and the like have the rest.
@@ -41,15 +44,9 @@ impl Parser {
 
     /// Reads an operation, and its context if there is one.
     pub(crate) fn parse(&self, data_type: DataType, text: &str) -> Result<(Operation, Option<Bytes>)> {
-        if self.is_extended() {
-            // Riak's reader overlooks some mistakes, such as unknown escapes.
-            serde_json::from_str::<IgnoredAny>(text).map_err(|error| Fault::Syntax(error.to_string()))?;
-        }
-        let mut term =
-            json::parse(text.as_bytes(), self.terms_max).map_err(|error| Fault::Syntax(error.to_string()))?;
-        let context = take_context(&mut term)?;
+        let (term, context) = self.term_and_context(text)?;
         let operation = match data_type {
-            DataType::Counter => Operation::Counter(counter(&term)?),
+            DataType::Counter => Operation::Counter(counter(&term, self.dialect)?),
             DataType::Set => Operation::Set(self.set(data_type, &term)?),
             DataType::GSet => Operation::GSet(self.set(data_type, &term)?.adds),
             DataType::Hll => Operation::Hll(self.set(data_type, &term)?.adds),
@@ -58,8 +55,20 @@ impl Parser {
         Ok((operation, context))
     }
 
+    /// Parses JSON, and takes its member `context` out.
+    pub(super) fn term_and_context(&self, text: &str) -> Result<(Term, Option<Bytes>)> {
+        if self.is_extended() {
+            // Riak's reader overlooks some mistakes, such as unknown escapes.
+            serde_json::from_str::<IgnoredAny>(text).map_err(|error| Fault::Syntax(error.to_string()))?;
+        }
+        let mut term =
+            json::parse(text.as_bytes(), self.terms_max).map_err(|error| Fault::Syntax(error.to_string()))?;
+        let context = take_context(&mut term)?;
+        Ok((term, context))
+    }
+
     fn is_extended(&self) -> bool {
-        self.dialect == Dialect::Extended
+        self.dialect != Dialect::Riak
     }
 
     /// The members to add and, if the type allows it, to remove. The changes apply one after another.
@@ -90,9 +99,9 @@ impl Parser {
         let (form, verbs) = if has_removes { (r#", "remove": [...]"#, " and `remove`") } else { ("", "") };
         let object = Object::of(part).ok_or_else(|| refuse(format!(r#"a {kind} takes {{"add": [...]{form}}}"#)))?;
         for (verb, value) in object.members() {
-            let is_added = match (verb, self.dialect) {
-                (b"add" | b"add_all", _) | (b"adds", Dialect::Extended) => true,
-                (b"remove" | b"remove_all", _) | (b"removes", Dialect::Extended) if has_removes => false,
+            let is_added = match (verb, self.is_extended()) {
+                (b"add" | b"add_all", _) | (b"adds", true) => true,
+                (b"remove" | b"remove_all", _) | (b"removes", true) if has_removes => false,
                 (b"update", _) => {
                     each(verb, value, |nested| self.changes(data_type, whole, nested, changes))?;
                     continue;
@@ -142,7 +151,7 @@ impl Parser {
     fn update(&self, name: &[u8], operation: &Term, depth_left: usize) -> Result<FieldUpdate> {
         let FieldName { name, kind } = field::parse(name, self.dialect)?;
         let operation = match kind {
-            FieldKind::Counter => FieldOperation::Counter(counter(operation)?),
+            FieldKind::Counter => FieldOperation::Counter(counter(operation, self.dialect)?),
             FieldKind::Set => FieldOperation::Set(self.set(DataType::Set, operation)?),
             FieldKind::Map => FieldOperation::Map(self.map(operation, depth_left)?),
             FieldKind::Flag => FieldOperation::Flag(match operation {
@@ -187,11 +196,12 @@ fn take_context(operation: &mut Term) -> Result<Option<Bytes>> {
 }
 
 /// The amount by which a counter changes.
-fn counter(operation: &Term) -> Result<i64> {
+fn counter(operation: &Term, dialect: Dialect) -> Result<i64> {
     const FORMS: &str = r#"a counter takes an integer of 64 bits, {"increment": N} or {"decrement": N}"#;
     let refuse = || invalid("counter", operation, FORMS);
     let amount = |term: &Term| match term {
         Term::Integer(amount) => i64::try_from(*amount).ok(),
+        Term::Binary(digits) if dialect == Dialect::Web => std::str::from_utf8(digits).ok()?.parse().ok(),
         _ => None,
     };
     match (operation, Object::of(operation).and_then(Object::only)) {

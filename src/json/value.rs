@@ -69,7 +69,16 @@ impl JsonValue {
     fn push_bytes(&mut self, value: &[u8]) {
         match self.dialect {
             Dialect::Riak => push_text(&mut self.written, value),
-            Dialect::Extended => self.written.extend_from_slice(bytes(value).to_string().as_bytes()),
+            Dialect::Extended | Dialect::Web => self.written.extend_from_slice(bytes(value).to_string().as_bytes()),
+        }
+    }
+
+    fn push_integer(&mut self, integer: impl ToString, magnitude: u64) {
+        let digits = integer.to_string();
+        if self.dialect == Dialect::Web && magnitude >= 1 << f64::MANTISSA_DIGITS {
+            push_text(&mut self.written, digits.as_bytes());
+        } else {
+            self.written.extend_from_slice(digits.as_bytes());
         }
     }
 
@@ -102,8 +111,8 @@ impl JsonValue {
 impl ValueSink for JsonValue {
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
         match part {
-            Part::Counter(sum) => self.written.extend_from_slice(sum.to_string().as_bytes()),
-            Part::Hll(estimate) => self.written.extend_from_slice(estimate.to_string().as_bytes()),
+            Part::Counter(sum) => self.push_integer(sum, sum.unsigned_abs()),
+            Part::Hll(estimate) => self.push_integer(estimate, estimate),
             Part::Flag(enabled) => self.written.extend_from_slice(if enabled { b"true" } else { b"false" }),
             Part::Register(Some(value)) => self.push_bytes(value),
             Part::Register(None) => self.written.extend_from_slice(b"null"),

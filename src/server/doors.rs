@@ -20,11 +20,11 @@ use super::standbys::{Feeds, Standbys};
 use crate::config::Settings;
 use crate::control::{Admin, ControlServer, MapAdmin};
 use crate::door::{Accepting, BoundSocket, Budget, Listener};
-use crate::engine::Engine;
 use crate::engine::atomix::Maps;
+use crate::engine::{Engine, WatchOptions};
 use crate::group::Group;
 use crate::grpc::{GrpcOptions, GrpcServer};
-use crate::http::{HttpServer, HttpService};
+use crate::http::{CONSOLE_PATH, HttpServer, HttpService};
 use crate::service::Service;
 use crate::session::{self, SessionOptions};
 use crate::telemetry::health::Health;
@@ -42,6 +42,8 @@ pub(super) struct Doors {
     guard: Guard,
     limits: ConnectionLimits,
     data_dir: PathBuf,
+    /// The URLs of the console.
+    consoles: Vec<String>,
 }
 
 /// The listeners for Riak clients, and what they share.
@@ -104,7 +106,8 @@ impl Doors {
         doors.extend(grpc.as_ref().map(|grpc| format!("maps over gRPC on {}", grpc.address())));
         let (node_name, security) = (config.node_name.clone().into(), guard.security.clone());
         let admin = Admin { engine, maps, security, node_name, started: Instant::now(), doors, report };
-        Ok(Self { riak, grpc, control, admin, group, guard, limits, data_dir: config.data_dir.clone() })
+        let consoles = riak.http.iter().filter(|_| settings.extra.serves_riak()).map(console_url).collect();
+        Ok(Self { riak, grpc, control, admin, group, guard, limits, data_dir: config.data_dir.clone(), consoles })
     }
 
     /// Prints the served protocols and their addresses. The program that has started the server may wait for these
@@ -117,6 +120,7 @@ impl Doors {
         for door in &self.admin.doors {
             print(format_args!("ombak {} serves {door}", env!("CARGO_PKG_VERSION")));
         }
+        self.consoles.iter().for_each(|url| print(format_args!("console at {url}")));
         membership.inspect(|line| print(format_args!("{line}")));
         print(format_args!("data in {}", self.data_dir.display()));
     }
@@ -177,7 +181,12 @@ impl RiakDoor {
                 .reporting(report.clone(), guard.metrics_token.clone())
         };
         let for_report = |address| service(address).for_report_only();
-        let for_clients = |address| if settings.extra.serves_riak() { service(address) } else { for_report(address) };
+        let watch_interval = Duration::from_millis(settings.extra.watch_interval_ms.into());
+        let watches = WatchOptions::new(watch_interval, settings.extra.watchers_max);
+        let for_clients = |address| match settings.extra.serves_riak() {
+            true => service(address).with_v1(watches.clone()),
+            false => for_report(address),
+        };
         let mut http = Vec::new();
         for (socket, is_secure) in [(sockets.http, false), (sockets.https, true)] {
             http.extend(open_http(socket, guard, is_secure, for_clients)?);
@@ -210,6 +219,14 @@ fn open_http(
     let service = service(listener.address());
     let server = HttpServer::new(listener, service).guarded_by(guard.logins.clone());
     Ok(Some(if is_secure { server.over_tls(guard.entrance.clone()) } else { server }))
+}
+
+fn console_url(http: &HttpServer) -> String {
+    let (scheme, address) = (if http.is_over_tls() { "https" } else { "http" }, http.address());
+    // No browser opens the address of all interfaces.
+    let host =
+        if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
+    format!("{scheme}://{host}{CONSOLE_PATH}")
 }
 
 fn listen(socket: BoundSocket) -> Result<Listener, ServerError> {

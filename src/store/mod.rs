@@ -476,6 +476,7 @@ pub trait CellPages: Send {
         })
     }
 
-    /// The context for the client, once all pages have been read.
+    /// The context for the client. It covers no write that these pages or later reads lack. If several servers write, it
+    /// may leave out the latest writes until all pages have been read.
     fn seen(&self) -> CausalContext;
 }

@@ -1,10 +1,10 @@
 //! Counts requests and their durations, by their names.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use super::histogram::Histogram;
+use super::histogram::{Distribution, Histogram};
 use super::measure::Measure;
 use super::operation::Operation;
 use super::work::Work;
@@ -142,6 +142,30 @@ impl Drop for Answered {
             DURABILITY_WAITS.add_time(0, left.saturating_duration_since(self.at));
         }
     }
+}
+
+/// The requests since the start.
+#[derive(Debug, Default)]
+pub(crate) struct Totals {
+    /// The number of all requests to each front end, and that of those with an error.
+    pub(crate) doors: BTreeMap<&'static str, (u64, u64)>,
+    pub(crate) times: Distribution,
+}
+
+/// Adds up all requests but those of one kind.
+pub(crate) fn totals(except: RequestKind) -> Totals {
+    let doors: Vec<_> = NAMES.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(door, _)| *door).collect();
+    let mut totals = Totals::default();
+    for (kind, door) in doors.into_iter().enumerate().filter(|(kind, _)| *kind != usize::from(except.0)) {
+        let (all, errors) = totals.doors.entry(door).or_default();
+        for outcome in Outcome::ALL {
+            let times = TIMES.read(kind * Outcome::ALL.len() + outcome as usize);
+            *all += times.count();
+            *errors += if outcome == Outcome::Error { times.count() } else { 0 };
+            totals.times.join(&times);
+        }
+    }
+    totals
 }
 
 /// The metrics of all requests that have come.

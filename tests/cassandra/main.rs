@@ -23,5 +23,10 @@ mod requests;
 mod setup;
 #[path = "../support/mod.rs"]
 mod support;
+#[path = "../support/v1.rs"]
+mod v1;
+#[path = "../server/http/v1/any_store.rs"]
+mod v1_requests;
 #[path = "../server/pbc/vectors.rs"]
 mod vectors;
+mod watch;

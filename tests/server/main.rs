@@ -29,3 +29,5 @@ mod load;
 mod requests;
 #[path = "../support/mod.rs"]
 mod support;
+#[path = "../support/v1.rs"]
+mod v1;

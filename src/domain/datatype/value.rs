@@ -27,6 +27,17 @@ pub enum Part<'a> {
     FieldEnd,
 }
 
+impl Part<'_> {
+    /// The length of its member, name or register, in bytes.
+    pub(crate) fn size_bytes(&self) -> usize {
+        match self {
+            Self::Member(bytes) | Self::Register(Some(bytes)) => bytes.len(),
+            Self::FieldStart(field) => field.name.len(),
+            _ => 0,
+        }
+    }
+}
+
 /// A sink has no room for more parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
@@ -300,16 +311,23 @@ impl Value {
     }
 }
 
+impl FieldValue {
+    /// Hands the parts of the value to a sink.
+    pub(crate) fn write(&self, sink: &mut impl ValueSink) -> Result<(), Full> {
+        match self {
+            Self::Counter(sum) => sink.take(Part::Counter(*sum)),
+            Self::Set(members) => members.iter().try_for_each(|member| sink.take(Part::Member(member))),
+            Self::Register(value) => sink.take(Part::Register(value.as_ref())),
+            Self::Flag(enabled) => sink.take(Part::Flag(*enabled)),
+            Self::Map(fields) => write_fields(fields, sink),
+        }
+    }
+}
+
 fn write_fields(fields: &[(FieldName, FieldValue)], sink: &mut impl ValueSink) -> Result<(), Full> {
     fields.iter().try_for_each(|(field, value)| {
         sink.take(Part::FieldStart(field))?;
-        match value {
-            FieldValue::Counter(sum) => sink.take(Part::Counter(*sum))?,
-            FieldValue::Set(members) => members.iter().try_for_each(|member| sink.take(Part::Member(member)))?,
-            FieldValue::Register(value) => sink.take(Part::Register(value.as_ref()))?,
-            FieldValue::Flag(enabled) => sink.take(Part::Flag(*enabled))?,
-            FieldValue::Map(fields) => write_fields(fields, sink)?,
-        }
+        value.write(sink)?;
         sink.take(Part::FieldEnd)
     })
 }

@@ -6,8 +6,9 @@ use super::error::Refusal;
 use super::fold::{Fold, Told};
 use super::route::Route;
 use crate::domain::key::BucketName;
+use crate::http::login::{NoLogin, log_in};
 use crate::http::request::Head;
-use crate::security::{Access, Credentials, Logins, Permission, Place, parse_authorization, strip_scheme};
+use crate::security::{Access, Logins, Permission, Place};
 
 /// The rights that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,18 +72,10 @@ pub(super) async fn let_in(logins: &Logins, is_secure: bool, head: &Head, route:
     if need == Need::More {
         return Err(Refusal::Forbidden(LINKS));
     }
-    if !is_secure {
-        head.caller.log_plain_text();
-        return Err(Refusal::Insecure);
-    }
-    let header = head.headers.get("authorization").ok_or(Refusal::NoLogin)?.as_bytes();
-    let Some((user, password)) = strip_scheme(header, "Basic").and_then(|_| parse_authorization(header)) else {
-        head.caller.log_refused(&"the header Authorization is no Basic login");
-        return Err(Refusal::NoLogin);
-    };
-    let credentials = Credentials::new(user, password, head.caller.peer, None);
-    let access = logins.log_in_request(credentials, &head.headers).await.ok_or(Refusal::NoLogin)?;
-    head.login.get_or_init(|| access.clone());
+    let access = log_in(logins, is_secure, head).await.map_err(|error| match error {
+        NoLogin::Insecure => Refusal::Insecure,
+        NoLogin::Refused => Refusal::NoLogin,
+    })?;
     if let Need::Permission(permission, place) = need {
         access.require(permission, place)?;
     }

@@ -14,7 +14,7 @@
 //! | the conditions of the request are met | 412, 304 |
 //! | the operation succeeds; a write meets the conditions under the object's lock | the error |
 
-use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue, VARY};
+use hyper::header::{ACCEPT, ACCEPT_ENCODING, HeaderValue, VARY};
 use hyper::{Method, StatusCode};
 
 use super::ask::Ask;
@@ -87,7 +87,7 @@ pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> R
         ask.exchange.server.guests.check_origin(head)?;
     }
     if let Some(taken) = R::TAKES.filter(|_| head.method == Method::PUT || head.method == Method::POST)
-        && media_type(ask).as_deref() != Some(taken)
+        && head.media_type() != Some(taken)
     {
         return Err(Refusal::ContentType(format!("The body must be {taken}.\n").into()));
     }
@@ -105,12 +105,6 @@ pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> R
         }
     }
     Ok(response)
-}
-
-/// The media type of the request's body, without its parameters.
-fn media_type(ask: &Ask<'_>) -> Option<String> {
-    let value = ask.head.headers.get(CONTENT_TYPE)?.to_str().ok()?;
-    Some(value.split(';').next().unwrap_or_default().trim().to_owned())
 }
 
 /// Sets the header `Vary` to the headers that decided the form of the answer.

@@ -19,6 +19,7 @@ use crate::erlang::Term;
 use crate::erlang::json;
 use crate::http::api::ApiError;
 use crate::http::error::HttpError;
+use crate::http::login::CHALLENGE;
 use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
 use crate::receipt::{Shortfall, StoreError};
@@ -163,7 +164,7 @@ fn response(refusal: &Refusal) -> Response {
             headers.extend(HeaderValue::from_str(&names.join(", ")).ok().map(|names| (ALLOW, names)));
         }
         Refusal::NoLogin => {
-            headers.insert("www-authenticate", HeaderValue::from_static("Basic realm=\"Riak\""));
+            headers.insert("www-authenticate", HeaderValue::from_static(CHALLENGE));
         }
         Refusal::Moved(location) => set(headers, "location", location.clone()),
         Refusal::Quorum { media_type, .. } => match media_type {

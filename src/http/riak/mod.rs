@@ -2,7 +2,6 @@
 
 mod access;
 mod ask;
-mod bom;
 mod cached;
 mod condition;
 mod decide;

@@ -12,6 +12,7 @@ mod report;
 mod request_forms;
 mod riak_clocks;
 mod spelling;
+mod v1;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};

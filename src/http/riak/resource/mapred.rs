@@ -9,9 +9,9 @@ use tokio::sync::mpsc::Receiver;
 
 use crate::engine::{EngineError, Turn, text_elements};
 use crate::http::body::{Body, Source};
+use crate::http::bom::without_bom;
 use crate::http::response::{self, JSON, Response, set};
 use crate::http::riak::ask::Ask;
-use crate::http::riak::bom::without_bom;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::{Refusal, job_failure};

@@ -5,10 +5,7 @@ use bytes::Bytes;
 use crate::domain::datatype::{DataType, Operation};
 use crate::json::Dialect;
 use crate::json::error::Fault;
-use crate::json::operation::Parser;
-
-/// The greatest number of values in an operation, including nested ones.
-const TERMS_MAX: usize = 2_000_000;
+use crate::json::operation::{Parser, TERMS_MAX};
 
 /// Reads an operation, and its context if there is one.
 pub(super) fn parse(

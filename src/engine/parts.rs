@@ -1,0 +1,189 @@
+//! Reads a value or a part of it, together with the context that lets a client remove what it was shown.
+
+use bytes::Bytes;
+
+use super::datatypes::{send_value, timed_fetch};
+use super::inspect::next_page;
+use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView};
+use crate::domain::cell::{CellKey, Element, FieldName, Path};
+use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
+use crate::domain::datatype::{DataType, FieldValue, Value};
+use crate::domain::key::ObjectName;
+use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is_collection, name_after};
+use crate::receipt::Receipt;
+use crate::store::OpenObject;
+use crate::telemetry::operation::Operation;
+use crate::telemetry::tally;
+
+/// A page to read. It has the members or fields that follow `after`.
+#[derive(Clone, Debug)]
+pub(crate) struct PageRequest<T> {
+    pub(crate) after: Option<T>,
+    pub(crate) count_max: usize,
+    pub(crate) size_bytes_max: usize,
+}
+
+/// A page of the fields of a map. Sets and maps among them are empty here.
+#[derive(Debug)]
+pub(crate) struct Fields {
+    pub(crate) fields: Vec<(FieldName, FieldValue)>,
+    /// The field after which the next page begins, if there is one.
+    pub(crate) next_after: Option<FieldName>,
+}
+
+impl Engine {
+    /// The data type that clients of an object's bucket work with. That of the default type has none.
+    ///
+    /// # Errors
+    /// [`EngineError::NoSuchType`].
+    pub(crate) fn declared_data_type(&self, name: &ObjectName) -> Result<Option<DataType>, EngineError> {
+        Ok(self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?.data_type())
+    }
+
+    /// Reads an object, whatever it holds. The sink gets the value of its data type.
+    ///
+    /// # Errors
+    /// [`EngineError::ValueTooLarge`] when the sink takes no more, and all that a read can meet.
+    pub(crate) async fn get_whole(
+        &self,
+        name: &ObjectName,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<ObjectView, EngineError> {
+        let _counted = tally::begin(self.declared_data_type(name)?.map_or(Operation::Get, timed_fetch));
+        self.look_whole(name, sink, receipt).await
+    }
+
+    /// Does the same, but does not count as a request.
+    pub(super) async fn look_whole(
+        &self,
+        name: &ObjectName,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<ObjectView, EngineError> {
+        let props = self.plain_props(&name.bucket)?;
+        if props.data_type().is_some() {
+            let demand = self.inner.majority_of(&props);
+            let OpenObject { values, pages } =
+                self.inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
+            let view = self.view_of(name, &props, &values, Default::default());
+            if view.is_deleted() || self.inner.has_expired(&props, &values) {
+                return Ok(ObjectView::default());
+            }
+            // Where several servers write, only the pages tell that the last update is complete.
+            if let (Some(typed), []) = (view.typed, &view.siblings[..]) {
+                return Ok(ObjectView { context: send_value(typed.data_type, pages, sink).await?, ..view });
+            }
+        }
+        self.look(name, Some(sink), receipt).await
+    }
+
+    /// Sends the value at a path to the sink.
+    ///
+    /// # Errors
+    /// Those of [`value_at`](Self::value_at).
+    pub(crate) async fn part_value(
+        &self,
+        name: &ObjectName,
+        path: Path,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<PartContext, InspectError> {
+        let (_, seen) = self.value_and_context(name, &path, sink, receipt).await?;
+        Ok(PartContext { path, shown: Shown::Value, seen })
+    }
+
+    /// Looks for a member of the set at a path. `None` if the set lacks it.
+    ///
+    /// # Errors
+    /// Those of [`is_member`](Self::is_member).
+    pub(crate) async fn part_member(
+        &self,
+        name: &ObjectName,
+        path: Path,
+        member: Bytes,
+        receipt: &mut Receipt,
+    ) -> Result<Option<PartContext>, InspectError> {
+        // The context comes first, so that it covers nothing that the answer lacks.
+        let seen = self.open_part(name, &path, None, receipt).await?.seen();
+        let is_member = self.is_member(name, &path, &member, receipt).await?;
+        let shown = Shown::Members(Span { until: Some(name_after(&member)), from: member });
+        Ok(is_member.then_some(PartContext { path, shown, seen }))
+    }
+
+    /// Reads a page of the set at a path.
+    ///
+    /// # Errors
+    /// Those of [`members`](Self::members).
+    pub(crate) async fn part_members(
+        &self,
+        name: &ObjectName,
+        path: Path,
+        PageRequest { after, count_max, size_bytes_max }: PageRequest<Bytes>,
+        receipt: &mut Receipt,
+    ) -> Result<(Members, PartContext), InspectError> {
+        let from = after.as_deref().map(name_after);
+        let range = MemberRange { from: from.clone(), count_max, size_bytes_max };
+        let (members, seen) = self.members_and_context(name, &path, range, receipt).await?;
+        let shown = match (from, members.next.clone()) {
+            (None, None) => Shown::Value,
+            (from, until) => Shown::Members(Span { from: from.unwrap_or_default(), until }),
+        };
+        Ok((members, PartContext { path, shown, seen }))
+    }
+
+    /// Reads a page of the map at a path. The cost does not grow with the sets and maps in it.
+    ///
+    /// # Errors
+    /// When there is no map at the path, or the store fails.
+    pub(crate) async fn part_fields(
+        &self,
+        name: &ObjectName,
+        path: Path,
+        PageRequest { after, count_max, size_bytes_max }: PageRequest<FieldName>,
+        receipt: &mut Receipt,
+    ) -> Result<(Fields, PartContext), InspectError> {
+        let (kind, _) = self.find(name, &path, None, receipt).await?;
+        if !kind.is_map() {
+            return Err(InspectError::NotAMap);
+        }
+        let depth = path.fields().len();
+        let from = after.as_ref().map_or_else(first_field, field_after);
+        let key_of = |field| Some(CellKey { path: path.child(field), element: Element::Presence });
+        let mut pages = self.open_part(name, &path, key_of(from.clone()), receipt).await?;
+        let mut builder = ValueBuilder::new(DataType::Map);
+        let mut folder = Folder::at(&path, kind, &mut builder);
+        let too_large = |Full| EngineError::ValueTooLarge;
+        let (mut count, mut size_bytes) = (0, 0);
+        let (mut last, mut until, mut first_seen) = (None::<FieldName>, None, None);
+        'pages: while let Some(page) = next_page(&mut pages).await? {
+            let mut is_inside = false;
+            for cell in &page {
+                let Some(field) = cell.key.path.fields().get(depth) else { continue };
+                if last.as_ref() != Some(field) {
+                    if count == count_max || size_bytes > size_bytes_max {
+                        until = Some(field.clone());
+                        break 'pages;
+                    }
+                    (count, last) = (count + 1, Some(field.clone()));
+                }
+                let is_presence = cell.key.element == Element::Presence && cell.key.path.fields().len() == depth + 1;
+                is_inside = is_collection(field) && !is_presence;
+                if !is_inside {
+                    size_bytes += cell.size_bytes();
+                    folder.push(cell).map_err(too_large)?;
+                }
+            }
+            if let Some(collection) = last.as_ref().filter(|_| is_inside) {
+                // What follows is read at a later moment. The first context covers nothing that it lacks.
+                first_seen.get_or_insert_with(|| pages.seen());
+                pages = self.open_part(name, &path, key_of(field_after(collection)), receipt).await?;
+            }
+        }
+        folder.finish().map_err(too_large)?;
+        let fields = if let Value::Map(fields) = builder.finish() { fields } else { Vec::new() };
+        let fields = Fields { fields, next_after: last.filter(|_| until.is_some()) };
+        let seen = first_seen.unwrap_or_else(|| pages.seen());
+        Ok((fields, PartContext { path, shown: Shown::Fields(Span { from, until }), seen }))
+    }
+}

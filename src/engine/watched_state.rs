@@ -1,0 +1,90 @@
+//! What a watcher learns of an object: all of a small one, and of a large one only that it has changed.
+
+use super::{Engine, EngineError, ObjectView};
+use crate::domain::content::Content;
+use crate::domain::context::CausalContext;
+use crate::domain::datatype::value::{Full, Part, ValueBuilder, ValueSink};
+use crate::domain::datatype::{DataType, Value};
+use crate::domain::dot::Dot;
+use crate::domain::key::ObjectName;
+use crate::domain::object_size::content_bytes;
+use crate::receipt::Receipt;
+use crate::store::Seen;
+
+/// The most bytes of names, values and metadata in a small object.
+const SMALL_BYTES_MAX: usize = 32 * 1024;
+/// Each part of a data type counts so many bytes more.
+const PART_BYTES: usize = 8;
+
+#[derive(Debug)]
+pub(crate) enum State {
+    Absent,
+    /// The value is that of the data type, if the view has one.
+    Small(ObjectView, Value),
+    Large(Option<DataType>),
+}
+
+/// Changes with every write. Where several servers write, it changes again when the write is known to be complete.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Stamp {
+    context: CausalContext,
+    dots: Vec<Dot>,
+    has_data_type: bool,
+    plain_bytes: usize,
+}
+
+impl Engine {
+    /// This reads neither the data type, nor large values in a database.
+    pub(super) async fn stamp(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<Stamp, EngineError> {
+        let props = self.plain_props(&name.bucket)?;
+        let state = self.inner.store.inspect(name, self.inner.majority_of(&props), receipt).await?;
+        let Seen { cells, context } = self.inner.unexpired(&props, state.values);
+        let view = self.view_of(name, &props, &cells, context);
+        Ok(Stamp {
+            dots: cells.all().iter().map(|cell| cell.dot).collect(),
+            has_data_type: view.typed.is_some(),
+            plain_bytes: plain_bytes(&view.siblings),
+            context: view.context,
+        })
+    }
+
+    /// The state of an object that has just had this stamp. Of a large one, little is read.
+    pub(super) async fn state(
+        &self,
+        name: &ObjectName,
+        stamp: &Stamp,
+        receipt: &mut Receipt,
+    ) -> Result<State, EngineError> {
+        let data_type = self.content_data_type(name)?;
+        let Some(bytes_left) = SMALL_BYTES_MAX.checked_sub(stamp.plain_bytes) else {
+            return Ok(State::Large(stamp.has_data_type.then_some(data_type)));
+        };
+        let mut value = SmallValue { builder: ValueBuilder::new(data_type), bytes_left };
+        match self.look_whole(name, &mut value, receipt).await {
+            Ok(view) if view.is_deleted() => Ok(State::Absent),
+            // It has grown since the stamp.
+            Ok(view) if plain_bytes(&view.siblings) > stamp.plain_bytes + value.bytes_left => {
+                Ok(State::Large(view.typed.map(|typed| typed.data_type)))
+            }
+            Ok(view) => Ok(State::Small(view, value.builder.finish())),
+            Err(EngineError::ValueTooLarge) => Ok(State::Large(Some(data_type))),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn plain_bytes(siblings: &[(Dot, Content)]) -> usize {
+    siblings.iter().map(|(_, content)| content_bytes(content)).sum()
+}
+
+struct SmallValue {
+    builder: ValueBuilder,
+    bytes_left: usize,
+}
+
+impl ValueSink for SmallValue {
+    fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
+        self.bytes_left = self.bytes_left.checked_sub(PART_BYTES + part.size_bytes()).ok_or(Full)?;
+        self.builder.take(part)
+    }
+}

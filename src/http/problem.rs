@@ -1,0 +1,252 @@
+//! The errors of `/v1` and of the console, as `application/problem+json` (RFC 9457).
+
+use std::fmt::Display;
+
+use hyper::{Method, StatusCode};
+use serde_json::json;
+
+use super::api::ApiError;
+use super::error::HttpError;
+use super::login::{CHALLENGE, NoLogin};
+use super::response::{self, Response, set};
+use crate::domain::datatype::UpdateError;
+use crate::domain::index::IndexFailure;
+use crate::domain::key::quoted;
+use crate::domain::object::ObjectError;
+use crate::domain::part::PartError;
+use crate::engine::{EngineError, InspectError, WatchError};
+use crate::json::error::{Fault, OperationError};
+use crate::receipt::StoreError;
+use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
+use crate::security::NoAccess;
+use crate::telemetry::request::Severity;
+use crate::telemetry::task::Panicked;
+
+pub(super) const PROBLEM: &str = "application/problem+json";
+
+/// The kind of a problem: its name for programs, and its status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Code(pub(super) &'static str, pub(super) StatusCode);
+
+macro_rules! codes {
+    ($($constant:ident $name:literal $status:ident;)*) => {
+        impl Code {
+            $(pub(super) const $constant: Self = Self($name, StatusCode::$status);)*
+            pub(super) const ALL: &[Self] = &[$(Self::$constant),*];
+        }
+    };
+}
+
+codes! {
+    MALFORMED "malformed" BAD_REQUEST;
+    NO_LOGIN "no_login" UNAUTHORIZED;
+    FORBIDDEN "forbidden" FORBIDDEN;
+    DISABLED "disabled" FORBIDDEN;
+    FOREIGN_ORIGIN "foreign_origin" FORBIDDEN;
+    NO_SUCH_ROUTE "no_such_route" NOT_FOUND;
+    NO_SUCH_TYPE "no_such_type" NOT_FOUND;
+    NOT_FOUND "not_found" NOT_FOUND;
+    NO_SUCH_FIELD "no_such_field" NOT_FOUND;
+    NO_SUCH_MEMBER "no_such_member" NOT_FOUND;
+    WRONG_METHOD "wrong_method" METHOD_NOT_ALLOWED;
+    SLOW_BODY "slow_body" REQUEST_TIMEOUT;
+    WRONG_TYPE "wrong_type" CONFLICT;
+    NOT_PRESENT "not_present" CONFLICT;
+    OUT_OF_SCOPE "out_of_scope" CONFLICT;
+    CONFLICT "conflict" CONFLICT;
+    OVER_LIMIT "over_limit" PAYLOAD_TOO_LARGE;
+    NOT_JSON "not_json" UNSUPPORTED_MEDIA_TYPE;
+    MISDIRECTED "misdirected" MISDIRECTED_REQUEST;
+    INVALID "invalid" UNPROCESSABLE_ENTITY;
+    TOO_LARGE "too_large" UNPROCESSABLE_ENTITY;
+    INSECURE "insecure" UPGRADE_REQUIRED;
+    APPLIED "applied" INTERNAL_SERVER_ERROR;
+    FAULT "fault" INTERNAL_SERVER_ERROR;
+    UNAVAILABLE "unavailable" SERVICE_UNAVAILABLE;
+    UNCERTAIN "uncertain" SERVICE_UNAVAILABLE;
+}
+
+/// Why a request is refused.
+#[derive(Debug, thiserror::Error)]
+#[error("{detail}")]
+pub(super) struct Problem {
+    code: Code,
+    detail: String,
+    severity: Severity,
+    /// The methods of the path, if the request has another.
+    allowed: Option<String>,
+}
+
+impl Problem {
+    pub(super) fn new(code: Code, detail: impl Display) -> Self {
+        Self { code, detail: detail.to_string(), severity: Severity::None, allowed: None }
+    }
+
+    pub(super) fn no_such_route() -> Self {
+        Self::new(Code::NO_SUCH_ROUTE, "there is nothing at this path: /v1/openapi.json lists the routes")
+    }
+
+    pub(super) fn wrong_method<'a>(allowed: impl IntoIterator<Item = &'a Method>) -> Self {
+        let allowed = allowed.into_iter().map(Method::as_str).collect::<Vec<_>>().join(", ");
+        let problem = Self::new(Code::WRONG_METHOD, format_args!("this path takes {allowed}"));
+        Self { allowed: Some(allowed), ..problem }
+    }
+
+    /// The JSON text, in one line.
+    pub(super) fn json(&self) -> String {
+        let Code(code, status) = self.code;
+        json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail })
+            .to_string()
+    }
+
+    fn of_engine(error: &EngineError) -> Self {
+        let worded = |code, detail: &dyn Display| Self { severity: error.severity(), ..Self::new(code, detail) };
+        let code = match error {
+            EngineError::Update(UpdateError::MemberNotPresent(member)) => {
+                return worded(Code::NOT_PRESENT, &format_args!("the set has no member `{}`", quoted(member)));
+            }
+            EngineError::Update(UpdateError::FieldNotPresent(field)) => {
+                return worded(Code::NOT_PRESENT, &format_args!("the map has no such field `{}`", quoted(&field.name)));
+            }
+            EngineError::Index(error) => {
+                let failures: Vec<_> = error.0.iter().take(FAILURES_SHOWN_MAX).map(index_reason).collect();
+                return worded(Code::INVALID, &failures.join("; "));
+            }
+            EngineError::ValueTooLarge => return worded(Code::TOO_LARGE, &format_args!("{error}: read it in parts")),
+            EngineError::NoSuchType => Code::NO_SUCH_TYPE,
+            EngineError::UpdateLimit(_)
+            | EngineError::KeyTooLarge { .. }
+            | EngineError::BucketTooLarge { .. }
+            | EngineError::Object(ObjectError::TooLarge(_))
+            | EngineError::Store(StoreError::TooLarge { .. }) => Code::OVER_LIMIT,
+            EngineError::Update(UpdateError::CounterOverflow)
+            | EngineError::Object(_)
+            | EngineError::Quorum(_)
+            | EngineError::Precommit(_)
+            | EngineError::ConsistentUnavailable
+            | EngineError::MustAllowMult => Code::CONFLICT,
+            EngineError::NoDataType | EngineError::DataTypeMismatch { .. } => Code::WRONG_TYPE,
+            EngineError::Context(_) | EngineError::TooManyActors(_) | EngineError::Props(_) => Code::INVALID,
+            EngineError::Store(error) if !error.is_certain() => Code::UNCERTAIN,
+            EngineError::Timeout | EngineError::Store(_) => Code::UNAVAILABLE,
+            EngineError::LaterRelease { .. } | EngineError::Random(_) => Code::FAULT,
+        };
+        worded(code, error)
+    }
+}
+
+impl ApiError for Problem {
+    fn severity(&self) -> Severity {
+        self.severity
+    }
+
+    fn response(&self, is_applied: bool) -> Response {
+        if is_applied {
+            return Self::new(Code::APPLIED, applied_but(&self.detail)).response(false);
+        }
+        let mut response = response::with_body(self.code.1, PROBLEM, bytes::Bytes::from(self.json() + "\n"));
+        if let Some(allowed) = &self.allowed {
+            set(response.headers_mut(), "allow", allowed.clone());
+        }
+        if self.code == Code::NO_LOGIN {
+            set(response.headers_mut(), "www-authenticate", CHALLENGE);
+        }
+        response
+    }
+}
+
+impl From<EngineError> for Problem {
+    fn from(error: EngineError) -> Self {
+        Self::of_engine(&error)
+    }
+}
+
+impl From<InspectError> for Problem {
+    fn from(error: InspectError) -> Self {
+        match error {
+            InspectError::Engine(error) => error.into(),
+            InspectError::NotFound => Self::new(Code::NOT_FOUND, "this key has no counter, set, map or hll"),
+            InspectError::NoSuchField => Self::new(Code::NO_SUCH_FIELD, error),
+            InspectError::NotAMap | InspectError::NotASet | InspectError::NotACollection => {
+                Self::new(Code::WRONG_TYPE, error)
+            }
+        }
+    }
+}
+
+impl From<WatchError> for Problem {
+    fn from(error: WatchError) -> Self {
+        match &error {
+            WatchError::Engine(error) => Self::of_engine(error),
+            WatchError::Crowded => Self { severity: Severity::Limit, ..Self::new(Code::UNAVAILABLE, error) },
+            WatchError::Ended => Self::new(Code::FAULT, error),
+        }
+    }
+}
+
+impl From<PartError> for Problem {
+    fn from(error: PartError) -> Self {
+        Self::new(if error == PartError::Foreign { Code::INVALID } else { Code::OUT_OF_SCOPE }, error)
+    }
+}
+
+impl From<OperationError> for Problem {
+    fn from(error: OperationError) -> Self {
+        match &error.fault {
+            Fault::Syntax(_) => Self::new(Code::MALFORMED, format_args!("the body {}", error.fault)),
+            Fault::Invalid { kind: "object", reason, .. } => {
+                Self::new(Code::INVALID, format_args!("the body: {reason}"))
+            }
+            _ => Self::new(Code::INVALID, error),
+        }
+    }
+}
+
+impl From<HttpError> for Problem {
+    fn from(error: HttpError) -> Self {
+        let code = match error {
+            HttpError::Misdirected => Code::MISDIRECTED,
+            HttpError::Stranger => Code::FOREIGN_ORIGIN,
+            HttpError::BodyTooLarge { .. } => Code::OVER_LIMIT,
+            HttpError::BodyTimeout => Code::SLOW_BODY,
+            HttpError::Body(_) | HttpError::Checksum | HttpError::Utf16 => Code::MALFORMED,
+        };
+        Self::new(code, error)
+    }
+}
+
+impl From<NoLogin> for Problem {
+    fn from(error: NoLogin) -> Self {
+        match error {
+            NoLogin::Insecure => Self::new(Code::INSECURE, "clients must log in, which needs HTTPS"),
+            NoLogin::Refused => Self::new(Code::NO_LOGIN, "the request has no valid login"),
+        }
+    }
+}
+
+impl From<NoAccess> for Problem {
+    fn from(error: NoAccess) -> Self {
+        Self::new(if error == NoAccess::Unknown { Code::UNAVAILABLE } else { Code::FORBIDDEN }, error)
+    }
+}
+
+impl From<Off> for Problem {
+    fn from(error: Off) -> Self {
+        Self::new(Code::DISABLED, error)
+    }
+}
+
+impl From<Panicked> for Problem {
+    fn from(error: Panicked) -> Self {
+        Self { severity: Severity::Fault, ..Self::new(Code::FAULT, error) }
+    }
+}
+
+fn index_reason(failure: &IndexFailure) -> String {
+    match failure {
+        IndexFailure::UnknownType { name } => format!("the index `{}` must end in _bin or _int", quoted(name)),
+        IndexFailure::NoValue { name } | IndexFailure::Parsing { name, .. } => {
+            format!("the index `{}` cannot have this value", quoted(name))
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! The state of a request while it is answered, and the state that all requests share.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use serde_json::Value as Json;
+use tokio_util::sync::CancellationToken;
+
+use super::endpoints::Need;
+use super::parameters::Parameters;
+use crate::domain::key::ObjectName;
+use crate::engine::{Engine, WatchOptions};
+use crate::http::exchange::Exchange;
+use crate::http::problem::Problem;
+use crate::http::response::{self, Response};
+use crate::receipt::Receipt;
+use crate::riak::ServiceOptions;
+use crate::security::{Access, Place};
+use crate::telemetry::report::Report;
+
+/// What all requests share.
+pub(in crate::http) struct Shared {
+    pub(in crate::http) engine: Engine,
+    pub(in crate::http) service: ServiceOptions,
+    pub(in crate::http) report: Report,
+    pub(in crate::http) watches: WatchOptions,
+}
+
+pub(in crate::http) struct V1 {
+    pub(in crate::http) shared: Arc<Shared>,
+    /// Ends watches when the server stops.
+    pub(in crate::http) stopping: CancellationToken,
+}
+
+/// A request that its client may make.
+pub(super) struct Call<'a, 'b> {
+    pub(super) api: &'a V1,
+    pub(super) engine: &'a Engine,
+    /// The parts that the path lacks are empty.
+    pub(super) name: &'a ObjectName,
+    pub(super) member: &'a Bytes,
+    pub(super) parameters: Parameters,
+    pub(super) access: Access,
+    pub(super) exchange: &'a mut Exchange<'b>,
+    pub(super) receipt: &'a mut Receipt,
+}
+
+/// Checks that a client has the rights for a place.
+pub(super) fn require(access: &Access, need: Need, name: &ObjectName) -> Result<(), Problem> {
+    let (bucket_type, bucket) = (&name.bucket.bucket_type, &name.bucket.bucket);
+    Ok(match need {
+        Need::Nothing | Need::Login => Ok(()),
+        Need::OnType(permission) => access.require(permission, Place::Type(bucket_type)),
+        Need::OnBucket(permission) => access.require(permission, Place::Bucket(bucket_type, bucket)),
+    }?)
+}
+
+/// An answer with JSON.
+pub(super) fn answer(json: &Json) -> Response {
+    response::json(StatusCode::OK, json.to_string() + "\n")
+}

@@ -1,0 +1,232 @@
+//! The table of all requests.
+
+use hyper::Method;
+
+use super::parameters::Parameter::{self, After, AfterField, Context, Events, Field, Limit, Prefix, ReturnBody};
+use crate::security::Permission;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Document,
+    Status,
+    Types,
+    Buckets,
+    Keys,
+    Get,
+    Put,
+    Update,
+    Delete,
+    Value,
+    Fields,
+    Members,
+    Member,
+    Count,
+    Watch,
+}
+
+/// The rights that a request needs if clients must log in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    Nothing,
+    Login,
+    OnType(Permission),
+    OnBucket(Permission),
+}
+
+pub(super) const READ: Need = Need::OnBucket(Permission::GET);
+
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    pub(super) action: Action,
+    /// Its name in logs and metrics, and its `operationId`.
+    pub(super) name: &'static str,
+    pub(super) method: Method,
+    pub(super) path: &'static str,
+    pub(super) need: Need,
+    pub(super) parameters: &'static [Parameter],
+    /// The names of the schemas of the request's body and of the answer.
+    pub(super) body: Option<&'static str>,
+    pub(super) answer: Option<&'static str>,
+    pub(super) summary: &'static str,
+}
+
+impl Endpoint {
+    /// Whether it is answered even if the server has no room for more requests of clients.
+    pub(super) fn is_of_server(&self) -> bool {
+        matches!(self.action, Action::Document | Action::Status)
+    }
+}
+
+macro_rules! of_key {
+    ($rest:literal) => {
+        concat!("/v1/types/{type}/buckets/{bucket}/keys/{key}", $rest)
+    };
+}
+
+pub(super) static ENDPOINTS: [Endpoint; 15] = [
+    Endpoint {
+        action: Action::Document,
+        name: "v1_openapi",
+        method: Method::GET,
+        path: "/v1/openapi.json",
+        need: Need::Nothing,
+        parameters: &[],
+        body: None,
+        answer: Some("Document"),
+        summary: "This document",
+    },
+    Endpoint {
+        action: Action::Status,
+        name: "v1_status",
+        method: Method::GET,
+        path: "/v1/status",
+        need: Need::Login,
+        parameters: &[],
+        body: None,
+        answer: Some("Status"),
+        summary: "The health of this server, and its requests since the start",
+    },
+    Endpoint {
+        action: Action::Types,
+        name: "v1_types",
+        method: Method::GET,
+        path: "/v1/types",
+        need: Need::Login,
+        parameters: &[Prefix, After, Limit],
+        body: None,
+        answer: Some("Types"),
+        summary: "List the active bucket types whose buckets the client may list",
+    },
+    Endpoint {
+        action: Action::Buckets,
+        name: "v1_buckets",
+        method: Method::GET,
+        path: "/v1/types/{type}/buckets",
+        need: Need::OnType(Permission::LIST_BUCKETS),
+        parameters: &[Prefix, After, Limit],
+        body: None,
+        answer: Some("Buckets"),
+        summary: "List the buckets that have keys",
+    },
+    Endpoint {
+        action: Action::Keys,
+        name: "v1_keys",
+        method: Method::GET,
+        path: "/v1/types/{type}/buckets/{bucket}/keys",
+        need: Need::OnBucket(Permission::LIST_KEYS),
+        parameters: &[Prefix, After, Limit],
+        body: None,
+        answer: Some("Keys"),
+        summary: "List keys, in the order of their bytes",
+    },
+    Endpoint {
+        action: Action::Get,
+        name: "v1_get",
+        method: Method::GET,
+        path: of_key!(""),
+        need: READ,
+        parameters: &[],
+        body: None,
+        answer: Some("Object"),
+        summary: "Read a whole object",
+    },
+    Endpoint {
+        action: Action::Put,
+        name: "v1_put",
+        method: Method::PUT,
+        path: of_key!(""),
+        need: Need::OnBucket(Permission::PUT),
+        parameters: &[ReturnBody],
+        body: Some("Put"),
+        answer: Some("Object"),
+        summary: "Store a plain value, which replaces the siblings that the context covers",
+    },
+    Endpoint {
+        action: Action::Update,
+        name: "v1_update",
+        method: Method::POST,
+        path: of_key!(""),
+        need: Need::OnBucket(Permission::PUT),
+        parameters: &[ReturnBody],
+        body: Some("Update"),
+        answer: Some("Object"),
+        summary: "Change a counter, set, gset, hll or map",
+    },
+    Endpoint {
+        action: Action::Delete,
+        name: "v1_delete",
+        method: Method::DELETE,
+        path: of_key!(""),
+        need: Need::OnBucket(Permission::DELETE),
+        parameters: &[Context],
+        body: None,
+        answer: None,
+        summary: "Delete an object",
+    },
+    Endpoint {
+        action: Action::Value,
+        name: "v1_value",
+        method: Method::GET,
+        path: of_key!("/value"),
+        need: READ,
+        parameters: &[Field],
+        body: None,
+        answer: Some("FieldValue"),
+        summary: "Read one field of a map, with all that is in it",
+    },
+    Endpoint {
+        action: Action::Fields,
+        name: "v1_fields",
+        method: Method::GET,
+        path: of_key!("/fields"),
+        need: READ,
+        parameters: &[Field, AfterField, Limit],
+        body: None,
+        answer: Some("Fields"),
+        summary: "List the fields of a map, with the values of counters, registers and flags",
+    },
+    Endpoint {
+        action: Action::Members,
+        name: "v1_members",
+        method: Method::GET,
+        path: of_key!("/members"),
+        need: READ,
+        parameters: &[Field, After, Limit],
+        body: None,
+        answer: Some("Members"),
+        summary: "List the members of a set, in the order of their bytes",
+    },
+    Endpoint {
+        action: Action::Member,
+        name: "v1_member",
+        method: Method::GET,
+        path: of_key!("/members/{member}"),
+        need: READ,
+        parameters: &[Field],
+        body: None,
+        answer: Some("Member"),
+        summary: "Ask whether a set has a member: 200 or 404",
+    },
+    Endpoint {
+        action: Action::Count,
+        name: "v1_count",
+        method: Method::GET,
+        path: of_key!("/count"),
+        need: READ,
+        parameters: &[Field],
+        body: None,
+        answer: Some("Count"),
+        summary: "Count the members of a set or the fields of a map, which reads all of it",
+    },
+    Endpoint {
+        action: Action::Watch,
+        name: "v1_watch",
+        method: Method::GET,
+        path: of_key!("/watch"),
+        need: READ,
+        parameters: &[Events],
+        body: None,
+        answer: Some("State"),
+        summary: "Get the state of an object as server-sent events, now and after changes",
+    },
+];

@@ -1,0 +1,109 @@
+//! Ombak's own API: JSON under `/v1`. `endpoints` has the table from which the router, the checks and the OpenAPI
+//! document are made.
+
+mod call;
+mod endpoints;
+mod lists;
+mod objects;
+mod openapi;
+mod parameters;
+mod parts;
+mod route;
+mod schemas;
+mod status;
+mod watch;
+
+use hyper::StatusCode;
+
+use self::call::{Call, require};
+use self::endpoints::{Action, Need};
+use self::parameters::Parameters;
+use self::route::{Route, Target};
+use super::api::{Api, Label};
+use super::exchange::Exchange;
+use super::login::log_in;
+use super::problem::Problem;
+use super::request::Head;
+use super::response::{self, Response, set};
+use crate::receipt::Receipt;
+use crate::security::Access;
+
+pub(super) use self::call::{Shared, V1};
+
+/// The beginning of all paths.
+pub(super) const V1_PATH: &str = "/v1";
+
+impl Api for V1 {
+    type Route = Route;
+    type Error = Problem;
+    const EXPOSED_HEADERS: &'static str = "Allow";
+
+    fn route(&self, head: &Head) -> Route {
+        Route::of(head)
+    }
+
+    fn label<'a>(_: &Head, route: &'a Route) -> Label<'a> {
+        route.label()
+    }
+
+    async fn answer(
+        &self,
+        route: &Route,
+        mut exchange: Exchange<'_>,
+        receipt: &mut Receipt,
+    ) -> Result<Response, Problem> {
+        let answered = self.carry_out(route, &mut exchange, receipt).await;
+        exchange.skip_body().await;
+        answered
+    }
+
+    fn add_headers(&self, response: &mut Response) {
+        let headers = response.headers_mut();
+        set(headers, "cache-control", "no-store");
+        set(headers, "x-content-type-options", "nosniff");
+        set(headers, "content-security-policy", "sandbox; default-src 'none'");
+    }
+}
+
+impl V1 {
+    async fn carry_out(
+        &self,
+        route: &Route,
+        exchange: &mut Exchange<'_>,
+        receipt: &mut Receipt,
+    ) -> Result<Response, Problem> {
+        let Target { endpoint, name, member } = route.target()?;
+        let (head, server) = (exchange.head, exchange.server);
+        let mut access = Access::unlimited();
+        if endpoint.need != Need::Nothing {
+            server.guests.check_origin(head)?;
+            if let Some(logins) = server.logins.as_ref().filter(|logins| logins.are_asked_for()) {
+                access = log_in(logins, server.guests.is_secure, head).await?;
+            }
+            exchange.at_work.let_in();
+        }
+        require(&access, endpoint.need, name)?;
+        let parameters = Parameters::read(head, endpoint.parameters)?;
+        if !endpoint.is_of_server() {
+            exchange.admit().await;
+        }
+        let call = Call { api: self, engine: &self.shared.engine, name, member, parameters, access, exchange, receipt };
+        match endpoint.action {
+            Action::Document => Ok(response::json(StatusCode::OK, openapi::document())),
+            Action::Status => Ok(status::status(&call)),
+            Action::Types => lists::types(&call),
+            Action::Buckets => lists::buckets(call).await,
+            Action::Keys => lists::keys(call).await,
+            Action::Get => objects::get(call).await,
+            Action::Put => objects::put(call).await,
+            Action::Update => objects::update(call).await,
+            Action::Delete => objects::delete(call).await,
+            Action::Value => parts::value(call).await,
+            Action::Fields => parts::fields(call).await,
+            Action::Members => parts::members(call).await,
+            Action::Member => parts::member(call).await,
+            Action::Count => parts::count(call).await,
+            Action::Watch => watch::watch(call).await,
+        }
+    }
+}

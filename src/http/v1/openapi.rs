@@ -1,0 +1,102 @@
+//! Makes the OpenAPI document from the table of endpoints.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use serde_json::{Value as Json, json};
+
+use super::endpoints::{Action, ENDPOINTS, Endpoint, Need};
+use super::parameters::Parameter;
+use super::schemas::{schema, schemas};
+use super::watch::EVENT_STREAM;
+use crate::http::problem::{Code, PROBLEM};
+use crate::http::response::JSON;
+
+const DESCRIPTION: &str = "Objects and convergent data types as JSON: whole, in parts, and as they change. \
+    Names in paths and queries are percent-encoded bytes. In a path, a name that is empty, `.` or `..`, or that begins \
+    with `base64:`, is written as `base64:` and its base64.";
+
+/// The names in paths, each with an example.
+const NAMES: [(&str, &str); 4] = [("type", "maps"), ("bucket", "users"), ("key", "alice"), ("member", "surf")];
+
+pub(super) fn document() -> Bytes {
+    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| format!("{:#}\n", describe_all()).into());
+    DOCUMENT.clone()
+}
+
+fn describe_all() -> Json {
+    let mut paths = json!({});
+    for endpoint in &ENDPOINTS {
+        paths[endpoint.path][endpoint.method.as_str().to_lowercase()] = describe(endpoint);
+    }
+    let problem = |(status, codes): (u16, Vec<&str>)| {
+        let content = json!({ PROBLEM: { "schema": schema("Problem") } });
+        (
+            status.to_string(),
+            json!({ "description": format!("The code is {}.", codes.join(" or ")), "content": content }),
+        )
+    };
+    json!({
+        "openapi": "3.1.0",
+        "info": { "title": "Ombak", "version": env!("CARGO_PKG_VERSION"), "description": DESCRIPTION },
+        "paths": paths,
+        "components": {
+            "schemas": schemas(),
+            "responses": codes_by_status().into_iter().map(problem).collect::<Json>(),
+            "securitySchemes": { "basic": { "type": "http", "scheme": "basic" } },
+        },
+    })
+}
+
+fn codes_by_status() -> BTreeMap<u16, Vec<&'static str>> {
+    let mut codes = BTreeMap::<_, Vec<_>>::new();
+    Code::ALL.iter().for_each(|Code(name, status)| codes.entry(status.as_u16()).or_default().push(*name));
+    codes
+}
+
+fn describe(endpoint: &Endpoint) -> Json {
+    let names = NAMES.into_iter().filter(|(name, _)| endpoint.path.contains(&format!("{{{name}}}")));
+    let name = |(name, example)| json!({ "name": name, "in": "path", "required": true, "example": example, "schema": { "type": "string", "minLength": 1 } });
+    let parameters = names.map(name).chain(endpoint.parameters.iter().map(|parameter| parameter.describe()));
+    let needs = match endpoint.need {
+        Need::Nothing => "no login".to_owned(),
+        Need::Login => "a login".to_owned(),
+        Need::OnType(permission) | Need::OnBucket(permission) => format!("the permission {}", permission.name()),
+    };
+    let mut operation = json!({
+        "operationId": endpoint.name.trim_start_matches("v1_"),
+        "summary": endpoint.summary,
+        "description": format!("If security is enabled, this needs {needs}."),
+        "parameters": parameters.collect::<Json>(),
+        "responses": responses(endpoint),
+    });
+    if endpoint.need != Need::Nothing {
+        operation["security"] = json!([{}, { "basic": [] }]);
+    }
+    if let Some(body) = endpoint.body {
+        operation["requestBody"] = json!({ "required": true, "content": { JSON: { "schema": schema(body) } } });
+    }
+    operation
+}
+
+fn responses(endpoint: &Endpoint) -> Json {
+    const OF_BODIES: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::UNSUPPORTED_MEDIA_TYPE];
+    let is_possible = |status: &u16| endpoint.body.is_some() || !OF_BODIES.iter().any(|of_body| of_body == status);
+    let problem = |status: u16| (status.to_string(), json!({ "$ref": format!("#/components/responses/{status}") }));
+    let mut responses: Json = codes_by_status().into_keys().filter(is_possible).map(problem).collect();
+    if let Some(answer) = endpoint.answer {
+        responses["200"] = if endpoint.action == Action::Watch {
+            let description =
+                "The data of an event `state` is a State. That of an event `error` is a Problem, and ends the stream.";
+            json!({ "description": description, "content": { EVENT_STREAM: {} } })
+        } else {
+            json!({ "description": "The answer.", "content": { JSON: { "schema": schema(answer) } } })
+        };
+    }
+    if endpoint.answer.is_none() || endpoint.parameters.contains(&Parameter::ReturnBody) {
+        responses["204"] = json!({ "description": "The change is durable." });
+    }
+    responses
+}

@@ -1,0 +1,90 @@
+//! Parts of a data type: a field, a member, a page, a count.
+
+use hyper::StatusCode;
+use serde_json::json;
+
+use super::call::{Call, answer};
+use super::lists::{list, next};
+use crate::domain::cell::FieldName;
+use crate::domain::context::ObjectIdentity;
+use crate::domain::datatype::FieldValue;
+use crate::domain::datatype::value::Kind;
+use crate::domain::key::ObjectName;
+use crate::domain::part::{PartContext, is_collection};
+use crate::engine::PageRequest;
+use crate::http::problem::{Code, Problem};
+use crate::http::response::{self, Response};
+use crate::json::value::{JsonValue, base64, bytes, push_text};
+use crate::json::{Dialect, field};
+
+pub(super) async fn value(call: Call<'_, '_>) -> Result<Response, Problem> {
+    let Call { engine, name, parameters, receipt, .. } = call;
+    let data_type = engine.content_data_type(name)?;
+    let (kind, type_name) = match parameters.path.fields().last() {
+        Some(last) => (Kind::Field(last.kind), field::kind_name(last.kind)),
+        None => (Kind::Root(data_type), data_type.name()),
+    };
+    let mut value = JsonValue::new(kind, Dialect::Web, call.api.shared.service.reply_size_bytes_max);
+    let context = engine.part_value(name, parameters.path, &mut value, receipt).await?;
+    let mut json = format!("{{\"type\":\"{type_name}\",\"value\":").into_bytes();
+    json.extend(value.finish());
+    Ok(with_context(json, name, &context))
+}
+
+pub(super) async fn fields(call: Call<'_, '_>) -> Result<Response, Problem> {
+    let request = page_request(&call, call.parameters.after_field.clone());
+    let (page, context) = call.engine.part_fields(call.name, call.parameters.path, request, call.receipt).await?;
+    let mut json = b"{\"fields\":[".to_vec();
+    json.extend(page.fields.iter().map(|(name, value)| field_json(name, value)).collect::<Vec<_>>().join(&b','));
+    json.extend(b"],\"next\":");
+    match &page.next_after {
+        Some(last) => push_text(&mut json, &field::text(last, Dialect::Web)),
+        None => json.extend(b"null"),
+    }
+    Ok(with_context(json, call.name, &context))
+}
+
+fn field_json(name: &FieldName, value: &FieldValue) -> Vec<u8> {
+    let mut json = b"{\"name\":".to_vec();
+    push_text(&mut json, &field::text(name, Dialect::Web));
+    if !is_collection(name) {
+        let mut written = JsonValue::new(Kind::Field(name.kind), Dialect::Web, usize::MAX);
+        // Without a limit there is always room.
+        let _ = value.write(&mut written);
+        json.extend(b",\"value\":");
+        json.extend(written.finish());
+    }
+    json.push(b'}');
+    json
+}
+
+pub(super) async fn members(call: Call<'_, '_>) -> Result<Response, Problem> {
+    let request = page_request(&call, call.parameters.after.clone());
+    let (page, context) = call.engine.part_members(call.name, call.parameters.path, request, call.receipt).await?;
+    let (members, next) = (list(&page.members), next(&page.members, page.next.as_ref()).unwrap_or_default());
+    Ok(with_context(format!("{{\"members\":{members},\"next\":{next}").into_bytes(), call.name, &context))
+}
+
+pub(super) async fn member(call: Call<'_, '_>) -> Result<Response, Problem> {
+    let context = call.engine.part_member(call.name, call.parameters.path, call.member.clone(), call.receipt).await?;
+    let context = context.ok_or_else(|| Problem::new(Code::NO_SUCH_MEMBER, "the set has no such member"))?;
+    Ok(with_context(format!("{{\"member\":{}", bytes(call.member)).into_bytes(), call.name, &context))
+}
+
+pub(super) async fn count(call: Call<'_, '_>) -> Result<Response, Problem> {
+    Ok(answer(&json!({ "count": call.engine.count(call.name, &call.parameters.path, call.receipt).await? })))
+}
+
+fn page_request<T>(call: &Call<'_, '_>, after: Option<T>) -> PageRequest<T> {
+    PageRequest {
+        after,
+        count_max: call.parameters.limit,
+        size_bytes_max: call.api.shared.service.reply_size_bytes_max,
+    }
+}
+
+/// Ends a JSON object with the context.
+fn with_context(mut json: Vec<u8>, name: &ObjectName, context: &PartContext) -> Response {
+    json.extend(format!(",\"context\":\"{}\"}}\n", base64(&context.encode(ObjectIdentity::of(name)))).bytes());
+    response::json(StatusCode::OK, json)
+}

@@ -1,0 +1,27 @@
+//! The health of the server, and the totals from which the console draws its charts.
+
+use serde_json::{Value as Json, json};
+
+use super::call::{Call, answer};
+use super::endpoints::Action;
+use super::route::kind_of;
+use crate::http::response::Response;
+use crate::telemetry::requests::totals;
+
+pub(super) fn status(call: &Call<'_, '_>) -> Response {
+    let checked = call.api.shared.report.health.check();
+    // Otherwise an idle server would show the requests of the console.
+    let totals = totals(kind_of(Some(Action::Status)));
+    let requests =
+        totals.doors.iter().map(|(door, (all, errors))| json!({ "door": door, "count": all, "errors": errors }));
+    let latency = totals.times.up_to_seconds().into_iter();
+    answer(&json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "node": String::from_utf8_lossy(&call.api.shared.service.node_name),
+        "user": call.access.user(),
+        "ready": checked.iter().all(|check| check.problem.is_none()),
+        "checks": checked.iter().map(|check| json!({ "name": check.name, "problem": check.problem })).collect::<Json>(),
+        "requests": requests.collect::<Json>(),
+        "latency": latency.map(|(bound, count)| json!({ "up_to_seconds": bound, "count": count })).collect::<Json>(),
+    }))
+}

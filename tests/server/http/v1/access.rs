@@ -1,0 +1,146 @@
+//! Logins, grants and origins, for every route of the OpenAPI document.
+
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use serde_json::{Value as Json, json};
+
+use crate::http::{ask, curl_trusting, exact_header, expect_status, start_with_https};
+use crate::support::{Server, ombak, text};
+use crate::v1::{Client, Watcher, key};
+
+const PERMISSIONS: [&str; 5] = ["get", "put", "delete", "list_keys", "list_buckets"];
+
+/// The permission of each operation that needs more than a login.
+fn permission_of(operation: &str) -> Option<&str> {
+    match operation {
+        "openapi" | "status" | "types" => None,
+        "buckets" => Some("list_buckets"),
+        "keys" => Some("list_keys"),
+        "get" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
+        "put" | "update" => Some("put"),
+        "delete" => Some("delete"),
+        other => panic!("the permission of {other} is not known here"),
+    }
+}
+
+/// The name, method, path and body of a request that succeeds, for each operation.
+fn operations(server: &Server) -> Vec<[String; 4]> {
+    let mut client = Client::of(server);
+    client.write("POST", &key("maps", "k"), json!({ "update": { "s_set": { "add": "m" } } }));
+    let mut operations = Vec::new();
+    for (path, methods) in client.get("/v1/openapi.json")["paths"].as_object().unwrap() {
+        for (method, operation) in methods.as_object().unwrap() {
+            let name = operation["operationId"].as_str().unwrap();
+            let (bucket_type, key, query, body) = match name {
+                "put" => ("default", "k", "", r#"{"value":"v"}"#),
+                "update" => ("maps", "k", "", "{}"),
+                "delete" => ("maps", "other", "", ""),
+                "members" | "member" => ("maps", "k", "?field=s_set", ""),
+                "watch" => ("maps", "k", "?events=1", ""),
+                _ => ("maps", "k", "", ""),
+            };
+            let path = path.replace("{type}", bucket_type).replace("{bucket}", "b").replace("{key}", key);
+            operations.push([name.into(), method.to_uppercase(), path.replace("{member}", "m") + query, body.into()]);
+        }
+    }
+    assert_eq!(operations.len(), 15);
+    operations
+}
+
+fn security(server: &Server, command: &str) {
+    server.printed(&["security"].into_iter().chain(command.split(' ')).collect::<Vec<_>>());
+}
+
+#[test]
+fn every_route_needs_its_grant_and_no_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = start_with_https(dir.path());
+    let operations = operations(&server);
+    for permission in PERMISSIONS {
+        let others: Vec<_> =
+            PERMISSIONS.iter().filter(|other| **other != permission).map(|it| format!("riak_kv.{it}")).collect();
+        let bucket = if permission == "list_buckets" { "" } else { " b" };
+        for command in [
+            format!("add-user only-{permission}"),
+            format!("grant riak_kv.{permission} on maps{bucket} to only-{permission}"),
+            format!("grant riak_kv.{permission} on default{bucket} to only-{permission}"),
+            format!("add-user but-{permission}"),
+            format!("grant {} on any to but-{permission}", others.join(",")),
+            format!("grant riak_kv.{permission} on maps other to but-{permission}"),
+        ] {
+            security(&server, &command);
+        }
+    }
+    security(&server, "add-source all 127.0.0.1/32 trust");
+    security(&server, "enable");
+    let ask_as = |user: &str, method: &str, path: &str, body: &str| {
+        let (url, login) = (format!("https://{}{path}", server.https.unwrap()), format!("{user}:x"));
+        let mut arguments = vec!["-X", method, "-H", "Content-Type: application/json", "-d", body, &url];
+        arguments.extend(if user.is_empty() { vec![] } else { vec!["-u", &login] });
+        curl_trusting(dir.path(), &arguments)
+    };
+    for [name, method, path, body] in &operations {
+        let status = |user: &str| ask_as(user, method, path, body)[9..12].to_owned();
+        let is_open = name == "openapi";
+        assert_eq!(status(""), if is_open { "200" } else { "401" }, "{name}");
+        expect_status(if is_open { 200 } else { 426 }, &ask(&server, &format!("{method} {path}"), &[], body));
+        let permission = permission_of(name);
+        assert!(status(&format!("only-{}", permission.unwrap_or("delete"))).starts_with("20"), "{name}");
+        if let Some(permission) = permission {
+            assert_eq!(status(&format!("but-{permission}")), "403", "{name}");
+        }
+    }
+    let types = |user: &str| {
+        let answer = ask_as(user, "GET", "/v1/types", "");
+        serde_json::from_str::<Json>(answer.split_once("\r\n\r\n").unwrap().1).unwrap()["types"].take()
+    };
+    assert_eq!(types("but-list_buckets"), json!([]));
+    assert_eq!(
+        types("only-list_buckets"),
+        json!([{ "name": "default", "datatype": null }, { "name": "maps", "datatype": "map" }])
+    );
+    expect_status(403, &ask_as("only-put", "POST", &key("maps", "new?return_body=true"), "{}"));
+    expect_status(404, &ask_as("only-get", "GET", &key("maps", "new"), ""));
+    assert_eq!(exact_header(&ask_as("", "GET", "/v1/status", ""), "Www-Authenticate"), "Basic realm=\"Riak\"");
+    server.warnings();
+}
+
+#[test]
+fn no_route_serves_a_page_of_another_origin_or_a_foreign_host() {
+    let server = Server::start_with(&[("OMBAK_HTTP_ALLOWED_ORIGINS", "https://app.example")]);
+    for [name, method, path, body] in operations(&server) {
+        let ask =
+            |header| ask(&server, &format!("{method} {path}"), &["Content-Type: application/json", header], &body);
+        expect_status(if name == "openapi" { 200 } else { 403 }, &ask("Origin: https://other.example"));
+        expect_status(421, &ask("Host: other.example"));
+        let answer = ask("Origin: https://app.example");
+        assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
+        assert_eq!(exact_header(&answer, "Access-Control-Allow-Origin"), "https://app.example");
+    }
+}
+
+#[test]
+fn a_watch_ends_with_its_rights() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = start_with_https(dir.path());
+    let mut anonymous = Watcher::of(&server, &key("maps", "k"));
+    anonymous.state();
+    for command in ["add-user bob", "add-source bob 127.0.0.1/32 trust", "grant riak_kv.get on maps to bob", "enable"] {
+        security(&server, command);
+    }
+    let (name, problem) = anonymous.event().unwrap();
+    assert_eq!((&name[..], &problem["code"], anonymous.event()), ("error", &json!("no_login"), None));
+
+    let mut watch = ombak();
+    watch.args(["watch", "maps/b", "k", "--user", "bob", "--tls-ca"]).arg(dir.path().join("server.pem"));
+    watch.args(["--host", &server.https.unwrap().to_string()]);
+    let mut watch = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), r#"{"type":null}"#);
+    security(&server, "revoke riak_kv.get on maps from bob");
+    let ended = watch.wait_with_output().unwrap();
+    assert!(text(&ended.stderr).contains("Permission denied") && ended.status.code() == Some(1), "{ended:?}");
+    assert!(lines.next().is_none());
+    server.warnings();
+}

@@ -1,0 +1,97 @@
+//! `/v1`. `tests/suites/openapi` compares it with its OpenAPI document.
+
+mod access;
+mod any_store;
+mod watch;
+
+use serde_json::json;
+
+use super::{ask, exact_header, expect_status};
+use crate::support::Server;
+use crate::v1::{Client, key};
+
+#[test]
+fn bad_requests_get_a_problem_and_change_nothing() {
+    let server =
+        Server::start_with(&[("OMBAK_MEMBER_SIZE_BYTES_MAX", "5"), ("OMBAK_STREAM_LIST_KEYS_ENABLED", "false")]);
+    let mut client = Client::of(&server);
+    let (map, set, plain) = (&key("maps", "k"), &key("sets", "k"), &key("default", "k"));
+    client.write("POST", map, json!({ "update": { "n_counter": i64::MAX } }));
+    let before = client.get(map);
+    let deep = format!("{map}/value?{}", "field=a_map&".repeat(65));
+    for (method, path, body, expected) in [
+        ("GET", "/v1", "", "404 no_such_route"),
+        ("GET", "/v1/types//buckets", "", "404 no_such_route"),
+        ("DELETE", &format!("{map}/"), "", "404 no_such_route"),
+        ("PATCH", map, "{}", "405 wrong_method"),
+        ("GET", &key("none", "k"), "", "404 no_such_type"),
+        ("GET", &key("none", "k/watch"), "", "404 no_such_type"),
+        ("GET", &key("any", "k"), "", "404 no_such_type"),
+        ("GET", set, "", "404 not_found"),
+        ("GET", &format!("{set}/members"), "", "404 not_found"),
+        ("GET", &format!("{map}/value?field=x_set"), "", "404 no_such_field"),
+        ("GET", &format!("{map}/members"), "", "409 wrong_type"),
+        ("GET", &format!("{map}/value?field=x"), "", "400 malformed"),
+        ("GET", &deep, "", "400 malformed"),
+        ("GET", "/v1/types?limit=0", "", "400 malformed"),
+        ("GET", "/v1/types?limit=1001", "", "400 malformed"),
+        ("GET", "/v1/types?limit=1&limit=2", "", "400 malformed"),
+        ("GET", "/v1/types/maps/buckets/b/keys", "", "403 disabled"),
+        ("DELETE", &format!("{map}?field=n_counter"), "", "400 malformed"),
+        ("DELETE", &format!("{map}?context="), "", "422 invalid"),
+        ("DELETE", &format!("{map}?context=AAAA"), "", "422 invalid"),
+        ("POST", map, "{", "400 malformed"),
+        ("POST", map, r#"{"add":"x"}"#, "422 invalid"),
+        ("POST", map, r#"{"update":{"n_counter":1}}"#, "409 conflict"),
+        ("POST", map, r#"{"update":{"n_counter":-1},"remove":"x_set"}"#, "409 not_present"),
+        ("POST", set, r#"{"add":"too long"}"#, "413 over_limit"),
+        ("PUT", map, r#"{"value":"v"}"#, "409 wrong_type"),
+        ("POST", plain, "1", "409 wrong_type"),
+        ("PUT", plain, r#"{"valeu":"v"}"#, "422 invalid"),
+        ("PUT", plain, r#"{"value":"v","deleted":true}"#, "422 invalid"),
+        ("PUT", plain, r#"{"value":"v","indexes":[["age_int","x"]]}"#, "422 invalid"),
+        ("PUT", &key("default", "base64:"), r#"{"value":"v"}"#, "422 invalid"),
+    ] {
+        assert_eq!(client.refused(method, path, body), expected, "{method} {path} {body}");
+    }
+    expect_status(415, &ask(&server, &format!("POST {map}"), &["Content-Type: text/plain"], "{}"));
+    assert_eq!(exact_header(&ask(&server, &format!("PATCH {map}"), &[], ""), "Allow"), "GET, PUT, POST, DELETE");
+    assert_eq!(client.get(map), before);
+    assert_eq!([set, plain].map(|path| client.refused("GET", path, "")), ["404 not_found"; 2]);
+}
+
+#[test]
+fn a_value_that_is_too_large_for_an_answer_can_be_read_in_parts() {
+    let server = Server::start_with(&[("OMBAK_FRAME_SIZE_BYTES_MAX", "4096")]);
+    let (mut client, set) = (Client::of(&server), key("sets", "k"));
+    let members: Vec<_> = (0..10).map(|number| format!("{number:01000}")).collect();
+    members[1..].iter().for_each(|member| client.write("POST", &set, json!({ "add": member })));
+    assert_eq!(client.refused("POST", &format!("{set}?return_body=true"), json!({ "add": members[0] })), "500 applied");
+    assert_eq!(client.refused("GET", &set, ""), "422 too_large");
+    assert_eq!(client.get(&format!("{set}/members"))["members"], json!(members[..4]));
+}
+
+#[test]
+fn the_status_counts_all_requests_but_its_own() {
+    let server = Server::start();
+    let mut client = Client::of(&server);
+    client.get("/v1/status");
+    client.get("/v1/types");
+    client.refused("GET", &key("maps", "k"), "");
+    let status = client.get("/v1/status");
+    assert!(
+        status["requests"].as_array().unwrap().contains(&json!({ "door": "http", "count": 2, "errors": 1 })),
+        "{status}"
+    );
+    assert_eq!(status["latency"].as_array().unwrap().last().unwrap()["count"], 2);
+    assert_eq!((&status["ready"], &status["user"]), (&json!(true), &json!(null)));
+}
+
+#[test]
+fn the_listener_for_metrics_has_neither_data_nor_a_console() {
+    let server = Server::start_with(&[("OMBAK_METRICS_LISTEN", "127.0.0.1:0")]);
+    for path in ["/v1/types", "/console"] {
+        assert_eq!(crate::support::http_get(server.report.unwrap(), path, &[]).0, 404);
+        assert_eq!(crate::support::http_get(server.http.unwrap(), path, &[]).0, 200);
+    }
+}

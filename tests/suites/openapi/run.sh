@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# run.sh [RUN...] : has schemathesis compare /v1 with its OpenAPI document. The run `any` generates the names in paths too.
+# `maps`, `sets` and `default` work on one key of this bucket type. Without a RUN, it makes all four.
+#   OMBAK      the program (default: target/release/ombak)
+#   EXAMPLES   generated requests for each operation (default: 50)
+#   VENV       the directory of the transcripts' Python environment; that of schemathesis lies beside it
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=../../support/server.sh
+. "$here/../../support/server.sh"
+need_program
+venv=${VENV:-${TMPDIR:-/tmp}/ombak-transcripts}-schemathesis
+[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+"$venv/bin/pip" install -q --disable-pip-version-check schemathesis==4.32.5
+
+work=$(mktemp -d)
+trap 'kill_server; rm -rf "$work"' EXIT
+start_server "$work"
+cd "$work"
+ombak() { "$OMBAK" "$@" --host "127.0.0.1:$PORT" >/dev/null; }
+
+check() { # RUN
+    cp "$here/schemathesis.toml" .
+    [ "$1" = any ] || printf '[parameters]\n"path.type" = "%s"\n"path.bucket" = "users"\n"path.key" = "alice"\n' "$1" >>schemathesis.toml
+    "$venv/bin/schemathesis" --no-color run "http://127.0.0.1:$HTTP_PORT/v1/openapi.json" --checks all \
+        --max-examples "${EXAMPLES:-50}" --generation-database none
+}
+
+[ $# -gt 0 ] || set -- maps sets default any
+for run; do
+    ombak del maps/users alice
+    ombak update maps/users alice '{"update": {"likes_set": {"add": ["surf", {"base64": "/w=="}]}, "home_map": {}, "big_counter": 9007199254740993}}'
+    ombak update sets/users alice '{"add": ["surf", "tea"]}'
+    ombak put users alice hello
+    check "$run"
+done
+stop_server
+expect_no_warnings "$work"

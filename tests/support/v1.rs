@@ -1,0 +1,109 @@
+//! A client of `/v1`, over HTTP/1.1 without TLS.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+
+use serde_json::Value as Json;
+
+use crate::support::{Connection, Server};
+
+pub struct Client(BufReader<TcpStream>);
+
+/// The path of a key in the bucket `b`.
+pub fn key(bucket_type: &str, key: &str) -> String {
+    format!("/v1/types/{bucket_type}/buckets/b/keys/{key}")
+}
+
+impl Client {
+    pub fn of(server: &Server) -> Client {
+        Client(BufReader::new(Connection::open(server.http.unwrap()).stream))
+    }
+
+    fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.0.read_line(&mut line).unwrap();
+        line.trim_end().to_owned()
+    }
+
+    /// Sends a request. Returns the status of the answer, and its length.
+    fn begin(&mut self, method: &str, path: &str, body: &str) -> (u16, usize) {
+        let headers = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        self.0.get_mut().write_all(format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).unwrap();
+        let head: Vec<_> = std::iter::repeat_with(|| self.line()).take_while(|line| !line.is_empty()).collect();
+        let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: "));
+        let status = head[0][9..12].parse().unwrap();
+        assert_eq!(status >= 400, head.contains(&"Content-Type: application/problem+json".to_owned()), "{head:?}");
+        (status, length.map_or(0, |length| length.parse().unwrap()))
+    }
+
+    pub fn text(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
+        let (status, length) = self.begin(method, path, body);
+        let mut body = vec![0; length];
+        self.0.read_exact(&mut body).unwrap();
+        (status, String::from_utf8(body).unwrap())
+    }
+
+    #[track_caller]
+    pub fn get(&mut self, path: &str) -> Json {
+        let (status, body) = self.text("GET", path, "");
+        assert_eq!(status, 200, "{path}: {body}");
+        serde_json::from_str(&body).unwrap()
+    }
+
+    #[track_caller]
+    pub fn write(&mut self, method: &str, path: &str, body: Json) {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        assert_eq!(self.text(method, path, &body), (204, String::new()), "{path}");
+    }
+
+    /// The status and the code of a refusal, as in `404 not_found`.
+    #[track_caller]
+    pub fn refused(&mut self, method: &str, path: &str, body: impl ToString) -> String {
+        let (status, body) = self.text(method, path, &body.to_string());
+        let problem: Json = serde_json::from_str(&body).unwrap_or_else(|_| panic!("{path}: {status} {body}"));
+        assert_eq!(problem["status"], status, "{path}: {body}");
+        format!("{status} {}", problem["code"].as_str().unwrap())
+    }
+}
+
+pub struct Watcher(Client);
+
+impl Watcher {
+    #[track_caller]
+    pub fn of(server: &Server, key_path: &str) -> Watcher {
+        let mut client = Client::of(server);
+        assert_eq!(client.begin("GET", &format!("{key_path}/watch"), "").0, 200);
+        Watcher(client)
+    }
+
+    /// The next event with its name. `None` at the end of the stream.
+    pub fn event(&mut self) -> Option<(String, Json)> {
+        // Comments keep the socket's own timeout from ending the wait.
+        for _ in 0..12 {
+            let length = usize::from_str_radix(&self.0.line(), 16).unwrap();
+            let mut chunk = vec![0; length + 2];
+            self.0.0.read_exact(&mut chunk).unwrap();
+            let chunk = String::from_utf8(chunk).unwrap();
+            if length == 0 {
+                return None;
+            }
+            if let Some((name, data)) = chunk.strip_prefix("event: ").and_then(|rest| rest.split_once("\ndata: ")) {
+                assert!(length <= 256 * 1024 && data.matches('\n').count() == 3, "{length}");
+                return Some((name.to_owned(), serde_json::from_str(data).unwrap()));
+            }
+        }
+        panic!("no event comes");
+    }
+
+    #[track_caller]
+    pub fn state(&mut self) -> Json {
+        let (name, state) = self.event().unwrap();
+        assert_eq!(name, "state", "{state}");
+        state
+    }
+
+    #[track_caller]
+    pub fn until(&mut self, holds: impl Fn(&Json) -> bool) -> Json {
+        std::iter::repeat_with(|| self.state()).find(holds).unwrap()
+    }
+}
