@@ -1,4 +1,4 @@
-//! The memory allocator of the program, with all of Ombak's unsafe code.
+//! The memory allocator of the program.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout};

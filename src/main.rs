@@ -20,12 +20,17 @@ use tokio::runtime::{Builder, Runtime};
 
 mod allocator;
 mod logging;
+mod manual;
 mod memory;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod standalone;
 
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    standalone::prepare();
     if let Some(code) = ombak::mapreduce::host_javascript_workers() {
         return code;
     }
@@ -41,7 +46,11 @@ fn main() -> ExitCode {
 fn run() -> anyhow::Result<ExitCode> {
     // Programs may match all variants of `Command`, so later commands have enums of their own.
     let program = || ombak::cli::program(MaintenanceCommand::augment_subcommands);
-    let arguments = &program().get_matches_from(ombak::cli::translate_arguments(std::env::args_os().collect())?);
+    let words = ombak::cli::translate_arguments(std::env::args_os().collect())?;
+    let arguments = &program().subcommand(manual::command()).get_matches_from(words);
+    if let Some(dir) = manual::wanted(arguments) {
+        return manual::write(program(), dir).map(|()| ExitCode::SUCCESS);
+    }
     if let Some(script) = ombak::cli::completions(arguments, program) {
         return finish(&script);
     }

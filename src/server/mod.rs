@@ -22,6 +22,7 @@ mod stores;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sd_notify::NotifyState;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -98,11 +99,13 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     let health = doors.health();
     let mut serving = doors.serve(&stopping);
     let mut member = group.map(|group| group::run(effective, &group, logins));
+    tell_systemd(NotifyState::Ready);
     let ended = tokio::select! {
         () = signals.next() => Ok(()),
         error = group::failed(effective, member.as_mut()) => Err(error),
     };
     health.stop();
+    tell_systemd(NotifyState::Stopping);
     if let Some(member) = &mut member {
         member.hand_over().await;
     }
@@ -126,6 +129,13 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     }
     store.close().await;
     ended
+}
+
+/// Does nothing unless `NOTIFY_SOCKET` is set.
+fn tell_systemd(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        tracing::warn!(%error, "cannot write to NOTIFY_SOCKET");
+    }
 }
 
 /// Starts the Atomix maps if the store has any.

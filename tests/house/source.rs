@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// These files belong to the program, and not to the library.
-pub const PROGRAM: [&str; 4] = ["src/main.rs", "src/allocator.rs", "src/logging.rs", "src/memory.rs"];
+pub const PROGRAM: [&str; 6] =
+    ["src/main.rs", "src/allocator.rs", "src/logging.rs", "src/manual.rs", "src/memory.rs", "src/standalone.rs"];
 
 /// A source file, without the code that is compiled only for tests. Tests may use anything.
 pub struct Module {
