@@ -23,10 +23,16 @@
 #              recordings of Riak imported into Cassandra
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 #   readme     the first steps of README.md in a new clone, with the optimised build
+#   install    `cargo install` from git and from the crate, without optimisation
+#   release    builds a release, and checks its checksums, its archive and its SBOM (STATIC_OMBAK: see deploy/release.sh)
+#   package    the Debian package of that release, under systemd in a clean Debian. It needs root
+#   image      its image under runc, the Dockerfile, the Compose file and the manifests for Kubernetes. It needs root
+#   static     its program against the usual one in the map benchmark (OMBAK, STATIC_OMBAK: see tests/release/speed.sh)
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra histories limits nodes faults datacenters dump import fuzz)
+parts=(readme power mixed starts set grpc group soak cassandra histories limits nodes faults datacenters dump import fuzz
+    install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -101,6 +107,16 @@ import() {
 }
 readme() { OMBAK='' tests/first_start.sh; }
 fuzz() { fuzz/run.sh 60; }
+# A server would take the variables of the other parts for its configuration.
+of_release() (unset "${!OMBAK_@}"; "$@")
+install() { of_release tests/release/cargo.sh; }
+release() {
+    of_release deploy/release.sh
+    of_release tests/release/files.sh
+}
+package() { of_release tests/release/package.sh; }
+image() { of_release tests/release/image.sh; }
+static() { of_release tests/release/speed.sh; }
 
 for part in "$@"; do
     case " ${parts[*]} " in

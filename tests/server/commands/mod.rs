@@ -4,6 +4,7 @@ mod bench;
 mod bucket_types;
 mod data;
 mod escapes;
+mod packaging;
 mod scripts;
 
 use std::io::{Seek, Write};

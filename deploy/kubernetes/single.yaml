@@ -1,0 +1,83 @@
+# One server with the embedded store.
+# No registry has the image: put it into yours, and name it in each line `image`.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ombak
+data:
+  OMBAK_METRICS_LISTEN: 0.0.0.0:8099
+  OMBAK_GRPC_ADVERTISED: ombak:5678
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: ombak
+spec:
+  selector: {app.kubernetes.io/name: ombak}
+  ports:
+    - {name: pbc, port: 8087}
+    - {name: http, port: 8098}
+    - {name: grpc, port: 5678}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ombak
+spec:
+  # A second server would have data of its own. For several, see cassandra.yaml.
+  replicas: 1
+  serviceName: ombak
+  selector:
+    matchLabels: {app.kubernetes.io/name: ombak}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: ombak}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: ombak
+          image: ombak
+          imagePullPolicy: IfNotPresent
+          envFrom:
+            - configMapRef: {name: ombak}
+          ports:
+            - {name: pbc, containerPort: 8087}
+            - {name: http, containerPort: 8098}
+            - {name: grpc, containerPort: 5678}
+            - {name: metrics, containerPort: 8099}
+          # The server answers nothing until it has read its log.
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 1
+            failureThreshold: 600
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+          # The store takes a quarter of the limit.
+          resources:
+            requests: {cpu: 500m, memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/ombak}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
