@@ -19,7 +19,7 @@ trap 'kill_server; rm -rf "$work" "$copies"/{db,checkouts}/"$repository"-*' EXIT
 git clone -q . "$work/$repository"
 cd "$work"
 
-read -ra command < <(grep -o 'cargo install [^`]*--git URL[^`]*' "$repository/README.md")
+read -ra command < <(grep -o 'cargo install [a-z -]*--git URL[a-z -]*' "$repository/README.md")
 "${command[@]/#URL/file://$work/$repository}" --debug --root from-git
 
 (cd "$repository"; cargo package --locked --no-verify)
@@ -27,8 +27,9 @@ mkdir crate
 tar -xzf "$CARGO_TARGET_DIR/package/$(from-git/bin/ombak --version | tr ' ' -).crate" -C crate --strip-components 1
 cargo install --locked --path crate --debug --root from-crate
 # The compiler notes each file that it has read.
-find "$CARGO_TARGET_DIR/debug/deps" -name 'ombak-*.d' -newer from-git/bin -exec sed -n 's/:$//p' {} + | xargs realpath -m --relative-to . >read
-expect "the crate has no source that the build does not read" '' "$(cd crate; find src -type f | grep -vxFf ../read)"
+find "$CARGO_TARGET_DIR/debug/deps" -name 'ombak-*.d' -newer crate -exec sed -n 's/:$//p' {} + >noted
+xargs -a noted realpath -m --relative-to . >sources
+expect "the crate has no source that the build does not read" '' "$(cd crate; find src -type f | grep -vxFf ../sources)"
 expect "it has nothing else but its manifest, licence and README" \
     '.cargo_vcs_info.json Cargo.lock Cargo.toml Cargo.toml.orig LICENSE README.md build.rs proto src' \
     "$(find crate -mindepth 1 -maxdepth 1 -printf '%P\n' | LC_ALL=C sort | xargs)"

@@ -21,7 +21,7 @@ expect "there are licences" '*==== tokio v*==== glibc *==== openssl *' "$(zgrep 
 sbom=$(echo "$DIST"/*.cdx.json)
 venv=target/tools/cyclonedx
 [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-"$venv/bin/pip" install -q --disable-pip-version-check 'cyclonedx-python-lib[json-validation]==11.5.0'
+"$venv/bin/pip" install -q --disable-pip-version-check 'cyclonedx-python-lib[json-validation]==11.14.0'
 expect "the SBOM follows its schema" None "$("$venv/bin/python" -c '
 import sys
 from cyclonedx.schema import SchemaVersion

@@ -11,7 +11,7 @@ need_tools umoci runc skopeo buildah dnsmasq ip unshare curl jq openssl
 venv=target/tools/kubernetes
 if [ "${1:-}" != --isolated ]; then
     [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-    "$venv/bin/pip" install -q --disable-pip-version-check kubernetes-validate==1.34.1
+    "$venv/bin/pip" install -q --disable-pip-version-check kubernetes-validate==1.37.0
     DIST=$DIST exec unshare --net "$self" --isolated
 fi
 ip link set lo up
@@ -153,6 +153,7 @@ for manifest in single cassandra; do
     configure "${variables[@]}"
     start
     eventually ping_from_outside
+    # shellcheck disable=SC2016 # these are variables of jq
     probes=$(query "$manifest" '.spec.template.spec.containers[]? | .ports as $ports | .. | .httpGet? // empty
         | .port as $name | "\($ports[] | select(.name == $name).containerPort)\(.path)"')
     expect "the probes of $manifest.yaml answer" 200200200 "$(for probe in $probes; do http "$probe" -o /dev/null -w '%{http_code}'; done)"

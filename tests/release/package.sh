@@ -29,7 +29,8 @@ dpkg-deb --raw-extract "$package" "$work/old"
 sed -i 's/^Version: .*/&~earlier/' "$work/old/DEBIAN/control"
 dpkg-deb -Znone --build "$work/old" "$work/root/root/old.deb" >/dev/null
 
-systemd-nspawn --quiet --directory "$work/root" --boot --private-network --register=no --keep-unit --console=passive &
+systemd-nspawn --quiet --directory "$work/root" --boot --private-network --register=no --keep-unit --console=passive \
+    >"$work/console" 2>&1 &
 nspawn=$!
 eventually pgrep -P "$nspawn" -x systemd
 init=$(pgrep -P "$nspawn" -x systemd)
