@@ -40,7 +40,8 @@ licences() {
     local crates crate dir licence package
     crates=$(cargo tree --locked --edges normal,no-proc-macro --target "$target" --prefix none | cut -d' ' -f1,2)
     cargo metadata --locked --format-version 1 --filter-platform "$target" | jq -r --arg crates "$crates" '
-        .packages[] | "\(.name) v\(.version)" as $crate | select(.source and ($crate | IN($crates | splits("\n"))))
+        ($crates | split("\n")) as $linked
+        | .packages[] | "\(.name) v\(.version)" as $crate | select(.source and ($crate | IN($linked[])))
         | [$crate, (.manifest_path | rtrimstr("/Cargo.toml")), .license] | @tsv' |
         while IFS=$'\t' read -r crate dir licence; do
             printf '\n==== %s: %s\n\n' "$crate" "$licence"
