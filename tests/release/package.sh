@@ -69,12 +69,14 @@ expect_visits "it keeps the map" 2 client
 client put notes a 20
 expect "JavaScript runs within the unit's limits" '\[21\]' "$(http /mapred -H 'Content-Type: application/json' -d '{"inputs": [["notes", "a"]],
     "query": [{"map": {"language": "javascript", "source": "function(o) { return [1 + Number(o.values[0].data)]; }"}}]}')"
-inside runuser -u ombak -- ombak --config /etc/ombak/ombak.toml backup --checkpoint /var/lib/ombak/checkpoint 2>"$work/warnings"
-expect "a checkpoint can be made beside the data" '' "$(grep -i 'cop\(y\|ied\)' "$work/warnings")"
-expect "the log has no warnings" '' "$(inside journalctl --unit ombak --output cat | grep -E 'WARN|ERROR')"
+inside runuser -u ombak -- ombak --config /etc/ombak/ombak.toml backup --checkpoint /var/lib/ombak/checkpoint
+expect "a checkpoint beside the data has hard links" '?*' "$(find "$work/root/var/lib/ombak/checkpoint" -type f -links +1)"
+inside journalctl --unit ombak --output cat >"$work/journal"
+expect "the journal has the server's output" '*data in /var/lib/ombak/data*' "$(cat "$work/journal")"
+expect "it has no warnings" '' "$(grep -E 'WARN|ERROR' "$work/journal")"
 
 inside dpkg --remove ombak
-expect "a removal stops the server" '' "$(inside pgrep -x ombak)"
+expect "a removal stops the server" 0 "$(inside pgrep --count -x ombak)"
 expect "it keeps the configuration" "$configuration" "$(cksum <"$work/root/etc/ombak/ombak.toml")"
 inside dpkg --purge ombak
 expect "a purge removes the configuration" '*No such file*' "$(inside ls /etc/ombak 2>&1)"
