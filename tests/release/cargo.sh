@@ -24,7 +24,8 @@ read -ra command < <(grep -o 'cargo install [a-z -]*--git URL[a-z -]*' "$reposit
 
 (cd "$repository"; cargo package --locked --no-verify)
 mkdir crate
-tar -xzf "$CARGO_TARGET_DIR/package/$(from-git/bin/ombak --version | tr ' ' -).crate" -C crate --strip-components 1
+# With the old times of the crate's files, Cargo would keep the program of the last run.
+tar --touch -xzf "$CARGO_TARGET_DIR/package/$(from-git/bin/ombak --version | tr ' ' -).crate" -C crate --strip-components 1
 cargo install --locked --path crate --debug --root from-crate
 # The compiler notes each file that it has read.
 find "$CARGO_TARGET_DIR/debug/deps" -name 'ombak-*.d' -newer crate -exec sed -n 's/:$//p' {} + >noted
