@@ -44,7 +44,7 @@ fn blocks_of(language: &str) -> Vec<(PathBuf, Block)> {
     found
 }
 
-/// Runs all scripts of a language. Those that need Riak's client are run by `tests/suites/clients/python.sh`.
+/// Runs all scripts of a language. The one that needs Riak's client is run by `tests/suites/clients/examples.sh`.
 fn run_scripts(language: &str, interpreter: &str) {
     let all = blocks_of(language).into_iter().filter(|(document, _)| document != Path::new(SET_UP));
     for (document, block) in all.filter(|(_, block)| !block.text.contains("from riak")) {
