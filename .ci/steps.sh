@@ -17,6 +17,7 @@ tools() {
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv python3-pip)
     [[ $(java -version 2>&1) =~ version\ \"(11|17)\. ]] || missing+=(openjdk-17-jre-headless)
+    command -v javac >/dev/null || missing+=(openjdk-17-jdk-headless)
     if [ ${#missing[@]} -gt 0 ]; then
         [ "$(id -u)" = 0 ] || sudo=(sudo)
         "${sudo[@]}" apt-get update
@@ -101,6 +102,8 @@ case $1 in
     # tests/long.sh makes all runs.
     openapi) EXAMPLES=5 tests/suites/openapi/run.sh maps ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
+    examples) tests/suites/clients/examples.sh ;;
+    java-client) tests/suites/clients/java.sh ;;
     python-client) tests/suites/clients/python.sh ;;
     python-suite) client_suite python_suite.sh ;;
     python-http) OVER_HTTP=1 client_suite python_suite.sh ;;
