@@ -22,6 +22,7 @@
 #   import     an import of 200,000 objects from a second server, killed ten times (OMBAK_TEST_OBJECTS), and the
 #              recordings of Riak imported into Cassandra
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
+#   openapi    all runs of schemathesis against /v1 (EXAMPLES)
 #   readme     the first steps of README.md in a new clone, with the optimised build
 #   install    `cargo install` from git and from the crate, without optimisation
 #   release    builds a release, and checks its checksums, its archive and its SBOM (STATIC_OMBAK: see deploy/release.sh)
@@ -31,7 +32,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra histories limits nodes faults datacenters dump import fuzz
+parts=(readme power mixed starts set grpc group soak cassandra histories limits nodes faults datacenters dump import fuzz openapi
     install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
@@ -109,6 +110,10 @@ readme() { OMBAK='' tests/first_start.sh; }
 fuzz() { fuzz/run.sh 60; }
 # A server would take the variables of the other parts for its configuration.
 of_release() (unset "${!OMBAK_@}"; "$@")
+openapi() {
+    cargo build --locked --release
+    of_release tests/suites/openapi/run.sh
+}
 install() { of_release tests/release/cargo.sh; }
 release() {
     of_release deploy/release.sh

@@ -32,12 +32,13 @@ pub(crate) struct Fields {
 }
 
 impl Engine {
-    /// The data type that clients of an object's bucket work with. That of the default type has none.
+    /// The data type of an object's bucket type. The default type has none, although it can hold old counters.
     ///
     /// # Errors
     /// [`EngineError::NoSuchType`].
     pub(crate) fn declared_data_type(&self, name: &ObjectName) -> Result<Option<DataType>, EngineError> {
-        Ok(self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?.data_type())
+        let props = self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
+        Ok(props.data_type().filter(|_| !name.bucket.is_default_type()))
     }
 
     /// Reads an object, whatever it holds. The sink gets the value of its data type.

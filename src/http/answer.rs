@@ -15,7 +15,6 @@ use super::request::Head;
 use super::response::{Response, drop_body};
 use super::work::AtWork;
 use crate::door::{Caller, Share};
-use crate::engine::EngineError;
 use crate::receipt::Receipt;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext, log_refusal};
 use crate::telemetry::requests::{Meter, Outcome};
@@ -93,7 +92,7 @@ pub(super) async fn answer<A: Api>(
         }
         if let Err(failure) = receipt.await {
             traced.fail();
-            response = A::Error::from(EngineError::from(failure)).response(false);
+            response = A::Error::of_receipt(failure).response(false);
         }
         drop((held.in_flight, answered, traced));
         if held.closes {

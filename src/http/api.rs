@@ -9,7 +9,7 @@ use super::response::Response;
 use super::spelling::Spellings;
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
-use crate::receipt::Receipt;
+use crate::receipt::{Receipt, StoreError};
 use crate::telemetry::request::Severity;
 use crate::telemetry::requests::RequestKind;
 use crate::telemetry::task::Panicked;
@@ -45,6 +45,11 @@ pub(super) trait Api {
 
 /// The error of an API. It also words the failures that the server finds.
 pub(super) trait ApiError: Display + From<HttpError> + From<EngineError> + From<Panicked> {
+    /// The error for a write that was made or seen, and has not become durable.
+    fn of_receipt(failure: StoreError) -> Self {
+        EngineError::from(failure).into()
+    }
+
     /// The severity for the operator of the server.
     fn severity(&self) -> Severity;
 

@@ -136,6 +136,10 @@ impl Problem {
 }
 
 impl ApiError for Problem {
+    fn of_receipt(failure: StoreError) -> Self {
+        Self::new(Code::UNCERTAIN, failure)
+    }
+
     fn severity(&self) -> Severity {
         self.severity
     }

@@ -53,7 +53,9 @@ impl Api for V1 {
         receipt: &mut Receipt,
     ) -> Result<Response, Problem> {
         let answered = self.carry_out(route, &mut exchange, receipt).await;
-        exchange.skip_body().await;
+        if answered.is_err() {
+            exchange.skip_body().await;
+        }
         answered
     }
 

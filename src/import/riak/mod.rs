@@ -192,6 +192,8 @@ async fn keep_following(job: &Job, types: &[Bytes]) -> Infallible {
     loop {
         sleep(FOLLOWING_LEASE / 3).await;
         // If this fails until the lease ends, contexts count as they do after the import.
-        let _ = note_following(job, types, Some(Bytes::new())).await;
+        if let Err(error) = note_following(job, types, Some(Bytes::new())).await {
+            tracing::warn!(%error, "cannot note that an import still follows Riak");
+        }
     }
 }
