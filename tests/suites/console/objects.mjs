@@ -47,6 +47,10 @@ export default {
     server.put(...CART, "salt");
     await tab.answer("Delete");
     assert.deepEqual(values(server).filter(Boolean), ["salt"]);
+
+    await tab.click("Keep this one", card(tab, "has deleted the object"));
+    await tab.answer("Keep");
+    await tab.sees("There is nothing at this key");
   },
 
   async "a large value is cut for display, but downloaded and edited whole"(tab, server) {
