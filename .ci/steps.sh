@@ -24,8 +24,8 @@ tools() {
         # With this run level the services of Prometheus, HAProxy and etcd do not start.
         "${sudo[@]}" env RUNLEVEL=1 apt-get install -y --no-install-recommends "${missing[@]}"
     fi
-    if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 18 ? 0 : 1)' || ! npm --version; then
-        echo "Node 18 or later and npm are missing."
+    if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 20 ? 0 : 1)' || ! npm --version; then
+        echo "Node 20 or later and npm are missing."
         return 1
     fi
 }

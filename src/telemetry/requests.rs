@@ -152,11 +152,12 @@ pub(crate) struct Totals {
     pub(crate) times: Distribution,
 }
 
-/// Adds up all requests but those of one kind.
-pub(crate) fn totals(except: RequestKind) -> Totals {
+/// Adds up the requests to some front ends, except those of one kind.
+pub(crate) fn totals(counted: &[&str], except: RequestKind) -> Totals {
     let doors: Vec<_> = NAMES.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(door, _)| *door).collect();
     let mut totals = Totals::default();
-    for (kind, door) in doors.into_iter().enumerate().filter(|(kind, _)| *kind != usize::from(except.0)) {
+    let is_counted = |(kind, door): &(usize, &str)| counted.contains(door) && *kind != usize::from(except.0);
+    for (kind, door) in doors.into_iter().enumerate().filter(is_counted) {
         let (all, errors) = totals.doors.entry(door).or_default();
         for outcome in Outcome::ALL {
             let times = TIMES.read(kind * Outcome::ALL.len() + outcome as usize);

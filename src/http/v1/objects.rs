@@ -79,10 +79,11 @@ pub(super) async fn put(mut call: Call<'_, '_>) -> Result<Response, Problem> {
 }
 
 pub(super) async fn update(mut call: Call<'_, '_>) -> Result<Response, Problem> {
-    let Some(data_type) = call.engine.declared_data_type(call.name)? else {
-        return Err(Problem::new(Code::WRONG_TYPE, "this bucket type has no data type: send a value with PUT"));
-    };
     let bucket = datatype::bucket(call.engine, &call.name.bucket)?;
+    // A bucket of the default type takes counters if it keeps siblings.
+    let Ok(data_type) = bucket.check_siblings().and(bucket.data_type()) else {
+        return Err(Problem::new(Code::WRONG_TYPE, "this bucket has no data type: send a value with PUT"));
+    };
     let body = body_to_write(&mut call).await?;
     let _turn = call.engine.turn_to_decode(text_elements(&body)).await?;
     let (operation, context) = decode_aside(body.len(), || {

@@ -5,13 +5,14 @@ use serde_json::{Value as Json, json};
 use super::call::{Call, answer};
 use super::endpoints::Action;
 use super::route::kind_of;
+use crate::door::Door;
 use crate::http::response::Response;
 use crate::telemetry::requests::totals;
 
 pub(super) fn status(call: &Call<'_, '_>) -> Response {
     let checked = call.api.shared.report.health.check();
     // Otherwise an idle server would show the requests of the console.
-    let totals = totals(kind_of(Some(Action::Status)));
+    let totals = totals(&[Door::Pbc, Door::Http, Door::Grpc].map(Door::name), kind_of(Some(Action::Status)));
     let requests =
         totals.doors.iter().map(|(door, (all, errors))| json!({ "door": door, "count": all, "errors": errors }));
     let latency = totals.times.up_to_seconds().into_iter();

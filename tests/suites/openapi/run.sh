@@ -10,8 +10,12 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/../../support/server.sh"
 need_program
 venv=${VENV:-${TMPDIR:-/tmp}/ombak-transcripts}-schemathesis
-[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-"$venv/bin/pip" install -q --disable-pip-version-check schemathesis==4.32.5
+mkdir -p "$venv"
+(
+    flock 9
+    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+    "$venv/bin/pip" install -q --disable-pip-version-check schemathesis==4.32.5
+) 9>"$venv/lock"
 
 work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
@@ -36,3 +40,4 @@ for run; do
 done
 stop_server
 expect_no_warnings "$work"
+echo "openapi: $# passed, 0 failed"

@@ -58,7 +58,9 @@ fn bytes_and_large_counters_survive() {
     assert_eq!(client.get(&format!("{map}/members/base64:?{field}&field=s_set"))["member"], "");
     assert_eq!(client.refused("GET", &format!("{map}/members/x?{field}&field=s_set"), ""), "404 no_such_member");
     assert_eq!(client.get(&format!("{map}/count?{field}&field=s_set")), json!({ "count": 3 }));
+    server.printed(&["props", "set", "b", r#"{"props":{"allow_mult":true}}"#]);
     for (bucket_type, update, value) in [
+        ("default", json!(3), json!(3)),
         ("counters", json!({ "decrement": 2 }), json!(-2)),
         ("gsets", json!({ "add": ["b", "a"] }), json!(["a", "b"])),
         ("hlls", json!({ "add": ["b", "a"] }), json!(2)),

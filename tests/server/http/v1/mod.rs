@@ -72,11 +72,12 @@ fn a_value_that_is_too_large_for_an_answer_can_be_read_in_parts() {
 }
 
 #[test]
-fn the_status_counts_all_requests_but_its_own() {
+fn the_status_counts_the_requests_of_clients_but_its_own() {
     let server = Server::start();
     let mut client = Client::of(&server);
     client.get("/v1/status");
     client.get("/v1/types");
+    server.printed(&["status"]);
     client.refused("GET", &key("maps", "k"), "");
     let status = client.get("/v1/status");
     assert!(
