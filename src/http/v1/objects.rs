@@ -22,7 +22,6 @@ use crate::http::response::{self, JSON, Response};
 use crate::json::operation::{Parser, TERMS_MAX, check_elements};
 use crate::json::value::{JsonValue, base64};
 use crate::json::{Dialect, content};
-use crate::riak::datatype;
 
 /// The JSON of an object that exists, in one line. `value` is that of its data type.
 pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue) -> Vec<u8> {
@@ -79,7 +78,7 @@ pub(super) async fn put(mut call: Call<'_, '_>) -> Result<Response, Problem> {
 }
 
 pub(super) async fn update(mut call: Call<'_, '_>) -> Result<Response, Problem> {
-    let bucket = datatype::bucket(call.engine, &call.name.bucket)?;
+    let bucket = call.engine.data_type_bucket(&call.name.bucket)?;
     // A bucket of the default type takes counters if it keeps siblings.
     let Ok(data_type) = bucket.check_siblings().and(bucket.data_type()) else {
         return Err(Problem::new(Code::WRONG_TYPE, "this bucket has no data type: send a value with PUT"));
