@@ -100,7 +100,7 @@ case $1 in
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
     transcripts | compat | http | metrics | prometheus | security | grpc | console) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
-    openapi) EXAMPLES=5 tests/suites/openapi/run.sh maps ;;
+    openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
     examples) tests/suites/clients/examples.sh ;;
     java-client) tests/suites/clients/java.sh ;;

@@ -36,7 +36,7 @@ const EVENT_BYTES_MAX: usize = 1024 * 1024;
     mut_arg("starttls", |starttls| starttls.hide(true)),
     after_help = "\
 Prints a line of JSON for the present state, and one after changes: the object, {\"type\":null} if there is none,
-or \"too_large\" for one above 32 KiB. If the server goes away, it connects again.
+or \"too_large\" for one above about 32 KiB. If the server goes away, it connects again.
 
 Examples:
   ombak watch maps/users alice
@@ -87,7 +87,10 @@ pub(super) async fn run(args: &WatchArgs, config: &Config) -> Result<Outcome, Cl
             Err(Break::Output(error)) => return Err(error),
             Err(Break::Refused(reason)) => return Err(CliError::failed(reason)),
             Err(Break::Lost(reason)) if watcher.printed == 0 => {
-                return Err(CliError::failed(format!("cannot watch at {}: {reason}", watcher.server.address)));
+                let address = &watcher.server.address;
+                return Err(CliError::failed(format!(
+                    "cannot watch at {address}, as HOST:PORT of an HTTP listener: {reason}"
+                )));
             }
             Err(Break::Lost(reason)) if watcher.printed > before => warn(format_args!("{reason}; connecting again")),
             Err(Break::Lost(_)) => {}

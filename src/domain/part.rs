@@ -51,7 +51,7 @@ pub(crate) struct PartContext {
 pub(crate) enum PartError {
     #[error("the context is damaged, or that of another object")]
     Foreign,
-    #[error("the context came with a part that did not show `{}`", quoted(.0))]
+    #[error("the context came with a part that did not show all of `{}`", quoted(.0))]
     NotShown(Bytes),
 }
 

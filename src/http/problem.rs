@@ -190,7 +190,13 @@ impl From<WatchError> for Problem {
 
 impl From<PartError> for Problem {
     fn from(error: PartError) -> Self {
-        Self::new(if error == PartError::Foreign { Code::INVALID } else { Code::OUT_OF_SCOPE }, error)
+        match error {
+            PartError::Foreign => Self::new(Code::INVALID, error),
+            PartError::NotShown(_) => Self::new(
+                Code::OUT_OF_SCOPE,
+                format_args!("{error}: read that with /members or /value, and send its context"),
+            ),
+        }
     }
 }
 
@@ -201,6 +207,7 @@ impl From<OperationError> for Problem {
             Fault::Invalid { kind: "object", reason, .. } => {
                 Self::new(Code::INVALID, format_args!("the body: {reason}"))
             }
+            Fault::Context => Self::new(Code::INVALID, error.fault),
             _ => Self::new(Code::INVALID, error),
         }
     }

@@ -31,8 +31,11 @@ pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue
         json.extend(b",\"value\":");
         json.extend(value.finish());
     }
-    if !view.siblings.is_empty() {
-        let siblings: Json = view.siblings.iter().map(|(_, sibling)| content::write(sibling)).collect();
+    // Beside a data type, a tombstone is only what is left of a delete that had no effect.
+    let siblings = view.siblings.iter().filter(|(_, sibling)| view.typed.is_none() || !sibling.deleted);
+    let siblings: Vec<_> = siblings.map(|(_, sibling)| content::write(sibling)).collect();
+    if !siblings.is_empty() {
+        let siblings = Json::from(siblings);
         json.extend(format!(",\"siblings\":{siblings}").bytes());
     }
     json.extend(format!(",\"context\":\"{}\"}}", base64(&view.context.encode(ObjectIdentity::of(name)))).bytes());
@@ -88,6 +91,7 @@ pub(super) async fn update(mut call: Call<'_, '_>) -> Result<Response, Problem> 
     let (operation, context) = decode_aside(body.len(), || {
         check_elements(&body, call.engine.update_elements_max()).map_err(EngineError::from)?;
         let (operation, mut context) = parser(&call).parse(data_type, text(&body)?)?;
+        check_given(context.as_ref())?;
         if let Some(bytes) = context.as_mut().filter(|bytes| is_part_context(bytes)) {
             let object = ObjectIdentity::of(call.name);
             *bytes = PartContext::decode(bytes, object)?.for_operation(&operation)?.encode(object);
@@ -128,7 +132,13 @@ fn parser(call: &Call<'_, '_>) -> Parser {
     Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: call.api.shared.service.map_depth_max }
 }
 
+/// An empty context comes from a client that has failed to read one. Taken for none, it would remove all that is there.
+fn check_given(context: Option<&Bytes>) -> Result<(), Problem> {
+    if context.is_some_and(Bytes::is_empty) { Err(Problem::new(Code::INVALID, "the context is empty")) } else { Ok(()) }
+}
+
 fn of_whole_object(context: Option<Bytes>) -> Result<Option<Bytes>, Problem> {
+    check_given(context.as_ref())?;
     if context.as_deref().is_some_and(is_part_context) {
         return Err(Problem::new(Code::OUT_OF_SCOPE, "the context came with a part, and not with the whole object"));
     }

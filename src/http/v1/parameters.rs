@@ -125,6 +125,5 @@ impl Parameters {
 fn context(value: &[u8]) -> Result<Bytes, Problem> {
     // A plus that was not percent-encoded has become a blank.
     let text: Vec<u8> = value.iter().map(|&byte| if byte == b' ' { b'+' } else { byte }).collect();
-    let bytes = BASE64_STANDARD.decode(text).ok().filter(|bytes| !bytes.is_empty());
-    bytes.map(Bytes::from).ok_or_else(|| Problem::new(Code::INVALID, "the context is empty, or not base64"))
+    BASE64_STANDARD.decode(text).map(Bytes::from).map_err(|_| Problem::new(Code::INVALID, "the context is not base64"))
 }

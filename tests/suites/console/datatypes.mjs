@@ -106,6 +106,9 @@ export default {
     await tab.sees("m11997 is not a member");
     await tab.click("Count");
     await tab.sees("11,998 members");
+    await tab.follow("Data");
+    await tab.sees("Open by name");
+    assert.equal(await tab.page.locator("#notice").textContent(), "");
   },
 
   async "a large map comes in pages"(tab, server) {

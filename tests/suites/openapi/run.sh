@@ -3,6 +3,7 @@
 # `maps`, `sets` and `default` work on one key of this bucket type. Without a RUN, it makes all four.
 #   OMBAK      the program (default: target/release/ombak)
 #   EXAMPLES   generated requests for each operation (default: 50)
+#   SEED       makes the same requests each time
 #   VENV       the directory of the transcripts' Python environment; that of schemathesis lies beside it
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -27,7 +28,7 @@ check() { # RUN
     cp "$here/schemathesis.toml" .
     [ "$1" = any ] || printf '[parameters]\n"path.type" = "%s"\n"path.bucket" = "users"\n"path.key" = "alice"\n' "$1" >>schemathesis.toml
     "$venv/bin/schemathesis" --no-color run "http://127.0.0.1:$HTTP_PORT/v1/openapi.json" --checks all \
-        --max-examples "${EXAMPLES:-50}" --generation-database none
+        --max-examples "${EXAMPLES:-50}" --generation-database none ${SEED:+--seed "$SEED"}
 }
 
 [ $# -gt 0 ] || set -- maps sets default any

@@ -16,7 +16,9 @@ function duration(seconds) {
 
 /** @param {import("./status.js").Status["checks"]} checks */
 function checkItems(checks) {
-  return checks.map(({ name, problem }) =>
+  // "stopping: ok" would read as if the server stopped.
+  const shown = checks.filter(({ name, problem }) => name !== "stopping" || problem !== null);
+  return shown.map(({ name, problem }) =>
     h("li", { class: problem === null ? "state good" : "state" }, h("b", {}, `${name}:`), ` ${problem ?? "ok"}`),
   );
 }

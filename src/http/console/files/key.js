@@ -69,9 +69,10 @@ function bodyFor(type, names, part) {
  */
 function askToDelete(names, shown) {
   const context = shown.type === "object" ? shown.context : undefined;
+  const later = "A later write stays only if the bucket allows siblings.";
   const content = [
     h("p", {}, showBytes(names[2])),
-    h("p", {}, context ? "This deletes the values that you see." : "This deletes all that it holds at that moment."),
+    h("p", {}, context ? `This deletes the values that you see. ${later}` : "This deletes all that it holds at that moment."),
   ];
   const submit = () => deleteKey(pathOf(names), context).then(() => notice("Deleted."));
   ask({ title: "Delete this key?", content, verb: "Delete", loss: true, submit });

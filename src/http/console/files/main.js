@@ -3,7 +3,7 @@
 import { isPassing, logOut, logins } from "./api.js";
 import { listView } from "./browse.js";
 import { closeDialogs } from "./dialog.js";
-import { byId, fill, messageOf, setText } from "./dom.js";
+import { byId, fill, messageOf, notice, setText } from "./dom.js";
 import { healthView } from "./health.js";
 import { keyView } from "./key.js";
 import { loginView } from "./login.js";
@@ -20,6 +20,7 @@ function leaveView() {
   view.abort();
   view = new AbortController();
   closeDialogs();
+  notice("");
 }
 
 function showView() {

@@ -99,6 +99,18 @@ fn siblings_are_shown_resolved_and_deleted() {
 }
 
 #[test]
+fn a_data_type_outlives_a_delete_that_has_not_seen_its_last_update() {
+    let server = Server::start();
+    let (mut client, set) = (Client::of(&server), key("sets", "k"));
+    client.write("POST", &set, json!({ "add": "seen" }));
+    let context = client.get(&set)["context"].take();
+    client.write("POST", &set, json!({ "add": "unseen" }));
+    client.write("DELETE", &format!("{set}?context={}", context.as_str().unwrap()), Json::Null);
+    let left = client.get(&set);
+    assert_eq!((&left["value"], left.get("siblings")), (&json!(["seen", "unseen"]), None));
+}
+
+#[test]
 fn pages_of_names_have_each_name_with_the_prefix_once() {
     let server = Server::start();
     let mut client = Client::of(&server);

@@ -40,6 +40,8 @@ fn bad_requests_get_a_problem_and_change_nothing() {
         ("DELETE", &format!("{map}?field=n_counter"), "", "400 malformed"),
         ("DELETE", &format!("{map}?context="), "", "422 invalid"),
         ("DELETE", &format!("{map}?context=AAAA"), "", "422 invalid"),
+        ("POST", map, r#"{"remove":"n_counter","context":""}"#, "422 invalid"),
+        ("PUT", plain, r#"{"value":"v","context":""}"#, "422 invalid"),
         ("POST", map, "{", "400 malformed"),
         ("POST", map, r#"{"add":"x"}"#, "422 invalid"),
         ("POST", map, r#"{"update":{"n_counter":1}}"#, "409 conflict"),
