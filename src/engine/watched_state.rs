@@ -55,6 +55,10 @@ impl Engine {
         stamp: &Stamp,
         receipt: &mut Receipt,
     ) -> Result<State, EngineError> {
+        // Only this stamp can come again. If it stood for an object that was made just now, its end could be missed.
+        if stamp.dots.is_empty() {
+            return Ok(State::Absent);
+        }
         let data_type = self.content_data_type(name)?;
         let Some(bytes_left) = SMALL_BYTES_MAX.checked_sub(stamp.plain_bytes) else {
             return Ok(State::Large(stamp.has_data_type.then_some(data_type)));

@@ -7,7 +7,7 @@
 #   VENV       the directory of the transcripts' Python environment; that of schemathesis lies beside it
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-# shellcheck source=../../support/server.sh
+# shellcheck source=tests/support/server.sh
 . "$here/../../support/server.sh"
 need_program
 venv=${VENV:-${TMPDIR:-/tmp}/ombak-transcripts}-schemathesis
