@@ -21,8 +21,8 @@ pub(crate) mod latin_1;
 pub(crate) mod metadata;
 pub mod object;
 pub(crate) mod object_size;
-#[doc(hidden)]
 pub(crate) mod part;
+#[doc(hidden)]
 pub mod pattern;
 pub(crate) mod precondition;
 pub(crate) mod presence;
