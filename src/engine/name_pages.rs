@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Engine, EngineError, IndexQuery};
 use crate::domain::index::IndexRange;
-use crate::domain::key::BucketName;
+use crate::domain::key::{BucketName, prefix_end};
 use crate::receipt::Receipt;
 
 /// Every store orders buckets by at least so many of their first bytes.
@@ -31,7 +31,7 @@ impl Engine {
         NamesRequest { prefix, after, count_max, patience }: NamesRequest,
         receipt: &mut Receipt,
     ) -> Result<Vec<Bytes>, EngineError> {
-        let to = end_of(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
+        let to = prefix_end(&prefix).map(Bytes::from).map_or(Bound::Unbounded, Bound::Excluded);
         let from = after.filter(|after| *after >= prefix).map_or(Bound::Included(prefix), Bound::Excluded);
         let is_empty = matches!((&from, &to), (Bound::Excluded(after), Bound::Excluded(end)) if after >= end);
         let query = IndexQuery::new(bucket, IndexRange::Keys { from, to });
@@ -66,12 +66,6 @@ impl Engine {
         buckets.truncate(count_max);
         Ok(buckets)
     }
-}
-
-/// The least name after all that have the prefix.
-fn end_of(prefix: &[u8]) -> Option<Bytes> {
-    let at = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    Some([&prefix[..at], &[prefix[at] + 1]].concat().into())
 }
 
 /// A name shortly before all that have the prefix.

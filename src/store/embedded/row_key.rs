@@ -124,14 +124,6 @@ pub(super) fn scan_prefix(key: &[u8]) -> &[u8] {
     key.get(..KEY_BYTES_MAX).unwrap_or(key)
 }
 
-/// The first key after all keys that begin with the prefix. `None` if there is none.
-pub(super) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|&byte| byte != 0xff)?;
-    let mut end = prefix.get(..=last)?.to_vec();
-    *end.last_mut()? += 1;
-    Some(end)
-}
-
 /// The key of a record.
 pub(super) fn record(key: &[u8]) -> RowKey {
     RowKey::of([&[RECORDS], key].concat())
@@ -684,12 +676,5 @@ mod tests {
         for path in [Path::root(), path] {
             assert_eq!(parse_queue(&queue(ID, &path).row).unwrap(), (ID, path));
         }
-    }
-
-    #[test]
-    fn the_end_of_a_prefix_is_behind_all_that_begin_with_it() {
-        assert_eq!(prefix_end(b"ab"), Some(b"ac".to_vec()));
-        assert_eq!(prefix_end(&[1, 0xff]), Some(vec![2]));
-        assert_eq!(prefix_end(&[0xff]), None);
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::header::Header;
 use crate::domain::index::{IndexRange, Posting};
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::{BucketName, ObjectName, prefix_end};
 use crate::receipt::StoreError;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
@@ -93,7 +93,7 @@ impl PostingBounds {
         });
         let start = low.max(resumed).unwrap_or_else(|| prefix.clone());
         let start = row_key::scan_prefix(&start).to_vec();
-        let end = row_key::prefix_end(row_key::scan_prefix(high.as_ref().unwrap_or(&prefix)));
+        let end = prefix_end(row_key::scan_prefix(high.as_ref().unwrap_or(&prefix)));
         if end.as_ref().is_some_and(|end| *end <= start) {
             return None;
         }

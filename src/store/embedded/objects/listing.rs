@@ -9,7 +9,7 @@ use std::ops::{Bound, ControlFlow};
 use bytes::Bytes;
 
 use super::header::Header;
-use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::key::{BucketName, ObjectName, prefix_end};
 use crate::receipt::StoreError;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{row_key, row_value};
@@ -54,7 +54,7 @@ pub(crate) fn buckets(
     limit: usize,
 ) -> Result<Vec<Bytes>, StoreError> {
     let type_prefix = row_key::bucket_type(bucket_type);
-    let type_end = row_key::prefix_end(row_key::scan_prefix(&type_prefix));
+    let type_end = prefix_end(row_key::scan_prefix(&type_prefix));
     let prefix_of =
         |bucket: &Bytes| row_key::bucket(&BucketName { bucket_type: bucket_type.clone(), bucket: bucket.clone() });
     let is_cut = |prefix: &[u8]| row_key::scan_prefix(prefix).len() < prefix.len();
@@ -64,7 +64,7 @@ pub(crate) fn buckets(
             let prefix = prefix_of(bucket);
             let group = row_key::scan_prefix(&prefix);
             // Buckets whose prefixes are cut to the same bytes are read together. So there may be several of them.
-            if is_cut(&prefix) { Some(group.to_vec()) } else { row_key::prefix_end(group) }
+            if is_cut(&prefix) { Some(group.to_vec()) } else { prefix_end(group) }
         }
     };
     let mut buckets = Vec::new();
@@ -87,7 +87,7 @@ pub(crate) fn buckets(
         } else {
             buckets.push(bucket);
         }
-        start = row_key::prefix_end(group);
+        start = prefix_end(group);
     }
     buckets.truncate(limit);
     Ok(buckets)

@@ -6,6 +6,7 @@ use std::mem;
 use bytes::Bytes;
 
 use super::bulk::{Bulk, BulkBuilder};
+use crate::domain::key::prefix_end;
 use crate::store::embedded::row_key;
 
 /// Rows by their keys. A row without a value is deleted.
@@ -57,7 +58,7 @@ impl Changes {
         let mut many = mem::take(&mut rows);
         while let Some((first, _)) = many.first_key_value() {
             let table = row_key::table(first).to_vec();
-            let others = row_key::prefix_end(&table).map_or_else(ChangedRows::new, |end| many.split_off(&end[..]));
+            let others = prefix_end(&table).map_or_else(ChangedRows::new, |end| many.split_off(&end[..]));
             let mut of_table = mem::replace(&mut many, others);
             if of_table.len() <= ROWS_ASIDE_MAX {
                 aside.append(&mut of_table);

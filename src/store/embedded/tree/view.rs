@@ -4,8 +4,8 @@ use std::ops::{Bound, ControlFlow, Deref};
 
 use bytes::Bytes;
 
+use crate::domain::key::prefix_end;
 use crate::receipt::StoreError;
-use crate::store::embedded::row_key;
 
 /// The rows of one moment.
 pub(crate) trait View {
@@ -90,7 +90,7 @@ impl Range {
 
     /// All keys that begin with the prefix.
     pub(crate) fn prefix(prefix: &[u8]) -> Self {
-        let end = row_key::prefix_end(prefix).map_or(Bound::Unbounded, Bound::Excluded);
+        let end = prefix_end(prefix).map_or(Bound::Unbounded, Bound::Excluded);
         Self { start: Bound::Included(prefix.to_vec()), end }
     }
 
