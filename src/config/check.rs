@@ -1,10 +1,18 @@
 //! Checks the range of each value, and whether the limits fit each other.
 
-use super::keys::Config;
+use super::keys::{Config, ExtraConfig};
 use super::values::{OFF, Replicas, StoreKind, keyspace_by_n_val};
 
 /// Riak has the same upper limit, because it treats a longer length as an error.
 const FRAME_BYTES_MAX: u64 = 0x7FFF_FFFB;
+
+/// Checks the keys that [`Config`] does not have, except those of proxies and groups.
+pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
+    if extra.watch_interval_ms < 50 {
+        return Err(("watch_interval_ms", "must be at least 50".to_owned()));
+    }
+    Ok(())
+}
 
 /// Checks all values. Every room relies on them without further checks.
 ///

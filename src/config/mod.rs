@@ -23,7 +23,7 @@ use std::ops::Deref;
 use figment::value::{Dict, Value};
 use serde::de::DeserializeOwned;
 
-use self::check::check;
+use self::check::{check, check_extra};
 use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
 use self::layers::{Layer, env_layer, file_layer, flag_layer, to_dict};
 use self::normalize::normalize;
@@ -110,9 +110,7 @@ impl Settings {
         defaults::adjust(&mut config, |key| origin_of(&origins, key) != Origin::Default);
         check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         proxies::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
-        if extra.watch_interval_ms < 50 {
-            return Err(bad_value(&origins, "watch_interval_ms", "must be at least 50".to_owned()));
-        }
+        check_extra(&extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra })
     }

@@ -258,6 +258,7 @@ fn ranges_and_limits_are_checked() {
         ("pbc_listen", "'localhost:65536'"),
         ("pbc_listen", "'a:1,'"),
         ("data_dir", "''"),
+        ("watch_interval_ms", "49"),
         ("node_name", "''"),
         ("node_name", "'a b'"),
         ("server_version", "'3.2'"),

@@ -13,15 +13,15 @@ use tokio_util::sync::CancellationToken;
 use super::descriptors::ConnectionLimits;
 use super::error::ServerError;
 use super::guard::{Guard, named};
-use super::options::{grpc_options, http_options, service_options, session_options};
+use super::options::{grpc_options, http_options, service_options, session_options, watch_options};
 use super::report::Parts;
 use super::sockets::Sockets;
 use super::standbys::{Feeds, Standbys};
 use crate::config::Settings;
 use crate::control::{Admin, ControlServer, MapAdmin};
 use crate::door::{Accepting, BoundSocket, Budget, Listener};
+use crate::engine::Engine;
 use crate::engine::atomix::Maps;
-use crate::engine::{Engine, WatchOptions};
 use crate::group::Group;
 use crate::grpc::{GrpcOptions, GrpcServer};
 use crate::http::{CONSOLE_PATH, HttpServer, HttpService};
@@ -181,8 +181,7 @@ impl RiakDoor {
                 .reporting(report.clone(), guard.metrics_token.clone())
         };
         let for_report = |address| service(address).for_report_only();
-        let watch_interval = Duration::from_millis(settings.extra.watch_interval_ms.into());
-        let watches = WatchOptions::new(watch_interval, settings.extra.watchers_max);
+        let watches = watch_options(settings);
         let for_clients = |address| match settings.extra.serves_riak() {
             true => service(address).with_v1(watches.clone()),
             false => for_report(address),

@@ -15,7 +15,7 @@ use crate::domain::object::ObjectLimits;
 use crate::domain::props::{Hook, ModFun, Property, PropsChange};
 use crate::domain::quorum::Quorum;
 use crate::engine::atomix::MapOptions;
-use crate::engine::{self, EngineOptions, ExpiryOptions};
+use crate::engine::{self, EngineOptions, ExpiryOptions, WatchOptions};
 use crate::grpc::GrpcOptions;
 use crate::http::HttpOptions;
 use crate::mapreduce::{JavaScript, JavaScriptLimits, MapReduceOptions};
@@ -116,6 +116,11 @@ pub(super) fn expiry_options(settings: &Settings) -> ExpiryOptions {
         after_default: Duration::from_millis(settings.extra.expire_after_ms_default),
         ..ExpiryOptions::default()
     }
+}
+
+/// The options for watches.
+pub(super) fn watch_options(settings: &Settings) -> WatchOptions {
+    WatchOptions::new(Duration::from_millis(settings.extra.watch_interval_ms.into()), settings.extra.watchers_max)
 }
 
 /// The properties of the default type.
