@@ -18,6 +18,7 @@
 //! - [`engine`]: runs operations
 //! - [`store`]: keeps cells, on disk or in memory
 //! - [`receipt`]: tells when the outcome of a request is durable
+//! - `budget`: bounds the memory of large requests and answers
 //! - [`security`]: decides who may log in, and what each user may do
 //! - [`tls`]: provides TLS for all front ends, and for outgoing connections
 //!
@@ -42,6 +43,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod budget;
 pub mod cli;
 pub mod client;
 mod compat;
@@ -72,6 +74,7 @@ pub mod security;
 pub mod server;
 pub mod service;
 pub mod session;
+mod spill;
 pub mod store;
 pub mod telemetry;
 mod text_file;

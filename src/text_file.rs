@@ -11,6 +11,7 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+const PIECE_BYTES: usize = 64 * 1024;
 
 /// Reads a file. See [`read_from`].
 pub(crate) fn read(path: &Path) -> io::Result<String> {
@@ -50,6 +51,8 @@ pub(crate) struct Lines<R> {
     number: u64,
     /// Whether the last line ended with CR, so that an LF may belong to it.
     is_after_cr: bool,
+    /// Whether a part of a line was read, and its end was not.
+    is_in_line: bool,
 }
 
 impl<R: BufRead> Lines<R> {
@@ -63,70 +66,102 @@ impl<R: BufRead> Lines<R> {
             [0xfe, 0xff] | [0, _] => Some(u16::from_be_bytes),
             _ => None,
         };
-        Ok(Self { input: Cursor::new(start).chain(input), utf16, line_bytes_max, number: 0, is_after_cr: false })
+        let input = Cursor::new(start).chain(input);
+        Ok(Self { input, utf16, line_bytes_max, number: 0, is_after_cr: false, is_in_line: false })
     }
 
     /// The next line, which may be invalid UTF-8. This is for formats that ignore comments in any encoding.
     pub(crate) fn next_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
-        self.number += 1;
-        let (mut line, end) = loop {
-            let is_after_cr = self.is_after_cr;
-            let (line, end) = match self.utf16 {
-                Some(unit) => self.read_utf16(unit)?,
-                None => self.read_utf8()?,
-            };
-            self.is_after_cr = end == Some(b'\r');
-            let line = line.map_err(|reason| invalid(self.number, reason))?;
-            if !(is_after_cr && line.is_empty() && end == Some(b'\n')) {
-                break (line, end);
-            }
-        };
-        if line.len() > self.line_bytes_max {
-            return Err(invalid(self.number, &format!("is longer than {} bytes", self.line_bytes_max)));
+        let Some((line, has_end)) = self.next_part(self.line_bytes_max)? else { return Ok(None) };
+        if has_end && line.len() <= self.line_bytes_max {
+            return Ok(Some(line));
         }
-        // Where files were joined, each has its own mark.
-        if line.starts_with(BYTE_ORDER_MARK) {
-            line.drain(..BYTE_ORDER_MARK.len());
+        while self.is_in_line {
+            self.next_part(PIECE_BYTES)?;
         }
-        Ok((end.is_some() || !line.is_empty()).then_some(line))
+        Err(invalid(self.number, &format!("is longer than {} bytes", self.line_bytes_max)))
     }
 
-    fn read_utf8(&mut self) -> io::Result<RawLine> {
-        let mut line = Vec::new();
+    /// The whole text in small pieces, with `\n` at the end of each line. Lines may have any length.
+    pub(crate) fn pieces(mut self) -> impl Iterator<Item = io::Result<String>> {
+        std::iter::from_fn(move || {
+            let part = self.next_part(PIECE_BYTES).transpose()?;
+            Some(part.and_then(|(piece, has_end)| Ok(self.text(piece)? + if has_end { "\n" } else { "" })))
+        })
+    }
+
+    /// The rest of the current line, or the characters that are just more than `bytes_max`. Also whether the line ends.
+    fn next_part(&mut self, bytes_max: usize) -> io::Result<Option<(Vec<u8>, bool)>> {
+        let is_start = !self.is_in_line;
+        self.number += u64::from(is_start);
+        let (mut part, end) = loop {
+            let is_after_cr = self.is_after_cr;
+            let (part, end) = match self.utf16 {
+                Some(unit) => self.read_utf16(unit, bytes_max)?,
+                None => self.read_utf8(bytes_max)?,
+            };
+            (self.is_after_cr, self.is_in_line) = (end == End::Line(b'\r'), end == End::Piece);
+            let part = part.map_err(|reason| invalid(self.number, reason))?;
+            if !(is_after_cr && part.is_empty() && end == End::Line(b'\n')) {
+                break (part, end);
+            }
+        };
+        // Where files were joined, each has its own mark.
+        if is_start && part.starts_with(BYTE_ORDER_MARK) {
+            part.drain(..BYTE_ORDER_MARK.len());
+        }
+        Ok((!is_start || end != End::Input || !part.is_empty()).then_some((part, end != End::Piece)))
+    }
+
+    fn read_utf8(&mut self, bytes_max: usize) -> io::Result<RawPart> {
+        let mut part = Vec::new();
         loop {
             let buffer = match self.input.fill_buf() {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 buffer => buffer?,
             };
-            let length = memchr::memchr2(b'\n', b'\r', buffer).unwrap_or(buffer.len());
-            let end = buffer.get(length).copied();
-            if line.len() <= self.line_bytes_max {
-                line.extend_from_slice(&buffer[..length]);
+            let Some(&first) = buffer.first() else { return Ok((Ok(part), End::Input)) };
+            if matches!(first, b'\n' | b'\r') {
+                self.input.consume(1);
+                return Ok((Ok(part), End::Line(first)));
             }
-            self.input.consume(length + usize::from(end.is_some()));
-            if end.is_some() || length == 0 {
-                return Ok((Ok(line), end));
+            // A character has at most three bytes that continue it.
+            let excess = part.len().saturating_sub(bytes_max);
+            if excess > 3 || (excess > 0 && first & 0xc0 != 0x80) {
+                return Ok((Ok(part), End::Piece));
             }
+            let wanted = &buffer[..buffer.len().min(bytes_max.saturating_sub(part.len()).max(1))];
+            let length = memchr::memchr2(b'\n', b'\r', wanted).unwrap_or(wanted.len());
+            part.extend_from_slice(&wanted[..length]);
+            self.input.consume(length);
         }
     }
 
-    fn read_utf16(&mut self, unit: fn([u8; 2]) -> u16) -> io::Result<RawLine> {
+    fn read_utf16(&mut self, unit: fn([u8; 2]) -> u16, units_max: usize) -> io::Result<RawPart> {
         const BROKEN: &str = "is not valid UTF-16: save the file as UTF-8";
         let (mut units, mut bytes) = (Zeroizing::new(Vec::new()), self.input.by_ref().bytes());
         let end = loop {
-            let Some(first) = bytes.next().transpose()? else { break None };
-            let Some(second) = bytes.next().transpose()? else { return Ok((Err(BROKEN), None)) };
-            match unit([first, second]) {
-                0x0a => break Some(b'\n'),
-                0x0d => break Some(b'\r'),
-                unit if units.len() <= self.line_bytes_max => units.push(unit),
-                _ => {}
+            let Some(first) = bytes.next().transpose()? else { break End::Input };
+            let Some(second) = bytes.next().transpose()? else { return Ok((Err(BROKEN), End::Input)) };
+            let unit = match unit([first, second]) {
+                0x0a => break End::Line(b'\n'),
+                0x0d => break End::Line(b'\r'),
+                unit => unit,
+            };
+            units.push(unit);
+            // The first half of a surrogate pair stays with the second.
+            if units.len().saturating_sub(units_max) > usize::from(matches!(unit, 0xd800..0xdc00)) {
+                break End::Piece;
             }
         };
-        // A line that is too long may be cut inside a character. It is refused for its length.
-        let is_cut = units.len() > self.line_bytes_max;
-        let line = if is_cut { Ok(String::from_utf16_lossy(&units)) } else { String::from_utf16(&units) };
-        Ok((line.map(String::into_bytes).or(Err(BROKEN)), end))
+        Ok((String::from_utf16(&units).map(String::into_bytes).or(Err(BROKEN)), end))
+    }
+
+    fn text(&self, bytes: Vec<u8>) -> io::Result<String> {
+        if bytes.contains(&0) {
+            return Err(invalid(self.number, NO_TEXT));
+        }
+        String::from_utf8(bytes).map_err(|_| invalid(self.number, "is not UTF-8: save the file as UTF-8"))
     }
 }
 
@@ -134,17 +169,21 @@ impl<R: BufRead> Iterator for Lines<R> {
     type Item = io::Result<String>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.next_bytes().transpose()?.and_then(|line| {
-            if line.contains(&0) {
-                return Err(invalid(self.number, NO_TEXT));
-            }
-            String::from_utf8(line).map_err(|_| invalid(self.number, "is not UTF-8: save the file as UTF-8"))
-        }))
+        Some(self.next_bytes().transpose()?.and_then(|line| self.text(line)))
     }
 }
 
-/// The bytes up to a CR or LF, or why they cannot be decoded, and that CR or LF. Bytes far beyond the limit are dropped.
-type RawLine = (Result<Vec<u8>, &'static str>, Option<u8>);
+/// The bytes of a part of a line, or why they cannot be decoded, and what has ended the part.
+type RawPart = (Result<Vec<u8>, &'static str>, End);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// A CR or an LF.
+    Line(u8),
+    Input,
+    /// The line goes on.
+    Piece,
+}
 
 const NO_TEXT: &str = "has a zero byte, so it is binary or in another encoding: save the file as UTF-8";
 
@@ -176,6 +215,18 @@ mod tests {
                 for piece in [1, 2, 3, 100] {
                     assert_eq!(read_from(BufReader::with_capacity(piece, &bytes[..])).unwrap(), clean, "{bytes:?}");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn long_lines_come_in_pieces_of_whole_characters() {
+        for start in 0..4 {
+            let line = "a".repeat(start) + &"🌊".repeat(PIECE_BYTES);
+            for bytes in encodings(&format!("b\r\n{line}\r\n{line}")) {
+                let pieces: Vec<_> = Lines::new(&bytes[..], 0).unwrap().pieces().map(Result::unwrap).collect();
+                assert!(pieces.iter().all(|piece| piece.len() < 3 * PIECE_BYTES));
+                assert!(pieces.concat() == format!("b\n{line}\n{line}\n"));
             }
         }
     }

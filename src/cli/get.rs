@@ -106,7 +106,7 @@ fn sibling(sibling: &RpbContent, values: Values) -> Json {
         key: Some(given(&link.key)),
         tag: Some(given(&link.tag)),
     };
-    let mut json = content::write(&Content {
+    let content = Content {
         value: sibling.value.clone(),
         content_type: sibling.content_type.clone(),
         charset: sibling.charset.clone(),
@@ -118,7 +118,11 @@ fn sibling(sibling: &RpbContent, values: Values) -> Json {
             + Duration::from_micros(sibling.last_mod_usecs().into()),
         deleted: sibling.deleted(),
         ..Content::default()
-    });
+    };
+    let mut text = Vec::new();
+    content::push(&mut text, &content);
+    // The text is an object.
+    let mut json: serde_json::Map<String, Json> = serde_json::from_slice(&text).unwrap_or_default();
     if values == Values::LeftOut {
         json.remove("value");
     }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt;
@@ -10,8 +11,10 @@ use tokio::net::unix::OwnedWriteHalf;
 use super::client::{Replies, send};
 use super::error::ControlError;
 use super::message::encode;
+use crate::budget::Allowance;
 use crate::dump::{Backup, Chunk, Progress, VERSION};
 use crate::engine::Engine;
+use crate::spill::{Spill, Waiting};
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "request", rename_all = "snake_case")]
@@ -39,20 +42,28 @@ impl RemoteBackup {
     /// The next chunk, or the reason why the server has given up.
     pub(crate) async fn next(&mut self) -> Result<Result<Chunk, String>, ControlError> {
         Ok(match self.0.next_of_kind().await? {
-            BackupReply::Chunk { bytes, progress } => Ok(Chunk { records: self.0.next_bytes(bytes).await?, progress }),
+            BackupReply::Chunk { bytes, progress } => {
+                Ok(Chunk { records: Waiting::InMemory(self.0.next_bytes(bytes).await?), progress })
+            }
             BackupReply::Failed { reason } => Err(reason),
         })
     }
 }
 
 /// Sends all chunks. The client sets the pace, so writes have no timeout.
-pub(super) async fn answer(engine: &Engine, request: BackupRequest, writer: &mut OwnedWriteHalf) -> io::Result<()> {
+pub(super) async fn answer(
+    engine: &Engine,
+    data_dir: &Path,
+    request: BackupRequest,
+    writer: &mut OwnedWriteHalf,
+) -> io::Result<()> {
     let BackupRequest::Backup { format, without_security } = request;
     if format != VERSION {
         return fail(writer, format!("the server writes dumps of the format {VERSION}: use its own `ombak`")).await;
     }
+    let memory = Allowance::new(&engine.budget().answers, Duration::MAX);
     let mut backup = match engine.snapshot().await {
-        Ok(snapshot) => Backup::start(snapshot, without_security),
+        Ok(snapshot) => Backup::start(snapshot, without_security, memory, Spill::in_dir(data_dir)),
         Err(error) => return fail(writer, error.to_string()).await,
     };
     tracing::info!(without_security, "a backup begins");
@@ -61,8 +72,10 @@ pub(super) async fn answer(engine: &Engine, request: BackupRequest, writer: &mut
             Ok(chunk) => chunk,
             Err(error) => return fail(writer, error.to_string()).await,
         };
-        write_line(writer, &BackupReply::Chunk { bytes: records.len(), progress }).await?;
-        writer.write_all(&records).await?;
+        write_line(writer, &BackupReply::Chunk { bytes: records.size_bytes(), progress }).await?;
+        for piece in records.pieces() {
+            writer.write_all(&piece?).await?;
+        }
         if progress.is_complete {
             return Ok(());
         }

@@ -6,18 +6,22 @@ use std::path::Path;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufRead, AsyncWriteExt, BufWriter};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 
 use super::client::{Replies, send};
 use super::error::ControlError;
-use super::message::decode;
-use super::socket::{read_on, read_reply, write_reply};
+use super::message::{decode, encode};
+use super::socket::{read_on, write_reply};
 use crate::domain::key::BucketName;
 use crate::engine::Engine;
 use crate::export::{LineSink, export};
 use crate::import::jsonl::Importer;
-use crate::json::line::{LINE_BYTES_MAX, LINE_START};
+use crate::json::line::LINE_START;
+use crate::spill::Spill;
+
+/// Lines are read so many bytes at a time. Every reply is shorter.
+const PIECE_BYTES: usize = 1024 * 1024;
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "request", rename_all = "snake_case")]
@@ -61,27 +65,31 @@ pub(crate) async fn request_export(
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let bucket = bucket.map(|name| (name.bucket_type, name.bucket));
     let Replies { mut reader, .. } = send(data_dir, &LinesRequest::Export { bucket }).await?;
+    let (mut piece, mut is_at_start) = (Vec::new(), true);
     loop {
-        let Some(mut line) = read_reply(&mut reader).await.map_err(io)? else {
+        piece.clear();
+        let has_end = read_on(&mut reader, &mut piece, PIECE_BYTES).await.map_err(io)?;
+        if !has_end && piece.len() < PIECE_BYTES {
             return Ok(Err("the server has stopped".to_owned()));
-        };
-        if !line.starts_with(LINE_START.as_bytes()) {
-            return decode::<LinesReply>(&line).map_err(|reason| ControlError::BadReply { reason })?.ended();
         }
-        line.push(b'\n');
-        if let Err(error) = sink.write_lines(&line).await {
+        if is_at_start && !piece.starts_with(LINE_START.as_bytes()) {
+            return decode::<LinesReply>(&piece).map_err(|reason| ControlError::BadReply { reason })?.ended();
+        }
+        piece.extend(has_end.then_some(b'\n'));
+        is_at_start = has_end;
+        if let Err(error) = sink.write_lines(&piece).await {
             return Ok(Err(error.to_string()));
         }
     }
 }
 
-/// Has the server of a data directory import lines. If none runs there, no line is taken.
+/// Has the server of a data directory import lines, which come in pieces. If none runs there, no piece is taken.
 ///
 /// # Errors
 /// When no server runs there, or the connection fails.
 pub(crate) async fn request_import(
     data_dir: &Path,
-    lines: &mut impl Iterator<Item = String>,
+    pieces: &mut impl Iterator<Item = String>,
 ) -> Result<Ended, ControlError> {
     let mut replies = send(data_dir, &LinesRequest::ImportJsonl).await?;
     if let LinesReply::Failed { reason } = replies.next_of_kind().await? {
@@ -89,9 +97,8 @@ pub(crate) async fn request_import(
     }
     let mut writer = BufWriter::new(replies.reader.get_mut());
     let sending = async {
-        for line in lines {
-            writer.write_all(line.as_bytes()).await?;
-            writer.write_all(b"\n").await?;
+        for piece in pieces {
+            writer.write_all(piece.as_bytes()).await?;
         }
         writer.shutdown().await
     };
@@ -106,22 +113,34 @@ pub(crate) async fn request_import(
     }
 }
 
-impl LineSink for OwnedWriteHalf {
-    async fn write_lines(&mut self, lines: &[u8]) -> io::Result<()> {
-        self.write_all(lines).await
+struct Socket<'a> {
+    writer: &'a mut OwnedWriteHalf,
+    is_in_line: bool,
+}
+
+impl LineSink for Socket<'_> {
+    async fn write_lines(&mut self, piece: &[u8]) -> io::Result<()> {
+        self.is_in_line = piece.last().map_or(self.is_in_line, |last| *last != b'\n');
+        self.writer.write_all(piece).await
     }
 }
 
 pub(super) async fn serve(
     request: LinesRequest,
     engine: &Engine,
+    data_dir: &Path,
     reader: &mut (impl AsyncBufRead + Unpin),
     writer: &mut OwnedWriteHalf,
 ) -> io::Result<()> {
     let ended = match request {
         LinesRequest::Export { bucket } => {
             let bucket = bucket.map(|(bucket_type, bucket)| BucketName { bucket_type, bucket });
-            export(engine, bucket, writer).await.map_err(|error| error.to_string())
+            let mut socket = Socket { writer, is_in_line: false };
+            let exported = export(engine, bucket, Spill::in_dir(data_dir), &mut socket).await;
+            if socket.is_in_line {
+                socket.write_lines(b"\n").await?;
+            }
+            exported.map_err(|error| error.to_string())
         }
         LinesRequest::ImportJsonl => {
             write_reply(writer, &LinesReply::Ready).await?;
@@ -129,19 +148,21 @@ pub(super) async fn serve(
         }
     };
     let reply = ended.map_or_else(|reason| LinesReply::Failed { reason }, |objects| LinesReply::Done { objects });
-    write_reply(writer, &reply).await
+    // The reader of an export may be paused just now.
+    writer.write_all(&[encode(&reply)?, vec![b'\n']].concat()).await
 }
 
 async fn import(engine: &Engine, reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Ended> {
     let mut importer = Importer::new(engine);
     loop {
-        let mut line = Vec::new();
-        if !read_on(reader, &mut line, LINE_BYTES_MAX + 1).await? {
-            let finished = importer.finish().await.map_err(|error| error.to_string());
-            return Ok(if line.is_empty() { finished } else { Err("a line is too long, or has no end".to_owned()) });
+        let text = reader.fill_buf().await?;
+        if text.is_empty() {
+            return Ok(importer.finish().await.map_err(|error| error.to_string()));
         }
-        if let Err(error) = importer.push(&line).await {
+        if let Err(error) = importer.push(text).await {
             return Ok(Err(error.to_string()));
         }
+        let length = text.len();
+        reader.consume(length);
     }
 }

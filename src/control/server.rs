@@ -140,11 +140,12 @@ async fn converse(
                     None => return Ok(()),
                 },
                 Err(_) if let Ok(request) = decode(&line) => {
-                    let answering = while_there(&mut reader, backup::answer(&admin.engine, request, &mut writer));
+                    let answering =
+                        while_there(&mut reader, backup::answer(&admin.engine, data_dir, request, &mut writer));
                     return shutdown.run_until_cancelled(answering).await.flatten().unwrap_or(Ok(()));
                 }
                 Err(_) if let Ok(request) = decode(&line) => {
-                    let serving = jsonl::serve(request, &admin.engine, &mut reader, &mut writer);
+                    let serving = jsonl::serve(request, &admin.engine, data_dir, &mut reader, &mut writer);
                     return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
                 }
                 Err(_) if let Ok(request) = decode(&line) => {

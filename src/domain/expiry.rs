@@ -23,7 +23,12 @@ pub(crate) fn last_write(values: &LiveCells) -> Option<Duration> {
 
 /// Whether there is an object, and its last write is more than `age_max` before `now`.
 pub(crate) fn has_expired(values: &LiveCells, age_max: Duration, now: Duration) -> bool {
-    last_write(values).is_some_and(|written| now.saturating_sub(written) > age_max)
+    last_write(values).is_some_and(|written| !is_alive(Some(written), age_max, now))
+}
+
+/// Whether there is an object with this last write, and it has not expired.
+pub(crate) fn is_alive(last_write: Option<Duration>, age_max: Duration, now: Duration) -> bool {
+    last_write.is_some_and(|written| now.saturating_sub(written) <= age_max)
 }
 
 /// The floors that remove all of an object, and nothing that is written later.

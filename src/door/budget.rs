@@ -1,67 +1,77 @@
-//! The memory budget for the requests and replies of all connections together.
+//! The budget for the requests and replies of all connections together.
 //!
 //! Small frames and replies are counted by the request. A request's share ends when its reply may be written. So a
-//! client that reads slowly does not use up the shares of others. Large frames and replies are counted by their bytes,
-//! until they are completely read or written. If there is not enough left for a large one, it waits for the previous
-//! ones. Those may end, or may be cut off because their clients are slow. Small ones do not have to wait for it.
+//! client that reads slowly does not use up the shares of others. Large ones take their bytes from the
+//! [memory budget](MemoryBudget), until they are completely read or written.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::consume_budget;
 
+use crate::budget::{self, MemoryBudget, Reservation};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
 
 /// Frames and replies up to this size, in bytes, are small.
-pub const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// The number of bytes for each permit.
-const BYTES_PER_PERMIT: usize = 1024;
+pub const SMALL_BYTES_MAX: usize = budget::SMALL_BYTES_MAX;
+/// A share of bytes is a multiple of this.
+const SHARE_BYTES: usize = 1024;
 
 /// The budget. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Budget {
     requests: Arc<Semaphore>,
     requests_max: usize,
-    bytes: Arc<Semaphore>,
-    permits_max: u32,
+    pub(crate) memory: MemoryBudget,
 }
 
 /// A share of the budget. It is given back when this is dropped.
 #[must_use]
 #[derive(Debug, Default)]
-pub struct Share(Option<OwnedSemaphorePermit>);
+pub struct Share(Option<Held>);
+
+#[derive(Debug)]
+enum Held {
+    Request { _permit: OwnedSemaphorePermit },
+    Bytes { _reservation: Box<Reservation> },
+}
 
 impl Share {
     /// Whether this is an empty share.
     pub fn is_none(&self) -> bool {
         self.0.is_none()
     }
+
+    fn of_request(permit: Option<OwnedSemaphorePermit>) -> Self {
+        Self(permit.map(|_permit| Held::Request { _permit }))
+    }
+
+    fn of_bytes(reservation: Reservation) -> Self {
+        Self(Some(Held::Bytes { _reservation: Box::new(reservation) }))
+    }
 }
 
 impl Budget {
     /// A budget for a number of requests in flight, and for the bytes of large frames and replies.
     pub fn new(requests_max: usize, buffered_bytes_max: usize) -> Self {
-        let permits_max = u32::try_from(buffered_bytes_max / BYTES_PER_PERMIT).unwrap_or(u32::MAX).max(1);
+        Self::over(requests_max, MemoryBudget::new(buffered_bytes_max))
+    }
+
+    /// The same with the memory that an engine uses too.
+    pub(crate) fn over(requests_max: usize, memory: MemoryBudget) -> Self {
         let requests_max = requests_max.min(Semaphore::MAX_PERMITS);
-        Self {
-            requests: Arc::new(Semaphore::new(requests_max)),
-            requests_max,
-            bytes: Arc::new(Semaphore::new(permits_max as usize)),
-            permits_max,
-        }
+        Self { requests: Arc::new(Semaphore::new(requests_max)), requests_max, memory }
     }
 
     /// The used part of the budget, and its limits.
     pub fn measures(&self) -> [Measure; 4] {
         let requests = self.requests_max - self.requests.available_permits().min(self.requests_max);
-        let bytes_max = self.permits_max as usize * BYTES_PER_PERMIT;
-        let bytes = bytes_max - (self.bytes.available_permits() * BYTES_PER_PERMIT).min(bytes_max);
         [
             Measure::new(&metrics::REQUESTS_IN_FLIGHT, requests),
             Measure::new(&metrics::REQUESTS_IN_FLIGHT_MAX, self.requests_max),
-            Measure::new(&metrics::BUFFERED_BYTES, bytes),
-            Measure::new(&metrics::BUFFERED_MAX_BYTES, bytes_max),
+            Measure::new(&metrics::BUFFERED_BYTES, self.memory.used_bytes()),
+            Measure::new(&metrics::BUFFERED_MAX_BYTES, self.memory.bytes_max()),
         ]
     }
 
@@ -70,25 +80,29 @@ impl Budget {
         // Even if there always is a free share, the other tasks of the thread must get their turn.
         consume_budget().await;
         if let Ok(permit) = self.requests.clone().try_acquire_owned() {
-            return Share(Some(permit));
+            return Share::of_request(Some(permit));
         }
-        // This future is large, and few requests need it. The semaphores are never closed.
-        Share(Box::pin(self.requests.clone().acquire_owned()).await.ok())
+        // This future is large, and few requests need it. The semaphore is never closed.
+        Share::of_request(Box::pin(self.requests.clone().acquire_owned()).await.ok())
     }
 
-    fn permits(&self, size_bytes: usize) -> u32 {
-        // If something is larger than the whole budget, it takes all of it.
-        u32::try_from(size_bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).min(self.permits_max)
+    /// If something is larger than the whole budget, it takes all of it.
+    fn share_bytes(&self, size_bytes: usize) -> usize {
+        size_bytes.checked_next_multiple_of(SHARE_BYTES).unwrap_or(usize::MAX).min(self.memory.bytes_max())
     }
 
     /// Waits for a share of this size.
     pub async fn bytes(&self, size_bytes: usize) -> Share {
-        Share(self.bytes.clone().acquire_many_owned(self.permits(size_bytes)).await.ok())
+        Share::of_bytes(self.memory.requests.reserve(self.share_bytes(size_bytes)).await)
     }
 
     /// Returns a share of this size if it is free now.
     pub fn try_bytes(&self, size_bytes: usize) -> Option<Share> {
-        self.bytes.clone().try_acquire_many_owned(self.permits(size_bytes)).ok().map(|permit| Share(Some(permit)))
+        let (memory, bytes) = (&self.memory, self.share_bytes(size_bytes));
+        let fits = memory.used_bytes().saturating_add(bytes) <= memory.bytes_max();
+        let mut reservations =
+            [&memory.requests, &memory.answers].into_iter().filter(|_| fits).map(|it| it.reservation());
+        reservations.find_map(|mut reservation| reservation.try_resize(bytes).then(|| Share::of_bytes(reservation)))
     }
 }
 

@@ -12,9 +12,12 @@ use super::convert::{encode_cell, encode_map_entry, encode_partition, encode_pat
 use super::error::{DumpError, shown_object};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
+use crate::budget::Allowance;
 use crate::domain::cell::{Cell, Path};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::engine::next_page;
 use crate::receipt::StoreError;
+use crate::spill::{Spill, Waiting};
 use crate::store::{OpenObject, Snapshot, records};
 use crate::telemetry::task::spawn_blocking;
 
@@ -23,7 +26,7 @@ const CHUNK_BYTES: usize = 512 * 1024;
 
 /// The encoded records of one block.
 pub(crate) struct Chunk {
-    pub(crate) records: Vec<u8>,
+    pub(crate) records: Waiting,
     pub(crate) progress: Progress,
 }
 
@@ -41,11 +44,11 @@ pub(crate) struct Progress {
 pub(crate) struct Backup(mpsc::Receiver<Result<Chunk, DumpError>>);
 
 impl Backup {
-    /// Begins to read, on a thread that may wait for the disk.
-    pub(crate) fn start(snapshot: Box<dyn Snapshot>, without_security: bool) -> Self {
+    /// Begins to read, on a thread that may wait for the disk. It holds no `memory` while it waits for the caller.
+    pub(crate) fn start(snapshot: Box<dyn Snapshot>, without_security: bool, memory: Allowance, spill: Spill) -> Self {
         let (chunks, receiver) = mpsc::channel(1);
-        let (records, path, manifest) = Default::default();
-        let mut encoder = Encoder { snapshot, chunks: chunks.clone(), records, path, manifest };
+        let (records, (ready, path, manifest)) = (Vec::with_capacity(2 * CHUNK_BYTES), Default::default());
+        let mut encoder = Encoder { snapshot, chunks: chunks.clone(), memory, spill, ready, records, path, manifest };
         let reading = async move {
             let read = tokio::select! {
                 read = encoder.run(without_security) => read,
@@ -70,6 +73,10 @@ impl Backup {
 struct Encoder {
     snapshot: Box<dyn Snapshot>,
     chunks: mpsc::Sender<Result<Chunk, DumpError>>,
+    memory: Allowance,
+    spill: Spill,
+    /// The chunks that are complete, and not sent yet.
+    ready: Vec<Chunk>,
     records: Vec<u8>,
     /// The path of the last cell.
     path: Path,
@@ -88,61 +95,81 @@ impl Encoder {
             partition_count: partitions.first().map_or(0, |state| state.partitions.count()),
             partitions: partitions.iter().map(encode_partition).collect(),
         };
-        self.push(Kind::Header(header)).await?;
+        self.push(Kind::Header(header))?;
         while let Some((partition, key, entry)) = self.snapshot.next_map_entry().await? {
-            self.push(Kind::MapEntry(encode_map_entry(partition, key, entry))).await?;
+            self.push(Kind::MapEntry(encode_map_entry(partition, key, entry)))?;
+            self.send().await?;
         }
         for (name, value) in settings {
             if records::is_dumped(&name) && !(without_security && name == records::SECURITY) {
-                self.push(Kind::Setting(pb::Setting { name, value })).await?;
+                self.push(Kind::Setting(pb::Setting { name, value }))?;
             }
         }
         let mut last = None;
-        while let Some((name, object)) = self.snapshot.next().await.map_err(|cause| after(last.as_ref(), cause))? {
+        while let Some((name, object)) =
+            self.snapshot.next_within(&mut self.memory).await.map_err(|cause| after(last.as_ref(), cause))?
+        {
             self.push_object(&name, object).await?;
             last = Some(name);
         }
-        self.push(Kind::Manifest(self.manifest)).await
+        self.push(Kind::Manifest(self.manifest))?;
+        self.send().await
     }
 
-    async fn push_object(&mut self, name: &ObjectName, mut object: OpenObject) -> Result<(), DumpError> {
+    async fn push_object(&mut self, name: &ObjectName, object: OpenObject) -> Result<(), DumpError> {
+        let OpenObject { values, mut pages } = object;
         let ObjectName { bucket: BucketName { bucket_type, bucket }, key } = name.clone();
-        self.push(Kind::Object(pb::Object { bucket_type, bucket, key })).await?;
+        self.push(Kind::Object(pb::Object { bucket_type, bucket, key }))?;
         self.path = Path::root();
-        self.push_cells(object.values.all()).await?;
+        self.push_cells(values.all())?;
+        drop(values);
         loop {
-            match object.pages.next().await {
-                Ok(page) if page.is_empty() => return Ok(()),
-                Ok(page) => self.push_cells(&page).await?,
+            self.send().await?;
+            match next_page(&mut *pages, &mut self.memory).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(page)) => self.push_cells(&page)?,
                 Err(cause) => return Err(DumpError::Object { object: shown_object(name), cause }),
             }
         }
     }
 
-    async fn push_cells(&mut self, cells: &[Cell]) -> Result<(), DumpError> {
+    fn push_cells(&mut self, cells: &[Cell]) -> Result<(), DumpError> {
         for cell in cells {
             if cell.key.path != self.path {
                 self.path = cell.key.path.clone();
-                self.push(Kind::Path(encode_path(&cell.key.path))).await?;
+                self.push(Kind::Path(encode_path(&cell.key.path)))?;
             }
-            self.push(Kind::Cell(encode_cell(cell))).await?;
+            self.push(Kind::Cell(encode_cell(cell)))?;
         }
         Ok(())
     }
 
-    async fn push(&mut self, kind: Kind) -> Result<(), DumpError> {
+    fn push(&mut self, kind: Kind) -> Result<(), DumpError> {
         self.manifest.count(&kind);
         let is_complete = matches!(kind, Kind::Manifest(_));
+        let record = pb::Record { kind: Some(kind) };
+        let length = record.encoded_len();
+        self.records.reserve_exact(1 + prost::length_delimiter_len(length) + length);
         self.records.push(RECORD_KEY);
-        let encoded = pb::Record { kind: Some(kind) }.encode_length_delimited(&mut self.records);
+        let encoded = record.encode_length_delimited(&mut self.records);
         encoded.map_err(|error| StoreError::failed(error.to_string()))?;
-        if self.records.len() < CHUNK_BYTES && !is_complete {
-            return Ok(());
+        if self.records.len() >= CHUNK_BYTES || is_complete {
+            let pb::Manifest { objects, map_entries, .. } = self.manifest;
+            let progress = Progress { objects, map_entries, percent: self.snapshot.percent_read(), is_complete };
+            let records = mem::replace(&mut self.records, Vec::with_capacity(2 * CHUNK_BYTES));
+            self.ready.push(Chunk { records: self.spill.hold(records), progress });
         }
-        let pb::Manifest { objects, map_entries, .. } = self.manifest;
-        let progress = Progress { objects, map_entries, percent: self.snapshot.percent_read(), is_complete };
-        let records = mem::replace(&mut self.records, Vec::with_capacity(2 * CHUNK_BYTES));
-        self.chunks.send(Ok(Chunk { records, progress })).await.map_err(|_| DumpError::Ended)
+        Ok(())
+    }
+
+    /// Gives the memory back, and then waits until the caller takes the complete chunks.
+    async fn send(&mut self) -> Result<(), DumpError> {
+        self.memory.release();
+        self.spill.end_round();
+        for chunk in mem::take(&mut self.ready) {
+            self.chunks.send(Ok(chunk)).await.map_err(|_| DumpError::Ended)?;
+        }
+        Ok(())
     }
 }
 

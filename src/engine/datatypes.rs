@@ -7,19 +7,18 @@ use bytes::Bytes;
 
 use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
+use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
-use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::update::{self, Request};
-use crate::domain::datatype::value::{Folder, Full, ValueSink};
+use crate::domain::datatype::value::ValueSink;
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
-use crate::store::CellPages;
 use crate::telemetry::operation::Operation as Timed;
 use crate::telemetry::tally;
 
@@ -116,14 +115,14 @@ impl Engine {
         options.check(&bucket.props)?;
         let level = options.level(&bucket.props).at_least_majority();
         let demand = self.inner.demand(level, nonzero(options.timeout));
-        let content = self.inner.store.open_object(name, Path::root(), None, demand, receipt).await;
+        let content = self.inner.open_whole(name, demand, receipt).await;
         let content = content.map_err(|error| options.failure(&bucket.props, error))?;
         options.check_confirmed(&bucket.props, &content.values)?;
         if !object::exists(&content.values) || self.inner.has_expired(&bucket.props, &content.values) {
             return Ok(Fetched::NotFound);
         }
         let is_found = !content.values.data_type_clock().is_empty();
-        let context = send_value(data_type, content.pages, sink).await?;
+        let context = send_value(data_type, content.pages, sink, &mut receipt.memory).await?;
         Ok(if is_found { Fetched::Found(context) } else { Fetched::OtherContent })
     }
 
@@ -194,10 +193,15 @@ impl Engine {
         // The future is large. Pinned here, it is not moved any more.
         large.run(pin!(written)).await.map_err(|error| options.failure(&bucket.props, error))?;
         let Some(sink) = sink else { return Ok(None) };
-        let content = inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
+        inner.hurry(receipt);
+        let content = inner.open_whole(name, demand, receipt).await;
         // The pages show the state of this moment, even if they are read slowly. So the next update need not wait.
         drop(permit);
-        send_value(data_type, content.pages, sink).await.map(Some)
+        let content = match unhurried(content, demand, receipt)? {
+            Some(content) => content,
+            None => inner.open_whole(name, demand, receipt).await?,
+        };
+        send_value(data_type, content.pages, sink, &mut receipt.memory).await.map(Some)
     }
 }
 
@@ -209,33 +213,4 @@ pub(super) fn timed_fetch(data_type: DataType) -> Timed {
         DataType::Map => Timed::GetMap,
         DataType::Hll => Timed::GetHll,
     }
-}
-
-/// Sends the value of data type content to a sink while the content is read. Returns the client's context for this
-/// value.
-///
-/// # Errors
-/// [`EngineError::ValueTooLarge`] when the sink takes no more.
-pub(super) async fn send_value(
-    data_type: DataType,
-    mut pages: Box<dyn CellPages>,
-    sink: &mut (dyn ValueSink + Send),
-) -> Result<CausalContext, EngineError> {
-    fold(&mut *pages, Folder::new(data_type, sink)).await?;
-    Ok(pages.seen())
-}
-
-/// Gives all cells to a folder, and ends its value. Other requests get their turn between two pages.
-///
-/// # Errors
-/// [`EngineError::ValueTooLarge`] when the sink takes no more.
-pub(super) async fn fold(
-    pages: &mut dyn CellPages,
-    mut folder: Folder<'_, dyn ValueSink + Send + '_>,
-) -> Result<(), EngineError> {
-    let too_large = |Full| EngineError::ValueTooLarge;
-    while pages.fold(&mut folder).await?.map_err(too_large)? {
-        tokio::task::yield_now().await;
-    }
-    folder.finish().map_err(too_large)
 }

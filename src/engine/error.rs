@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use crate::budget::NoMemory;
 use crate::domain::context::ContextError;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, UpdateError};
@@ -92,6 +93,12 @@ pub enum EngineError {
     /// The system returned no random numbers.
     #[error("no random numbers: {0}")]
     Random(getrandom::Error),
+}
+
+impl From<NoMemory> for EngineError {
+    fn from(error: NoMemory) -> Self {
+        Self::Store(error.into())
+    }
 }
 
 impl EngineError {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::expiry::AGES_TOGETHER;
+use super::ages::AGES_TOGETHER;
 use super::{DeleteMode, EngineError, Inner};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::{Receipt, StoreError};
@@ -34,7 +34,7 @@ const PAGE_NAMES: usize = 512;
 pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(task::spawn(
         "the removal of expired objects",
-        run(Arc::downgrade(inner), inner.buckets.expiry_changes()),
+        run(Arc::downgrade(inner), inner.buckets.changes()),
     ))
 }
 

@@ -4,9 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::join_all;
-
 use super::clock::{WallClock, wall_clock};
 use super::{EngineError, Inner, ObjectPermit};
 use crate::domain::delta::Delta;
@@ -14,11 +11,8 @@ use crate::domain::expiry;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::Receipt;
 use crate::store::{Demand, Seen};
-
-/// So many objects are read side by side to find their ages. Over a network, one at a time would be slow.
-pub(super) const AGES_TOGETHER: usize = 32;
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]
@@ -88,6 +82,13 @@ impl Inner {
     ) -> Result<(), EngineError> {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
+        // Where an age costs less than the object, it comes first.
+        if self.store.ages().is_some() {
+            let written = self.last_write(name, demand, &mut Receipt::default()).await?;
+            if written.is_none() || expiry::is_alive(written, age_max, self.clock.wall()) {
+                return Ok(());
+            }
+        }
         let resolve = |seen: LiveCells| {
             if !expiry::has_expired(&seen, age_max, self.clock.wall()) {
                 return Ok(None);
@@ -99,74 +100,5 @@ impl Inner {
             self.objects_expired.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
-    }
-
-    /// Whether an object exists, and is no older than `age_max`.
-    pub(super) async fn is_younger(
-        &self,
-        name: &ObjectName,
-        age_max: Duration,
-        receipt: &mut Receipt,
-    ) -> Result<bool, StoreError> {
-        // Unlike a read, this leaves large values in a database.
-        let values = self.store.inspect(name, self.majority_in(&name.bucket), receipt).await?.values.cells;
-        Ok(!values.all().is_empty() && !expiry::has_expired(&values, age_max, self.clock.wall()))
-    }
-
-    /// Leaves out the results of a listing or a query whose objects have expired.
-    pub(super) async fn unexpired_results<T>(
-        &self,
-        bucket: &BucketName,
-        mut results: Vec<T>,
-        key_of: fn(&T) -> &Bytes,
-        receipt: &mut Receipt,
-    ) -> Result<Vec<T>, StoreError> {
-        let Some(age_max) = self.age_max_in(bucket) else { return Ok(results) };
-        let names: Vec<_> =
-            results.iter().map(|result| ObjectName { bucket: bucket.clone(), key: key_of(result).clone() }).collect();
-        let mut stays = Vec::with_capacity(names.len());
-        for together in names.chunks(AGES_TOGETHER) {
-            let looks = together.iter().map(async |name| {
-                let mut receipt = Receipt::default();
-                (self.is_younger(name, age_max, &mut receipt).await, receipt)
-            });
-            for (is_younger, of_look) in join_all(looks).await {
-                receipt.absorb(of_look);
-                stays.push(is_younger?);
-            }
-            tokio::task::yield_now().await;
-        }
-        let mut stays = stays.into_iter();
-        results.retain(|_| stays.next() == Some(true));
-        Ok(results)
-    }
-
-    /// Leaves out the buckets of a type whose objects have all expired.
-    pub(super) async fn unexpired_buckets(
-        &self,
-        bucket_type: &Bytes,
-        buckets: Vec<Bytes>,
-        receipt: &mut Receipt,
-    ) -> Result<Vec<Bytes>, StoreError> {
-        let mut kept = Vec::with_capacity(buckets.len());
-        for bucket in buckets {
-            let name = BucketName { bucket_type: bucket_type.clone(), bucket };
-            if self.age_max_in(&name).is_none() || self.has_unexpired(&name, receipt).await? {
-                kept.push(name.bucket);
-            }
-        }
-        Ok(kept)
-    }
-
-    async fn has_unexpired(&self, bucket: &BucketName, receipt: &mut Receipt) -> Result<bool, StoreError> {
-        let mut after = None;
-        loop {
-            let keys = self.store.keys(bucket, after.as_ref(), AGES_TOGETHER, receipt).await?;
-            let Some(last) = keys.last().cloned() else { return Ok(false) };
-            if !self.unexpired_results(bucket, keys, |key| key, receipt).await?.is_empty() {
-                return Ok(true);
-            }
-            after = Some(last);
-        }
     }
 }

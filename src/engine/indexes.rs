@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::expiry::AGES_TOGETHER;
+use super::ages::{AGES_TOGETHER, Alive};
 use super::listing::read_before;
 use super::{Engine, EngineError};
 use crate::domain::index::{IndexRange, Posting, Term};
@@ -63,6 +63,7 @@ pub struct Postings {
     /// How many more postings are wanted.
     wanted: usize,
     ended: bool,
+    alive: Alive,
     work: LongWork,
 }
 
@@ -81,7 +82,7 @@ impl Engine {
         let wanted = query.results_max.unwrap_or(usize::MAX);
         let (engine, page_max) = (self.clone(), page_max.max(1));
         let work = tally::begin_long(Task::IndexQuery);
-        Ok(Postings { engine, query, deadline, page_max, wanted, ended: wanted == 0, work })
+        Ok(Postings { engine, query, deadline, page_max, wanted, ended: wanted == 0, alive: Alive::default(), work })
     }
 }
 
@@ -123,7 +124,7 @@ impl Postings {
         if let Some(pattern) = pattern {
             page.retain(|posting| matches(pattern, posting));
         }
-        let page = inner.unexpired_results(bucket, page, |posting| &posting.key, receipt).await?;
+        let page = inner.unexpired_results(bucket, (page, |posting| &posting.key), &mut self.alive, receipt).await?;
         (self.ended, self.query.after) = (ended, last.or(self.query.after.take()));
         Ok(page)
     }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+use super::reads::{fold, next_page};
 use super::{Engine, EngineError};
 use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path};
 use crate::domain::content::Content;
@@ -128,7 +129,7 @@ impl Engine {
         let mut pages = self.open_part(name, path, None, receipt).await?;
         let mut count = 0;
         let mut last: Option<CellKey> = None;
-        while let Some(page) = next_page(&mut pages).await? {
+        while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
             for cell in page.into_iter().filter(counts) {
                 // Several actors may have written the same thing.
                 if last.as_ref() != Some(&cell.key) {
@@ -170,7 +171,7 @@ impl Engine {
         let mut pages = self.open_part(name, path, from, receipt).await?;
         let mut found = Members::default();
         let mut size_bytes = 0;
-        while let Some(page) = next_page(&mut pages).await? {
+        while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
             for cell in page {
                 let Element::Member(member) = cell.key.element else { continue };
                 if found.members.last() == Some(&member) {
@@ -182,6 +183,7 @@ impl Engine {
                     found.next = Some(member);
                     return if progress { Ok((found, pages.seen())) } else { Err(EngineError::ValueTooLarge.into()) };
                 }
+                receipt.memory.take(member.len()).await.map_err(EngineError::from)?;
                 found.members.push(member);
             }
         }
@@ -219,7 +221,7 @@ impl Engine {
         }
         let mut folder = Folder::at(path, kind, sink);
         first.iter().try_for_each(|cell| folder.push(cell)).map_err(|_| EngineError::ValueTooLarge)?;
-        super::datatypes::fold(&mut *pages, folder).await?;
+        fold(&mut *pages, folder, &mut receipt.memory).await?;
         Ok((kind, pages.seen()))
     }
 
@@ -231,7 +233,7 @@ impl Engine {
         from: Option<CellKey>,
         receipt: &mut Receipt,
     ) -> Result<Box<dyn CellPages>, EngineError> {
-        Ok(self.inner.store.open_object(name, path.clone(), from, self.demand_of_part(name)?, receipt).await?.pages)
+        Ok(self.inner.open_object(name, (path.clone(), from), self.demand_of_part(name)?, receipt).await?.pages)
     }
 
     /// Returns the causal state of an object, whatever it holds.
@@ -305,13 +307,6 @@ impl Engine {
         }
         Ok((kind, seen))
     }
-}
-
-/// Reads the next page; `None` at the end. Other requests get their turn first.
-pub(super) async fn next_page(pages: &mut Box<dyn CellPages>) -> Result<Option<Vec<Cell>>, StoreError> {
-    tokio::task::yield_now().await;
-    let page = pages.next().await?;
-    Ok((!page.is_empty()).then_some(page))
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ pub(super) struct LargeRequests {
     /// The part of these that each large write takes at least, so that they use at most half of the processors.
     names_bytes_min: usize,
     pub(super) jobs_bytes: Arc<AtomicUsize>,
+    pub(super) results_bytes: Arc<AtomicUsize>,
 }
 
 impl LargeRequests {
@@ -71,6 +72,7 @@ impl LargeRequests {
             names: Turns::new(NAMES_BYTES_AT_ONCE),
             names_bytes_min: NAMES_BYTES_AT_ONCE as usize / processors.div_ceil(2),
             jobs_bytes: Arc::default(),
+            results_bytes: Arc::default(),
         }
     }
 

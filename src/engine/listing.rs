@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
+use super::ages::Alive;
 use super::{Engine, EngineError};
 use crate::domain::key::BucketName;
 use crate::receipt::{Receipt, StoreError};
@@ -108,7 +109,9 @@ impl Listing {
         };
         let (ended, last) = (page.is_empty() || page.len() < self.page_max, page.last().cloned());
         let page = match &self.names {
-            Names::Keys(bucket) => inner.unexpired_results(bucket, page, |key| key, receipt).await?,
+            Names::Keys(bucket) => {
+                inner.unexpired_results(bucket, (page, |key| key), &mut Alive::default(), receipt).await?
+            }
             Names::Buckets(bucket_type) => inner.unexpired_buckets(bucket_type, page, receipt).await?,
         };
         (self.ended, self.last) = (ended, last.or(self.last.take()));

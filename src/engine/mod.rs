@@ -3,6 +3,7 @@
 //! Knows: the domain, the store's trait, bucket types and properties, deadlines.
 //! Must not know: messages, connections, any front end, any particular store.
 
+mod ages;
 pub mod atomix;
 #[doc(hidden)]
 pub mod buckets;
@@ -25,6 +26,7 @@ mod object_locks;
 mod objects;
 mod options;
 mod parts;
+mod reads;
 mod reaper;
 mod replace;
 mod replicas;
@@ -45,6 +47,7 @@ use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
 use self::watched::Watched;
+use crate::budget::MemoryBudget;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
 use crate::domain::key::{BucketName, ObjectName};
@@ -78,6 +81,7 @@ pub use self::objects::{DeleteRequest, ObjectView, PutRequest, TypedContent, gen
 pub(crate) use self::objects::{Guarantees, name_to_write};
 pub use self::options::{DeleteMode, EngineOptions};
 pub(crate) use self::parts::PageRequest;
+pub(crate) use self::reads::next_page;
 pub(crate) use self::replace::CheckedReplacement;
 pub use self::replicas::{ReadOptions, WriteOptions};
 pub(crate) use self::scan::Scanned;
@@ -112,6 +116,7 @@ struct Inner {
     clock: HybridClock,
     locks: ObjectLocks,
     large: LargeRequests,
+    budget: MemoryBudget,
     buckets: Buckets,
     options: EngineOptions,
     expire_after_default: Duration,
@@ -182,6 +187,25 @@ impl Engine {
     /// The memory that the inputs and arguments of all large jobs on this engine take now.
     pub(crate) fn jobs_bytes(&self) -> Arc<AtomicUsize> {
         self.inner.large.jobs_bytes.clone()
+    }
+
+    /// The same for the results between their phases.
+    pub(crate) fn results_bytes(&self) -> Arc<AtomicUsize> {
+        self.inner.large.results_bytes.clone()
+    }
+
+    /// The memory for all that is large, which the front ends share with the engine.
+    pub(crate) fn budget(&self) -> &MemoryBudget {
+        &self.inner.budget
+    }
+
+    /// Counts bytes that a front end collects or builds for an answer, beside what the engine has read for it.
+    ///
+    /// # Errors
+    /// When the wait for their memory takes too long.
+    pub(crate) async fn afford(&self, bytes: usize, receipt: &mut Receipt) -> Result<(), EngineError> {
+        receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
+        Ok(receipt.memory.take(bytes).await?)
     }
 
     /// Bucket types and properties.

@@ -7,11 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 
-use super::datatypes::send_value;
 use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
+use super::reads::{send_value, unhurried};
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
-use crate::domain::cell::Path;
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
@@ -146,7 +145,7 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         options.check(&props)?;
         let demand = inner.demand(options.level(&props), options.timeout);
-        let seen = inner.store.read(name, &Selection::values(), demand, receipt).await;
+        let seen = inner.read_values(name, demand, receipt).await;
         let seen = inner.unexpired(&props, seen.map_err(|error| options.failure(&props, error))?);
         options.check_confirmed(&props, &seen.cells)?;
         self.notice_tombstones(name, &seen.cells);
@@ -171,7 +170,7 @@ impl Engine {
     ) -> Result<ObjectView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
         let demand = self.inner.majority_of(&props);
-        let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?;
+        let seen = self.inner.read_values(name, demand, receipt).await?;
         self.view(name, &props, self.inner.unexpired(&props, seen), sink, demand, receipt).await
     }
 
@@ -264,14 +263,20 @@ impl Engine {
         if unmet.is_some() || (!return_view && !deleted) {
             return Ok(unmet.map_or(Ok(None), Err));
         }
-        let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
-        drop(permit);
-        self.notice_tombstones(name, &seen.cells);
-        if return_view && !props.is_write_once() {
-            self.view(name, &props, seen, sink, demand, receipt).await.map(|view| Ok(Some(view)))
-        } else {
-            Ok(Ok(None))
+        if !return_view || props.is_write_once() {
+            let seen = inner.store.inspect(name, demand, receipt).await?.values;
+            self.notice_tombstones(name, &seen.cells);
+            return Ok(Ok(None));
         }
+        inner.hurry(receipt);
+        let seen = inner.read_values(name, demand, receipt).await;
+        drop(permit);
+        let seen = match unhurried(seen, demand, receipt)? {
+            Some(seen) => seen,
+            None => inner.read_values(name, demand, receipt).await?,
+        };
+        self.notice_tombstones(name, &seen.cells);
+        self.view(name, &props, seen, sink, demand, receipt).await.map(|view| Ok(Some(view)))
     }
 
     /// Makes the checks of a put that need no look at the object. Puts the index entries in order, and returns the
@@ -313,7 +318,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
         let demand = self.inner.majority_of(props);
-        let seen = self.inner.store.read(name, &Selection::values(), demand, receipt).await?;
+        let seen = self.inner.store.inspect(name, demand, receipt).await?.values;
         let seen = self.inner.unexpired(props, seen).cells;
         match self.inner.context(name, context) {
             Ok(context) => Ok(condition.check(&context, &seen, props)?),
@@ -403,7 +408,7 @@ impl Engine {
         if let Some(copy) = copy {
             inner.note_written(name, copy, receipt).await?;
         }
-        let seen = inner.store.read(name, &Selection::values(), demand, receipt).await?;
+        let seen = inner.store.inspect(name, demand, receipt).await?.values;
         self.notice_tombstones(name, &seen.cells);
         Ok(Ok(()))
     }
@@ -489,8 +494,8 @@ impl Engine {
         if let (Some(typed), Some(sink)) = (&view.typed, sink) {
             // The value is read after the context. It may be newer, but never older, so the context covers nothing
             // unseen.
-            let content = self.inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
-            send_value(typed.data_type, content.pages, sink).await?;
+            let content = self.inner.open_whole(name, demand, receipt).await?;
+            send_value(typed.data_type, content.pages, sink, &mut receipt.memory).await?;
         }
         Ok(view)
     }

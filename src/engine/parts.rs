@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::datatypes::{send_value, timed_fetch};
-use super::inspect::next_page;
+use super::datatypes::timed_fetch;
+use super::reads::{next_page, send_value};
 use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView};
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
@@ -65,16 +65,19 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         if props.data_type().is_some() {
             let demand = self.inner.majority_of(&props);
-            let OpenObject { values, pages } =
-                self.inner.store.open_object(name, Path::root(), None, demand, receipt).await?;
+            let OpenObject { values, pages } = self.inner.open_whole(name, demand, receipt).await?;
             let view = self.view_of(name, &props, &values, Default::default());
             if view.is_deleted() || self.inner.has_expired(&props, &values) {
                 return Ok(ObjectView::default());
             }
             // Where several servers write, only the pages tell that the last update is complete.
             if let (Some(typed), []) = (view.typed, &view.siblings[..]) {
-                return Ok(ObjectView { context: send_value(typed.data_type, pages, sink).await?, ..view });
+                return Ok(ObjectView {
+                    context: send_value(typed.data_type, pages, sink, &mut receipt.memory).await?,
+                    ..view
+                });
             }
+            receipt.memory.release();
         }
         self.look(name, Some(sink), receipt).await
     }
@@ -157,7 +160,7 @@ impl Engine {
         let too_large = |Full| EngineError::ValueTooLarge;
         let (mut count, mut size_bytes) = (0, 0);
         let (mut last, mut until, mut first_seen) = (None::<FieldName>, None, None);
-        'pages: while let Some(page) = next_page(&mut pages).await? {
+        'pages: while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
             let mut is_inside = false;
             for cell in &page {
                 let Some(field) = cell.key.path.fields().get(depth) else { continue };
@@ -175,6 +178,7 @@ impl Engine {
                     folder.push(cell).map_err(too_large)?;
                 }
             }
+            receipt.memory.take(folder.new_bytes()).await.map_err(EngineError::from)?;
             if let Some(collection) = last.as_ref().filter(|_| is_inside) {
                 // What follows is read at a later moment. The first context covers nothing that it lacks.
                 first_seen.get_or_insert_with(|| pages.seen());

@@ -7,7 +7,7 @@ use super::EngineError;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::{self, Level, Quorum, QuorumError};
 use crate::domain::selection::LiveCells;
-use crate::receipt::{QuorumName, Shortfall, StoreError};
+use crate::receipt::{Cause, QuorumName, StoreError};
 
 /// The demands of a read. The bucket's properties replace missing ones.
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,9 +105,9 @@ impl WriteOptions {
     /// buckets have no `dw`.
     pub(super) fn failure(&self, props: &BucketProps, error: EngineError) -> EngineError {
         let EngineError::Store(error) = error else { return error };
-        EngineError::Store(match Shortfall::of(&error) {
-            Some(unmet) if unmet.quorum == QuorumName::Dw && props.is_write_once() => {
-                Shortfall { quorum: QuorumName::W, ..unmet }.error()
+        EngineError::Store(match Cause::of(&error) {
+            Some(Cause::Shortfall { quorum: QuorumName::Dw, wanted, had }) if props.is_write_once() => {
+                Cause::Shortfall { quorum: QuorumName::W, wanted, had }.error()
             }
             _ => of_primaries(error, QuorumName::Pw, Level::meeting(props.n_val, [(self.pw, Quorum(props.pw))])),
         })
@@ -129,7 +129,7 @@ impl WriteOptions {
 fn of_primaries(error: StoreError, quorum: QuorumName, primaries: Level) -> StoreError {
     match error {
         StoreError::Unavailable { wanted, had } if had > 0 && primaries.wanted > 0 => {
-            Shortfall { quorum, wanted, had }.error()
+            Cause::Shortfall { quorum, wanted, had }.error()
         }
         error => error,
     }

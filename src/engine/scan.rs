@@ -1,10 +1,14 @@
 //! Reads all objects of the store, or of a bucket, as clients see them.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
+use super::buckets::FrozenProps;
 use super::{Engine, EngineError, ObjectView};
-use crate::domain::cell::Path;
+use crate::budget::Allowance;
 use crate::domain::context::CausalContext;
+use crate::domain::expiry;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::receipt::Receipt;
 use crate::store::{CellPages, Demand, OpenObject, Snapshot};
@@ -18,14 +22,10 @@ pub(crate) struct Scan {
 }
 
 enum Source {
-    Snapshot(Box<dyn Snapshot>),
+    /// Its objects are judged by the time and the properties of its moment, however long the reader takes.
+    Snapshot { objects: Box<dyn Snapshot>, at: Duration, props: FrozenProps },
     /// A snapshot would read all other buckets too.
-    Bucket {
-        bucket: BucketName,
-        demand: Demand,
-        keys: std::vec::IntoIter<Bytes>,
-        last: Option<Bytes>,
-    },
+    Bucket { bucket: BucketName, demand: Demand, keys: std::vec::IntoIter<Bytes>, last: Option<Bytes> },
 }
 
 /// An object that is neither deleted nor expired.
@@ -37,6 +37,8 @@ pub(crate) struct Scanned {
     pub(crate) expires: bool,
     /// The cells of its data type.
     pub(crate) pages: Box<dyn CellPages>,
+    /// The memory for its values.
+    pub(crate) memory: Allowance,
 }
 
 impl Engine {
@@ -46,7 +48,12 @@ impl Engine {
     /// [`EngineError::NoSuchType`], or when the store fails.
     pub(crate) async fn scan(&self, bucket: Option<BucketName>) -> Result<Scan, EngineError> {
         let source = match bucket {
-            None => Source::Snapshot(self.inner.store.snapshot().await?),
+            None => {
+                // The snapshot may have to wait for a flush. It has all objects that are alive now.
+                let at = self.inner.clock.wall();
+                let objects = self.inner.store.snapshot().await?;
+                Source::Snapshot { objects, at, props: self.inner.buckets.frozen() }
+            }
             Some(bucket) => {
                 let props = self.inner.buckets.props(&bucket).ok_or(EngineError::NoSuchType)?;
                 let demand = self.inner.majority_of(&props);
@@ -63,24 +70,33 @@ impl Scan {
     /// # Errors
     /// When it cannot be read.
     pub(crate) async fn next(&mut self) -> Result<Option<Scanned>, EngineError> {
-        while let Some((name, OpenObject { values, pages })) = self.next_stored().await? {
+        loop {
+            let mut memory = Allowance::new(&self.engine.inner.budget.answers, Duration::MAX);
+            let Some((name, OpenObject { values, pages })) = self.next_stored(&mut memory).await? else {
+                return Ok(None);
+            };
             tokio::task::coop::consume_budget().await;
             if name.bucket.bucket_type == LEDGER_TYPE {
                 continue;
             }
-            let props = self.engine.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
+            let inner = &self.engine.inner;
+            let (now, props) = match &self.source {
+                Source::Snapshot { at, props, .. } => (*at, props.props(&name.bucket)),
+                Source::Bucket { .. } => (inner.clock.wall(), None),
+            };
+            // Over Cassandra, the type may be newer than the snapshot.
+            let props = props.or_else(|| inner.buckets.props(&name.bucket)).ok_or(EngineError::NoSuchType)?;
             let view = self.engine.view_of(&name, &props, &values, CausalContext::new());
-            if !view.is_deleted() && !self.engine.inner.has_expired(&props, &values) {
-                let expires = self.engine.inner.age_max(&props).is_some();
-                return Ok(Some(Scanned { name, view, expires, pages }));
+            let age_max = inner.age_max(&props);
+            if !view.is_deleted() && !age_max.is_some_and(|age_max| expiry::has_expired(&values, age_max, now)) {
+                return Ok(Some(Scanned { name, view, expires: age_max.is_some(), pages, memory }));
             }
         }
-        Ok(None)
     }
 
-    async fn next_stored(&mut self) -> Result<Option<(ObjectName, OpenObject)>, EngineError> {
+    async fn next_stored(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, OpenObject)>, EngineError> {
         match &mut self.source {
-            Source::Snapshot(snapshot) => Ok(snapshot.next().await?),
+            Source::Snapshot { objects, .. } => Ok(objects.next_within(memory).await?),
             Source::Bucket { bucket, demand, keys, last } => {
                 let (store, mut receipt) = (&self.engine.inner.store, Receipt::default());
                 if keys.as_slice().is_empty() {
@@ -89,7 +105,9 @@ impl Scan {
                 let mut found = None;
                 if let Some(key) = keys.next() {
                     let name = ObjectName { bucket: bucket.clone(), key: last.insert(key).clone() };
-                    let object = store.open_object(&name, Path::root(), None, *demand, &mut receipt).await?;
+                    std::mem::swap(&mut receipt.memory, memory);
+                    let object = self.engine.inner.open_whole(&name, *demand, &mut receipt).await?;
+                    std::mem::swap(&mut receipt.memory, memory);
                     found = Some((name, object));
                 }
                 // Like its snapshot, a read-only store may show the last writes, whose outcome is unknown.

@@ -8,6 +8,7 @@ use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer};
+use crate::budget::MemoryBudget;
 use crate::store::Store;
 
 impl Engine {
@@ -29,6 +30,16 @@ impl Engine {
         options: EngineOptions,
         expiry: ExpiryOptions,
     ) -> Result<Self, EngineError> {
+        Self::start_within(store, options, expiry, MemoryBudget::default()).await
+    }
+
+    /// Does the same, with the budget of a server.
+    pub(crate) async fn start_within(
+        store: Arc<dyn Store>,
+        options: EngineOptions,
+        expiry: ExpiryOptions,
+        budget: MemoryBudget,
+    ) -> Result<Self, EngineError> {
         let clock = HybridClock::with_wall(store.clone(), expiry.wall_clock)?;
         let default_props = options.default_props()?;
         let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
@@ -41,6 +52,7 @@ impl Engine {
             clock,
             locks: ObjectLocks::new(),
             large: LargeRequests::new(),
+            budget,
             buckets,
             options,
             expire_after_default: expiry.after_default,

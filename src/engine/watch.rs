@@ -3,6 +3,7 @@
 //! Each watched object has one task, its *feed*. A write only wakes the feed, which reads the object, waits until that
 //! is durable, and replaces the state that all its watchers share. So nothing queues up, and nobody waits for a watcher.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use super::watched::{Mailbox, Told, WatchError};
 use super::watched_state::{Stamp, State};
 use super::{Engine, EngineError};
 use crate::domain::key::ObjectName;
+use crate::domain::props::BucketProps;
 use crate::receipt::Receipt;
 use crate::telemetry::task;
 
@@ -96,7 +98,10 @@ impl Feed {
     async fn run(self) {
         let told = watch::Sender::new(Ok(Bytes::new()));
         let mut stamp = None;
+        let mut props_changes = self.engine.inner.buckets.changes();
         loop {
+            props_changes.mark_unchanged();
+            let props = self.engine.inner.buckets.props(&self.name.bucket);
             let joining = std::mem::take(&mut *self.mailbox.joining());
             let has_watchers = told.receiver_count() > 0;
             // The future is large, and a feed mostly rests.
@@ -114,7 +119,7 @@ impl Feed {
             if must_pause {
                 sleep(PACE).await;
             }
-            if !self.rest(&told).await {
+            if !self.rest(&told, &mut props_changes, props).await {
                 return;
             }
         }
@@ -146,14 +151,27 @@ impl Feed {
         }))
     }
 
-    /// Waits for a reason to look again. Returns `false` when the last watcher has left.
-    async fn rest(&self, told: &watch::Sender<Told>) -> bool {
+    /// Waits for a reason to look again. `props` are those from before the last look. Returns `false` when the last
+    /// watcher has left.
+    async fn rest(
+        &self,
+        told: &watch::Sender<Told>,
+        props_changes: &mut watch::Receiver<()>,
+        props: Option<Arc<BucketProps>>,
+    ) -> bool {
         let (inner, mailbox) = (&self.engine.inner, &self.mailbox);
+        let mut interval = pin!(sleep(self.interval));
         loop {
             tokio::select! {
                 () = told.closed() => return !inner.watched.end_if(&self.name, mailbox, || mailbox.joining().is_empty()),
                 () = mailbox.wake.notified() => return true,
-                () = sleep(self.interval) => {}
+                Ok(()) = props_changes.changed() => {
+                    if inner.buckets.props(&self.name.bucket) != props {
+                        return true;
+                    }
+                    continue;
+                }
+                () = &mut interval => interval.set(sleep(self.interval)),
             }
             // Other servers write without telling, and objects expire without a write.
             if inner.store.record_changes().is_some() || inner.age_max_in(&self.name.bucket).is_some() {

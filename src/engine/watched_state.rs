@@ -8,7 +8,7 @@ use crate::domain::datatype::{DataType, Value};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::receipt::Receipt;
+use crate::receipt::{Cause, Receipt};
 use crate::store::Seen;
 
 /// The most bytes of names, values and metadata in a small object.
@@ -24,13 +24,15 @@ pub(crate) enum State {
     Large(Option<DataType>),
 }
 
-/// Changes with every write. Where several servers write, it changes again when the write is known to be complete.
+/// Changes with every write, and with the properties that decide what a client sees. Where several servers write, it changes again when the write is known to be complete.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     context: CausalContext,
     dots: Vec<Dot>,
     has_data_type: bool,
     plain_bytes: usize,
+    /// The values that are shown.
+    shown: Vec<Dot>,
 }
 
 impl Engine {
@@ -44,6 +46,7 @@ impl Engine {
             dots: cells.all().iter().map(|cell| cell.dot).collect(),
             has_data_type: view.typed.is_some(),
             plain_bytes: plain_bytes(&view.siblings),
+            shown: view.siblings.iter().map(|(dot, _)| *dot).collect(),
             context: view.context,
         })
     }
@@ -64,7 +67,11 @@ impl Engine {
             return Ok(State::Large(stamp.has_data_type.then_some(data_type)));
         };
         let mut value = SmallValue { builder: ValueBuilder::new(data_type), bytes_left };
-        match self.look_whole(name, &mut value, receipt).await {
+        // Only a large object needs memory from the budget.
+        self.inner.hurry(receipt);
+        let looked = self.look_whole(name, &mut value, receipt).await;
+        receipt.memory.release();
+        match looked {
             Ok(view) if view.is_deleted() => Ok(State::Absent),
             // It has grown since the stamp.
             Ok(view) if plain_bytes(&view.siblings) > stamp.plain_bytes + value.bytes_left => {
@@ -72,6 +79,9 @@ impl Engine {
             }
             Ok(view) => Ok(State::Small(view, value.builder.finish())),
             Err(EngineError::ValueTooLarge) => Ok(State::Large(Some(data_type))),
+            Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => {
+                Ok(State::Large(stamp.has_data_type.then_some(data_type)))
+            }
             Err(error) => Err(error),
         }
     }

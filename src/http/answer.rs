@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
-use hyper::{Method, Request};
+use hyper::{Method, Request, StatusCode};
 
 use super::api::{Api, ApiError, Label};
 use super::connection::Server;
@@ -14,12 +14,13 @@ use super::exchange::{Exchange, Held};
 use super::request::Head;
 use super::response::{Response, drop_body};
 use super::work::AtWork;
-use crate::door::{Caller, Share};
+use crate::budget::Reservation;
+use crate::door::Caller;
 use crate::receipt::Receipt;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext, log_refusal};
 use crate::telemetry::requests::{Meter, Outcome};
 use crate::telemetry::task::caught;
-use crate::telemetry::work::{Work, counted};
+use crate::telemetry::work::counted;
 
 /// Answers a request.
 pub(super) async fn answer<A: Api>(
@@ -37,75 +38,57 @@ pub(super) async fn answer<A: Api>(
     let log = RequestLog { slow: server.options.slow_request, all: server.options.access_log };
     let trace = RequestTrace::begin(log, 0, info);
     let meter = Meter::begin(label.kind, trace.began());
-    let mut all_work = Work::default();
-    let mut began = Some(trace.began());
-    let mut held = Held::new(&head, body);
-    let mut share = Share::default();
-    let mut share_bytes = 0;
-    loop {
-        let mut receipt = Receipt::default();
-        let (answered, work) = {
-            // The future is large. Pinning it here avoids a move.
-            let answering = pin!(async {
-                server.guests.check_host(&head)?;
-                if let Some(preflight) = server.guests.preflight(&head) {
-                    return Ok(preflight);
-                }
-                let exchange = Exchange { head: &head, server, at_work: &at_work, held: &mut held };
-                api.answer(&route, exchange, &mut receipt).await
-            });
-            counted(trace.span(), began.take(), caught("an HTTP request", answering)).await
-        };
-        held.drop_body(&head);
-        let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
-        let outcome = Outcome::of(answered.is_ok());
-        let mut response = answered.unwrap_or_else(|error| {
-            log_refusal(&error, error.severity(), info);
-            error.response(receipt.is_applied())
+    let (mut held, mut receipt) = (Held::new(&head, body), Receipt::default());
+    let (answered, work) = {
+        // The future is large. Pinning it here avoids a move.
+        let answering = pin!(async {
+            server.guests.check_host(&head)?;
+            if let Some(preflight) = server.guests.preflight(&head) {
+                return Ok(preflight);
+            }
+            let exchange = Exchange { head: &head, server, at_work: &at_work, held: &mut held };
+            api.answer(&route, exchange, &mut receipt).await
         });
-        all_work = all_work + work;
-        let bytes = response.body().held_bytes();
-        if bytes > head.small_bytes_max && bytes > share_bytes && !label.is_of_server {
-            drop(share);
-            share = match server.budget.try_bytes(bytes) {
-                Some(share) => share,
-                None => {
-                    // A request that waits for bytes must hold no other part of the budget. Others may wait for that
-                    // part.
-                    held.in_flight = Share::default();
-                    if head.is_read() {
-                        // There is no memory for this answer now. So it is dropped, and made again later.
-                        drop(response);
-                        share = server.budget.bytes(bytes).await;
-                        share_bytes = bytes;
-                        continue;
-                    }
-                    server.budget.bytes(bytes).await
-                }
-            };
-        }
-        let now = Instant::now();
-        let mut answered = meter.answered(now, outcome, &all_work);
-        let mut traced = trace.answered(now, bytes, outcome.name(), all_work, info);
-        if !receipt.is_durable() {
-            answered.wait();
-        }
-        if let Err(failure) = receipt.await {
-            traced.fail();
-            response = A::Error::of_receipt(failure).response(false);
-        }
-        drop((held.in_flight, answered, traced));
-        if held.closes {
-            response.headers_mut().insert("connection", HeaderValue::from_static("close"));
-        }
-        if head.method == Method::HEAD {
-            drop_body(&mut response);
-        }
-        api.add_headers(&mut response);
-        server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);
-        at_work.spell(A::spellings(&response), head.headers.contains_key("expect")).await;
-        return response.map(|body| body.with(share).keeping(at_work));
+        counted(trace.span(), Some(trace.began()), caught("an HTTP request", answering)).await
+    };
+    held.drop_body(&head);
+    let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
+    let outcome = Outcome::of(answered.is_ok());
+    let mut response = answered.unwrap_or_else(|error| {
+        log_refusal(&error, error.severity(), info);
+        error.response(receipt.is_applied())
+    });
+    let bytes = response.body().held_bytes();
+    let memory = if response.status() == StatusCode::PARTIAL_CONTENT {
+        // A range keeps its whole value in memory.
+        receipt.memory.hand_over()
+    } else if bytes > head.small_bytes_max && !label.is_of_server {
+        receipt.memory.settle(&server.budget.memory.answers, bytes).await
+    } else {
+        receipt.memory.release();
+        Reservation::default()
+    };
+    let now = Instant::now();
+    let mut answered = meter.answered(now, outcome, &work);
+    let mut traced = trace.answered(now, bytes, outcome.name(), work, info);
+    if !receipt.is_durable() {
+        answered.wait();
     }
+    if let Err(failure) = receipt.await {
+        traced.fail();
+        response = A::Error::of_receipt(failure).response(false);
+    }
+    drop((held.in_flight, answered, traced));
+    if held.closes {
+        response.headers_mut().insert("connection", HeaderValue::from_static("close"));
+    }
+    if head.method == Method::HEAD {
+        drop_body(&mut response);
+    }
+    api.add_headers(&mut response);
+    server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);
+    at_work.spell(A::spellings(&response), head.headers.contains_key("expect")).await;
+    response.map(|body| body.with(memory).keeping(at_work))
 }
 
 /// The names of a request, for the log and for spans.

@@ -26,7 +26,7 @@ pub(super) trait Api {
 
     fn label<'a>(head: &Head, route: &'a Self::Route) -> Label<'a>;
 
-    /// Checks the origin and the login, and carries out the request. A read is repeated if its answer finds no memory.
+    /// Checks the origin and the login, and carries out the request.
     fn answer(
         &self,
         route: &Self::Route,

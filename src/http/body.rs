@@ -12,7 +12,7 @@ use flate2::write::GzEncoder;
 use hyper::body::{Frame, SizeHint};
 
 use super::work::AtWork;
-use crate::door::Share;
+use crate::budget::Reservation;
 use crate::telemetry::task::caught;
 
 /// The greatest number of bytes to compress before other tasks get a turn.
@@ -64,7 +64,7 @@ impl Pieces {
 /// Bytes with their part of the budget, which is given back when they are written.
 struct Afforded {
     bytes: Bytes,
-    _share: Share,
+    _memory: Reservation,
 }
 
 impl AsRef<[u8]> for Afforded {
@@ -100,10 +100,10 @@ impl Body {
     }
 
     /// The same body with its part of the budget, which is given back when the body is written.
-    pub(super) fn with(self, share: Share) -> Self {
+    pub(super) fn with(self, memory: Reservation) -> Self {
         let content = match self.content {
-            Content::Whole(bytes) if !share.is_none() => {
-                Content::Whole(Bytes::from_owner(Afforded { bytes, _share: share }))
+            Content::Whole(bytes) if memory.bytes() > 0 => {
+                Content::Whole(Bytes::from_owner(Afforded { bytes, _memory: memory }))
             }
             other => other,
         };

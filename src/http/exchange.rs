@@ -13,6 +13,7 @@ use super::connection::Server;
 use super::error::HttpError;
 use super::request::Head;
 use super::work::AtWork;
+use crate::budget::Reservation;
 use crate::door::Share;
 
 /// The server's side of a request.
@@ -28,7 +29,7 @@ pub(super) struct Exchange<'a> {
 pub(super) struct Held {
     body: Option<Incoming>,
     /// The body's part of the budget.
-    share: Share,
+    memory: Reservation,
     /// The request's part of the budget. The request gets it after the login, and gives it back while the body arrives.
     /// So slow clients, and clients without a login, do not delay others.
     pub(super) in_flight: Share,
@@ -47,7 +48,7 @@ impl Held {
         // A client that waits to be asked for its body may send it or not. Its next request could be taken for it.
         self.closes |=
             self.body.as_ref().is_some_and(|body| !body.is_end_stream() && head.headers.contains_key("expect"));
-        (self.body, self.share) = (None, Share::default());
+        (self.body, self.memory) = (None, Reservation::default());
     }
 }
 
@@ -85,16 +86,14 @@ impl Exchange<'_> {
     /// Reads the body at the first call. A large body waits for its part of the budget.
     async fn receive(&mut self, bytes_max: usize, timeout: Duration) -> Result<Bytes, HttpError> {
         let Some(mut body) = self.held.body.take() else { return Ok(Bytes::new()) };
-        let (small_bytes_max, budget) = (self.head.small_bytes_max, &self.server.budget);
         let announced = body.size_hint().upper();
         if announced.is_some_and(|bytes| bytes > bytes_max as u64) {
             return Err(HttpError::BodyTooLarge { bytes_max });
         }
-        // Without a known length, only a small part of the body is read at first. Then it waits for the budget of
-        // the largest body.
-        let mut free = small_bytes_max;
-        if let Some(bytes) = announced.map(|bytes| bytes as usize).filter(|bytes| *bytes > small_bytes_max) {
-            self.held.share = budget.bytes(bytes).await;
+        let (mut free, memory) = (self.head.small_bytes_max, &mut self.held.memory);
+        *memory = self.server.budget.memory.requests.reservation();
+        if let Some(bytes) = announced.map(|bytes| bytes as usize).filter(|bytes| *bytes > free) {
+            memory.resize(bytes).await;
             free = bytes;
         }
         let mut deadline = Instant::now() + timeout;
@@ -110,10 +109,12 @@ impl Exchange<'_> {
                 return Err(HttpError::BodyTooLarge { bytes_max });
             }
             if bytes > free {
-                self.held.share = budget.bytes(bytes_max).await;
-                free = bytes_max;
+                // The length is not known, and the buffer doubles when it grows.
+                let began = Instant::now();
+                free = bytes.saturating_mul(2).min(bytes_max);
+                memory.resize(free).await;
                 // The client is not responsible for this wait.
-                deadline = Instant::now() + timeout;
+                deadline += began.elapsed();
             }
             if first.is_empty() {
                 // Most bodies arrive in one piece, which needs no copy.

@@ -117,8 +117,8 @@ impl Problem {
             EngineError::UpdateLimit(_)
             | EngineError::KeyTooLarge { .. }
             | EngineError::BucketTooLarge { .. }
-            | EngineError::Object(ObjectError::TooLarge(_))
-            | EngineError::Store(StoreError::TooLarge { .. }) => Code::OVER_LIMIT,
+            | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
+            EngineError::Store(error) if error.is_over_limit() => Code::OVER_LIMIT,
             EngineError::Update(UpdateError::CounterOverflow)
             | EngineError::Object(_)
             | EngineError::Quorum(_)

@@ -1,15 +1,23 @@
 //! Imports JSON Lines, as an export writes them. Each line replaces its object, and the first bad line ends the import.
 
+use std::mem;
+
 use futures_util::future::join_all;
 
+use crate::budget::Reservation;
 use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
-use crate::json::line;
+use crate::json::line::{self, LINE_BYTES_MAX, Weight};
 use crate::receipt::{Receipt, StoreError};
 
 // So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
 const BATCH_LINES_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// A line of a greater [weight](Weight) takes its memory from the budget.
+const SMALL_WEIGHT_MAX: usize = 1024 * 1024;
+
+/// A sender that cannot read the rest of a line ends the text with this. No text has it.
+pub(crate) const WITHDRAWN: &str = "\0";
 
 /// Why an import has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +36,13 @@ pub(crate) fn imported_before(objects: u64) -> &'static str {
 /// An import in progress.
 pub(crate) struct Importer<'a> {
     engine: &'a Engine,
+    /// The number of lines that have ended.
     lines: u64,
+    /// What has come of the next line.
+    line: Vec<u8>,
+    weight: Weight,
+    /// The memory of a heavy line, until it is written.
+    memory: Reservation,
     objects: u64,
     last: Option<ObjectName>,
     /// The lines that wait to be written: their numbers, whether they are continued, and their different objects.
@@ -39,28 +53,93 @@ pub(crate) struct Importer<'a> {
 
 impl<'a> Importer<'a> {
     pub(crate) fn new(engine: &'a Engine) -> Self {
-        let receipt = Receipt::until_synced();
-        Self { engine, lines: 0, objects: 0, last: None, batch: Vec::new(), batch_bytes: 0, receipt }
+        Self {
+            engine,
+            lines: 0,
+            line: Vec::new(),
+            weight: Weight::default(),
+            memory: engine.budget().imports.reservation(),
+            objects: 0,
+            last: None,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            receipt: Receipt::until_synced(),
+        }
     }
 
-    /// Takes the next line, which may be blank.
+    /// Takes more text, which may end anywhere. Lines end with a line feed, and may be blank.
     ///
     /// # Errors
-    /// When it is bad, or a write fails. The lines before the named one are on disk.
-    pub(crate) async fn push(&mut self, line: &[u8]) -> Result<(), ImportError> {
-        self.lines += 1;
-        if line.trim_ascii().is_empty() {
-            return Ok(());
+    /// When a line is bad, or a write fails. The lines before the named one are on disk.
+    pub(crate) async fn push(&mut self, text: &[u8]) -> Result<(), ImportError> {
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', text) {
+            self.extend_line(&text[start..end]).await?;
+            self.end_line().await?;
+            start = end + 1;
         }
-        let (is_continued, checked) = match decode_aside(line.len(), || self.check(line)) {
+        self.extend_line(&text[start..]).await
+    }
+
+    async fn extend_line(&mut self, piece: &[u8]) -> Result<(), ImportError> {
+        self.weight.add(piece);
+        let (weight, weight_max) = (self.weight.bytes(), self.engine.budget().reservation_bytes_max);
+        if self.weight.line_bytes() > LINE_BYTES_MAX {
+            return Err(self.refuse(format!("is longer than {LINE_BYTES_MAX} bytes")).await);
+        }
+        if weight > weight_max {
+            let reason = format!(
+                "needs more than {weight_max} bytes of memory, which is half of what the server may have. A set or map \
+                 can go on in further lines with \"continued\": true"
+            );
+            return Err(self.refuse(reason).await);
+        }
+        if weight > SMALL_WEIGHT_MAX {
+            self.memory.resize(weight).await;
+            if self.line.capacity() - self.line.len() < piece.len() {
+                self.line.reserve_exact(piece.len() + self.line.len() / 8);
+            }
+        }
+        self.line.extend_from_slice(piece);
+        Ok(())
+    }
+
+    /// The error of the current line, once those before it are on disk.
+    async fn refuse(&mut self, reason: String) -> ImportError {
+        let number = self.lines + 1;
+        self.sync().await.map_or_else(|error| error, |objects| ImportError::Line { number, reason, objects })
+    }
+
+    async fn end_line(&mut self) -> Result<(), ImportError> {
+        let (line, weight) = (mem::take(&mut self.line), mem::take(&mut self.weight));
+        let checked = (!line.trim_ascii().is_empty()).then(|| decode_aside(weight.bytes(), || self.check(&line)));
+        drop(line);
+        let checked = match checked.transpose() {
             Ok(checked) => checked,
-            Err(reason) => return Err(ImportError::Line { number: self.lines, reason, objects: self.finish().await? }),
+            Err(reason) => return Err(self.refuse(reason).await),
         };
+        self.lines += 1;
+        if let Some((is_continued, checked)) = checked {
+            self.add_to_batch(is_continued, checked, weight.line_bytes()).await?;
+        }
+        if self.memory.bytes() > 0 {
+            self.write_batch().await?;
+            self.memory.try_resize(0);
+        }
+        Ok(())
+    }
+
+    async fn add_to_batch(
+        &mut self,
+        is_continued: bool,
+        checked: CheckedReplacement,
+        line_bytes: usize,
+    ) -> Result<(), ImportError> {
         if self.batch.iter().any(|(.., waiting)| waiting.name == checked.name) {
             self.write_batch().await?;
         }
         self.batch.push((self.lines, is_continued, checked));
-        self.batch_bytes += line.len();
+        self.batch_bytes += line_bytes;
         if self.batch.len() >= BATCH_LINES_MAX || self.batch_bytes >= BATCH_BYTES_MAX {
             self.write_batch().await?;
         }
@@ -70,8 +149,15 @@ impl<'a> Importer<'a> {
     /// Waits until all lines are on disk, and returns the number of objects.
     ///
     /// # Errors
-    /// When a write fails.
+    /// When a write fails, or the last line has no end and is not [withdrawn](WITHDRAWN).
     pub(crate) async fn finish(&mut self) -> Result<u64, ImportError> {
+        if self.line.is_empty() || self.line.ends_with(WITHDRAWN.as_bytes()) {
+            return self.sync().await;
+        }
+        Err(self.refuse("has no end".to_owned()).await)
+    }
+
+    async fn sync(&mut self) -> Result<u64, ImportError> {
         self.write_batch().await?;
         self.engine.sync(self.receipt.clone()).await?;
         Ok(self.objects)

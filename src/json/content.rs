@@ -3,36 +3,65 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::{Map, Value as Json, json};
 
 use super::error::{Fault, OperationError};
 use super::operation::Parser;
 use super::shape::{self, Mismatch};
-use super::value::bytes;
+use super::text::{push_bytes, push_list};
 use crate::domain::content::{Content, Link};
 use crate::erlang::Term;
 
 const NAMES: &str =
     "value, content_type, charset, content_encoding, meta, indexes, links, last_modified_us and deleted";
 
-/// The members of a sibling. Those without content are left out.
-pub(crate) fn write(content: &Content) -> Map<String, Json> {
-    let text = |text: &Option<Bytes>| text.as_deref().map(bytes);
-    let list = |list: Vec<Json>| (!list.is_empty()).then_some(Json::Array(list));
-    let pairs = |pairs: &[(Bytes, Bytes)]| list(pairs.iter().map(|(a, b)| json!([bytes(a), bytes(b)])).collect());
-    let link = |link: &Link| json!([text(&link.bucket), text(&link.key), text(&link.tag)]);
-    let members = [
-        ("value", Some(bytes(&content.value))),
-        ("content_type", text(&content.content_type)),
-        ("charset", text(&content.charset)),
-        ("content_encoding", text(&content.content_encoding)),
-        ("last_modified_us", u64::try_from(content.modified.as_micros()).ok().filter(|us| *us > 0).map(Json::from)),
-        ("meta", pairs(&content.user_metadata)),
-        ("indexes", pairs(&content.indexes)),
-        ("links", list(content.links.iter().map(link).collect())),
-        ("deleted", content.deleted.then_some(Json::Bool(true))),
+/// Appends a sibling. Members without content are left out.
+pub(crate) fn push(out: &mut Vec<u8>, content: &Content) {
+    out.push(b'{');
+    let texts = [
+        ("charset", &content.charset),
+        ("content_encoding", &content.content_encoding),
+        ("content_type", &content.content_type),
     ];
-    members.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+    for (name, text) in texts.into_iter().filter(|(_, text)| text.is_some()) {
+        push_member(out, name, |out| push_optional(out, text));
+    }
+    if content.deleted {
+        push_member(out, "deleted", |out| out.extend(b"true"));
+    }
+    push_pairs(out, "indexes", &content.indexes);
+    if let Ok(us @ 1..) = u64::try_from(content.modified.as_micros()) {
+        push_member(out, "last_modified_us", |out| out.extend(us.to_string().bytes()));
+    }
+    if !content.links.is_empty() {
+        let push_link =
+            |out: &mut Vec<u8>, link: &Link| push_list(out, [&link.bucket, &link.key, &link.tag], push_optional);
+        push_member(out, "links", |out| push_list(out, &content.links, push_link));
+    }
+    push_pairs(out, "meta", &content.user_metadata);
+    out.extend(b"\"value\":");
+    push_bytes(out, &content.value);
+    out.push(b'}');
+}
+
+/// Appends a member that is not the last.
+fn push_member(out: &mut Vec<u8>, name: &str, push_value: impl FnOnce(&mut Vec<u8>)) {
+    ["\"", name, "\":"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    push_value(out);
+    out.push(b',');
+}
+
+fn push_optional(out: &mut Vec<u8>, text: &Option<Bytes>) {
+    match text {
+        Some(text) => push_bytes(out, text),
+        None => out.extend(b"null"),
+    }
+}
+
+fn push_pairs(out: &mut Vec<u8>, name: &str, pairs: &[(Bytes, Bytes)]) {
+    let push_pair = |out: &mut Vec<u8>, (a, b): &(Bytes, Bytes)| push_list(out, [&a[..], &b[..]], push_bytes);
+    if !pairs.is_empty() {
+        push_member(out, name, |out| push_list(out, pairs, push_pair));
+    }
 }
 
 /// Reads a sibling to put, and the context among its members if there is one.

@@ -8,6 +8,7 @@ pub(crate) mod field;
 pub(crate) mod line;
 pub(crate) mod operation;
 pub(crate) mod shape;
+pub(crate) mod text;
 pub(crate) mod url_name;
 pub(crate) mod value;
 

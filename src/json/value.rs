@@ -4,9 +4,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value as Json, json};
 
+use super::text::{Encoded, enclosed, push_text};
 use super::{Dialect, field};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
+
+/// A longer text changes its owner, and is not copied.
+const COPIED_BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes as text if they are, and otherwise as `{"base64": "…"}`.
 pub(crate) fn bytes(value: &[u8]) -> Json {
@@ -18,13 +22,6 @@ pub(crate) fn base64(value: &[u8]) -> String {
     BASE64.encode(value)
 }
 
-/// Appends a text in quotes. JSON can only have UTF-8, so other bytes are replaced with a special character. The rest
-/// of the answer stays useful.
-pub(crate) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
-    // Writes to memory never fail.
-    let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
-}
-
 /// Builds the JSON text while the value is read.
 #[derive(Debug)]
 pub(crate) struct JsonValue {
@@ -33,12 +30,17 @@ pub(crate) struct JsonValue {
     size_bytes_max: usize,
     /// The value itself, and the nested fields around the current position.
     open: Vec<Kind>,
+    /// Whether the next member or field is the first of its set or map.
+    is_first: bool,
+    /// The size of the text that is no longer in `written`.
+    moved_bytes: usize,
 }
 
 impl JsonValue {
     /// A value with a size limit in bytes.
     pub(crate) fn new(kind: Kind, dialect: Dialect, size_bytes_max: usize) -> Self {
-        let mut value = Self { written: Vec::new(), dialect, size_bytes_max, open: Vec::new() };
+        let mut value =
+            Self { written: Vec::new(), dialect, size_bytes_max, open: Vec::new(), is_first: true, moved_bytes: 0 };
         value.begin(kind);
         value
     }
@@ -50,6 +52,7 @@ impl JsonValue {
             self.written.push(b'[');
         }
         self.open.push(kind);
+        self.is_first = true;
     }
 
     fn end(&mut self) {
@@ -58,19 +61,20 @@ impl JsonValue {
             Some(kind) if kind.is_set() => self.written.push(b']'),
             _ => {}
         }
+        self.is_first = false;
     }
 
     fn separate(&mut self) {
-        if !matches!(self.written.last(), None | Some(b'{' | b'[')) {
+        if !std::mem::take(&mut self.is_first) {
             self.written.push(b',');
         }
     }
 
-    fn push_bytes(&mut self, value: &[u8]) {
-        match self.dialect {
-            Dialect::Riak => push_text(&mut self.written, value),
-            Dialect::Extended | Dialect::Web => self.written.extend_from_slice(bytes(value).to_string().as_bytes()),
-        }
+    fn push_bytes(&mut self, value: &[u8]) -> Result<(), Full> {
+        let encoded = Encoded::new(value, self.dialect, self.size_bytes());
+        self.check_size(encoded.size_bytes)?;
+        encoded.push(&mut self.written);
+        Ok(())
     }
 
     fn push_integer(&mut self, integer: impl ToString, magnitude: u64) {
@@ -82,24 +86,34 @@ impl JsonValue {
         }
     }
 
-    fn check_size(&self) -> Result<(), Full> {
-        if self.written.len() > self.size_bytes_max { Err(Full) } else { Ok(()) }
+    fn check_size(&self, more_bytes: usize) -> Result<(), Full> {
+        if self.size_bytes() + more_bytes > self.size_bytes_max { Err(Full) } else { Ok(()) }
     }
 
     pub(super) fn size_bytes(&self) -> usize {
-        self.written.len()
+        self.moved_bytes + self.written.len()
+    }
+
+    /// Moves the text that it has so far to the end of another one.
+    pub(super) fn move_to(&mut self, out: &mut Vec<u8>) {
+        self.moved_bytes += self.written.len();
+        if self.written.len() > out.len().max(COPIED_BYTES_MAX) {
+            *out = enclosed(out, std::mem::take(&mut self.written), b"");
+        } else {
+            out.append(&mut self.written);
+        }
     }
 
     /// The JSON text of an object with the type, the whole value, and the context if there is one.
     pub(crate) fn finish_typed(self, data_type: DataType, context: Option<&[u8]>) -> Vec<u8> {
         let head = format!("{{\"type\":\"{}\",\"value\":", data_type.name());
         let context = context.map(|context| format!(",\"context\":\"{}\"", base64(context))).unwrap_or_default();
-        [head.as_bytes(), &self.finish(), context.as_bytes(), b"}"].concat()
+        enclosed(head.as_bytes(), self.finish(), (context + "}").as_bytes())
     }
 
     /// The JSON text. The whole value must have been read.
     pub(crate) fn finish(mut self) -> Vec<u8> {
-        if self.written.is_empty() {
+        if self.size_bytes() == 0 {
             // A counter or HyperLogLog without any value counts as 0.
             self.written.push(b'0');
         }
@@ -114,7 +128,7 @@ impl ValueSink for JsonValue {
             Part::Counter(sum) => self.push_integer(sum, sum.unsigned_abs()),
             Part::Hll(estimate) => self.push_integer(estimate, estimate),
             Part::Flag(enabled) => self.written.extend_from_slice(if enabled { b"true" } else { b"false" }),
-            Part::Register(Some(value)) => self.push_bytes(value),
+            Part::Register(Some(value)) => self.push_bytes(value)?,
             Part::Register(None) => self.written.extend_from_slice(b"null"),
             Part::Member(member) => return self.take_member(member),
             Part::FieldStart(field) => {
@@ -125,13 +139,12 @@ impl ValueSink for JsonValue {
             }
             Part::FieldEnd => self.end(),
         }
-        self.check_size()
+        self.check_size(0)
     }
 
     fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
         self.separate();
-        self.push_bytes(member);
-        self.check_size()
+        self.push_bytes(member)
     }
 }
 

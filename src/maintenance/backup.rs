@@ -11,11 +11,13 @@ use tokio::time::{Instant, sleep_until};
 use super::directory::{embedded_options, failed, not_opened};
 use super::output::{Output, interrupted};
 use super::{checkpoint, terminal};
+use crate::budget::Allowance;
 use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind, parse_size};
 use crate::control::{ControlError, RemoteBackup};
 use crate::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
 use crate::server::cassandra::connect_to_complete;
+use crate::spill::Spill;
 use crate::store::Store;
 use crate::store::embedded::offline;
 use crate::telemetry::task::spawn_blocking;
@@ -76,7 +78,9 @@ impl BackupArgs {
             let reason = "a dump is no text: name a file, or redirect the output".to_owned();
             return Err(CliError::Argument { argument: "--to", reason });
         }
-        let of_store = |snapshot| Source::Store(Backup::start(snapshot, self.without_security));
+        let of_store = |snapshot| {
+            Source::Store(Backup::start(snapshot, self.without_security, Allowance::default(), Spill::default()))
+        };
         match (RemoteBackup::start(&config.data_dir, self.without_security).await, config.store) {
             (Ok(backup), _) => self.save(Source::Server(backup), to, config).await,
             (Err(ControlError::NoServer { .. }), StoreKind::Embedded) => {
@@ -118,10 +122,10 @@ impl BackupArgs {
             let Chunk { records, progress } = source.next().await?;
             if let Some(rate @ 1..) = self.rate_limit {
                 // Time that a stall has cost is not made up for.
-                due = Instant::now().max(due + Duration::from_secs_f64(records.len() as f64 / rate as f64));
+                due = Instant::now().max(due + Duration::from_secs_f64(records.size_bytes() as f64 / rate as f64));
                 sleep_until(due).await;
             }
-            let writing = spawn_blocking("the output", move || blocks.write(&records).map(|()| blocks));
+            let writing = spawn_blocking("the output", move || blocks.write(&records.into_vec()?).map(|()| blocks));
             blocks = writing.await.map_err(failed)?.map_err(|error| unwritten(to, error))?;
             let message = format!("{} objects, {}", progress.objects, HumanBytes(blocks.written_bytes()));
             terminal::show_progress(&bar, message, progress.percent);

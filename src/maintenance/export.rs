@@ -17,6 +17,7 @@ use crate::domain::key::BucketName;
 use crate::domain::printable;
 use crate::export::{LineSink, export};
 use crate::server::with_engine;
+use crate::spill::Spill;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -34,12 +35,18 @@ pub struct ExportArgs {
 struct Sink<W> {
     writer: W,
     is_terminal: bool,
+    /// For a terminal, the start of a character whose end may be in the next piece.
+    undecided: Vec<u8>,
     error: Option<io::Error>,
 }
 
 impl<W: Write> LineSink for Sink<W> {
     async fn write_lines(&mut self, lines: &[u8]) -> io::Result<()> {
-        let escaped = self.is_terminal.then(|| printable::lines(lines));
+        let escaped = self.is_terminal.then(|| {
+            self.undecided.extend_from_slice(lines);
+            let open_bytes = self.undecided.utf8_chunks().last().map_or(0, |chunk| chunk.invalid().len());
+            printable::lines(self.undecided.drain(..self.undecided.len() - open_bytes))
+        });
         let written = self.writer.write_all(escaped.as_ref().map_or(lines, String::as_bytes));
         written.map_err(|error| self.error.insert(error).kind().into())
     }
@@ -54,7 +61,8 @@ impl ExportArgs {
         // Other output may reach the terminal, also through a pipe.
         let bar = if is_file { terminal::bytes_bar(None) } else { ProgressBar::hidden() };
         let writer = BufWriter::with_capacity(BUFFER_BYTES, bar.wrap_write(output.writer().map_err(unwritten)?));
-        let mut sink = Sink { writer, is_terminal: !is_file && io::stdout().is_terminal(), error: None };
+        let is_terminal = !is_file && io::stdout().is_terminal();
+        let mut sink = Sink { writer, is_terminal, undecided: Vec::new(), error: None };
         let ended = tokio::select! {
             biased;
             Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted, and left no file")),
@@ -79,7 +87,7 @@ async fn write_all(bucket: Option<BucketName>, sink: &mut impl LineSink, setting
     let ended = match control::request_export(&config.data_dir, bucket.clone(), sink).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            let exported = with_engine(settings, async |engine| export(engine, bucket, sink).await);
+            let exported = with_engine(settings, async |engine| export(engine, bucket, Spill::default(), sink).await);
             exported.await.map_err(failed)?.map_err(|error| error.to_string())
         }
         ended => ended?,

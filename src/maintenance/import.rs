@@ -13,8 +13,7 @@ use crate::cli::{CliError, Outcome};
 use crate::config::Settings;
 use crate::control::{self, ControlError};
 use crate::domain::printable;
-use crate::import::jsonl::{Importer, imported_before};
-use crate::json::line::LINE_BYTES_MAX;
+use crate::import::jsonl::{Importer, WITHDRAWN, imported_before};
 use crate::server::with_engine;
 use crate::text_file::Lines;
 
@@ -59,15 +58,22 @@ async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
     let size_bytes = path.metadata().ok().filter(|file| !is_stdin && file.is_file()).map(|file| file.len());
     let input = BufReader::new(terminal::bytes_bar(size_bytes).wrap_read(input));
     let mut read_error = None;
-    let lines = Lines::new(input, LINE_BYTES_MAX).map_err(unreadable)?;
-    let mut lines = lines.map_while(|line| line.map_err(|error| read_error = Some(error)).ok());
-    let ended = match control::request_import(&config.data_dir, &mut lines).await {
+    let pieces = Lines::new(input, usize::MAX).map_err(unreadable)?.pieces();
+    let mut pieces = pieces.scan(&mut read_error, |read_error, piece| match piece {
+        _ if read_error.is_some() => None,
+        Ok(piece) => Some(piece),
+        Err(error) => {
+            **read_error = Some(error);
+            Some(WITHDRAWN.to_owned())
+        }
+    });
+    let ended = match control::request_import(&config.data_dir, &mut pieces).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
             let imported = with_engine(settings, async |engine| {
                 let mut importer = Importer::new(engine);
-                for line in &mut lines {
-                    importer.push(line.as_bytes()).await?;
+                for piece in &mut pieces {
+                    importer.push(piece.as_bytes()).await?;
                 }
                 importer.finish().await
             });
@@ -75,7 +81,7 @@ async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
         }
         ended => ended?,
     };
-    drop(lines);
+    drop(pieces);
     match (ended, read_error) {
         (Err(reason), _) => Err(failed(format!("{name}: {}", printable::line(reason)))),
         (Ok(objects), Some(error)) => Err(failed(format!("{name}: {error}. {}", imported_before(objects)))),

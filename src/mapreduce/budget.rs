@@ -1,4 +1,5 @@
-//! Limits the memory that a job takes between its phases, and that of the inputs and arguments of all jobs.
+//! Limits the memory of jobs: between their phases, and for their inputs, arguments and gathered answers. A job is
+//! refused rather than kept waiting, because it would hold its memory meanwhile.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,8 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use thiserror::Error;
 
 use super::MapReduceOptions;
-use super::error::JobError;
+use super::error::{JobError, SendingError};
 use super::job::{Inputs, Job, PhaseKind};
+use crate::budget::NoMemory;
 use crate::engine::{Engine, LARGE_BYTES_MIN};
 use crate::erlang::Term;
 
@@ -18,6 +20,8 @@ const COPIES_MAX: usize = 8;
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     used: Arc<AtomicUsize>,
+    /// What all jobs use. The limit holds for this too, unless the job is small or the only large one.
+    used_by_all: Arc<AtomicUsize>,
     max: usize,
 }
 
@@ -51,13 +55,9 @@ pub(crate) fn reserve(engine: &Engine, job: &Job, options: &MapReduceOptions) ->
         _ => &[],
     };
     let bytes: usize = inputs.iter().chain(arguments(job)).map(Term::size_bytes).sum();
-    let budget = Budget { used: engine.jobs_bytes(), max: options.intermediate_bytes_max };
-    if bytes <= LARGE_BYTES_MIN {
-        return Ok(Charge { budget, bytes: 0 });
-    }
-    let add = |used| Some(used + bytes).filter(|&sum| used == 0 || sum <= budget.max);
-    budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).map_err(|_| Busy)?;
-    Ok(Charge { budget, bytes })
+    let mut charge = Budget::new(options.intermediate_bytes_max, engine.jobs_bytes()).charge();
+    charge.add_bytes(bytes)?;
+    Ok(charge)
 }
 
 fn arguments(job: &Job) -> impl Iterator<Item = &Term> {
@@ -68,8 +68,8 @@ fn arguments(job: &Job) -> impl Iterator<Item = &Term> {
 }
 
 impl Budget {
-    pub(super) fn new(max: usize) -> Self {
-        Self { used: Arc::new(AtomicUsize::new(0)), max }
+    pub(super) fn new(max: usize, used_by_all: Arc<AtomicUsize>) -> Self {
+        Self { used: Arc::default(), used_by_all, max }
     }
 
     /// Checks that the copies of each input and argument of a job fit. They are made before they are charged for.
@@ -102,16 +102,26 @@ impl Charge {
     /// Charges for these terms as well.
     ///
     /// # Errors
-    /// [`JobError::TooMuchMemory`].
+    /// When the job takes too much memory, alone or with the others.
     pub(super) fn add(&mut self, terms: &[Term]) -> Result<(), JobError> {
-        let bytes = terms.iter().map(Term::size_bytes).sum::<usize>();
-        // Nothing else depends on this number, so no other memory access must be ordered with it.
-        let used = self.budget.used.fetch_add(bytes, Ordering::Relaxed);
-        self.bytes += bytes;
-        if used.saturating_add(bytes) > self.budget.max {
+        let added = self.add_bytes(terms.iter().map(Term::size_bytes).sum());
+        if self.budget.used.load(Ordering::Relaxed) > self.budget.max {
             return Err(JobError::TooMuchMemory { max: self.budget.max });
         }
-        Ok(())
+        added.map_err(|Busy| SendingError::Engine(NoMemory.into()).into())
+    }
+
+    /// Charges for so many bytes as well.
+    ///
+    /// # Errors
+    /// [`Busy`].
+    pub(crate) fn add_bytes(&mut self, bytes: usize) -> Result<(), Busy> {
+        self.bytes += bytes;
+        // Nothing else depends on these numbers, so no other memory access must be ordered with them.
+        let [own, all] =
+            [&self.budget.used, &self.budget.used_by_all].map(|used| used.fetch_add(bytes, Ordering::Relaxed) + bytes);
+        let is_one_of_several = own > LARGE_BYTES_MIN && all.saturating_sub(own) > LARGE_BYTES_MIN;
+        if is_one_of_several && all > self.budget.max { Err(Busy) } else { Ok(()) }
     }
 
     /// An empty charge to the same budget.
@@ -128,6 +138,7 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.budget.used_by_all.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -137,7 +148,7 @@ mod tests {
 
     #[test]
     fn memory_is_taken_and_given_back() {
-        let budget = Budget::new(3 * size_of::<Term>());
+        let budget = Budget::new(3 * size_of::<Term>(), Arc::default());
         let two = || vec![Term::Integer(1), Term::Integer(2)];
         let batch = budget.batch(two()).unwrap();
         assert!(matches!(budget.batch(two()), Err(JobError::TooMuchMemory { .. })));
@@ -146,5 +157,16 @@ mod tests {
         assert!(budget.batch(two()).is_err());
         drop(charge);
         assert!(budget.batch(two()).is_ok());
+    }
+
+    #[test]
+    fn large_jobs_share_the_limit_and_small_ones_pass() {
+        let all = Arc::<AtomicUsize>::default();
+        let batch = |bytes| Budget::new(5 << 20, all.clone()).batch(vec![Term::Binary(vec![0; bytes].into())]);
+        let first = batch(4 << 20).unwrap();
+        assert!(matches!(batch(2 << 20), Err(JobError::Sending(_))));
+        let small = [batch(900_000).unwrap(), batch(900_000).unwrap()];
+        drop((first, small));
+        assert!(batch(2 << 20).is_ok());
     }
 }

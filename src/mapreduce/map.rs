@@ -50,6 +50,7 @@ impl Mapper {
             tokio::task::consume_budget().await;
             let mapped = self.map_one(function, arg, input, receipt).await?;
             charge.add(&mapped)?;
+            receipt.memory.release();
             terms.extend(mapped);
         }
         Ok(Batch { terms, charge })
@@ -99,6 +100,7 @@ impl Mapper {
             }
             let arguments = [javascript::object(&name, view), named.key_data, arg.clone()];
             reading.add(&arguments)?;
+            receipt.memory.release();
             calls.push(arguments);
             called.push(made.len());
             made.push((input, Vec::new()));

@@ -1,6 +1,7 @@
 //! Sends the results of a job in frames.
 
 use std::mem;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -10,6 +11,7 @@ use super::input::as_list;
 use super::javascript::marker_as_object;
 use super::job::Encoding;
 use super::plan::phase_number;
+use crate::budget::{Allowance, Pool};
 use crate::erlang::{Term, external, json};
 use crate::receipt::Receipt;
 
@@ -45,12 +47,20 @@ pub(super) struct Output {
     sent: Vec<usize>,
     /// The memory of the job, in bytes. JSON can take six times the memory of its results.
     bytes_max: usize,
+    /// A frame has memory of this pool until it is sent.
+    answers: Pool,
 }
 
 impl Output {
     /// The output of a job with this number of phases.
-    pub(super) fn new(sender: mpsc::Sender<Sent>, encoding: Encoding, phases: usize, bytes_max: usize) -> Self {
-        Self { sender, encoding, has_query: phases > 0, sent: vec![0; phases.max(1)], bytes_max }
+    pub(super) fn new(
+        sender: mpsc::Sender<Sent>,
+        encoding: Encoding,
+        phases: usize,
+        bytes_max: usize,
+        answers: Pool,
+    ) -> Self {
+        Self { sender, encoding, has_query: phases > 0, sent: vec![0; phases.max(1)], bytes_max, answers }
     }
 
     /// Sends the results of a phase. The first frame gets the receipt, and a new one takes its place.
@@ -77,6 +87,9 @@ impl Output {
                 frame.push(next);
             }
             self.sent.get_mut(phase).into_iter().for_each(|sent| *sent += frame.len());
+            receipt.memory = Allowance::new(&self.answers, Duration::MAX);
+            // The job's timeout ends the wait.
+            receipt.memory.take(bytes).await.map_err(|_| JobError::Timeout)?;
             let response = self.encode(frame)?;
             // If the receiver is gone, the task that runs the job ends soon.
             let frame = PhaseResults { phase: phase_number(phase), response };

@@ -43,7 +43,7 @@ pub fn start(
     job: Job,
     options: &MapReduceOptions,
 ) -> Result<mpsc::Receiver<Sent>, JobError> {
-    let budget = Budget::new(options.intermediate_bytes_max);
+    let budget = Budget::new(options.intermediate_bytes_max, engine.results_bytes());
     budget.admit(&job)?;
     let javascript = options.javascript.clone();
     let stages = plan(job.phases, javascript.is_some())?;
@@ -51,7 +51,8 @@ pub fn start(
     // The inputs have a later deadline, so that the error is always the timeout of the job.
     let source = Source::open(&engine, job.inputs, patience + Duration::from_secs(1), options.inputs_max)?;
     let (sender, receiver) = mpsc::channel(FRAMES_AHEAD);
-    let output = Output::new(sender.clone(), job.encoding, stages.len(), options.intermediate_bytes_max);
+    let memory = engine.budget().answers.clone();
+    let output = Output::new(sender.clone(), job.encoding, stages.len(), options.intermediate_bytes_max, memory);
     let tasks_max = options.map_tasks_max.max(1);
     let mut work = tally::begin_long(tally::Task::Job);
     task::spawn("a MapReduce job", async move {
@@ -103,6 +104,7 @@ async fn load_scripts(
         };
         guard.check(&name.bucket).map_err(|fault| failed(fault, name))?;
         let found = engine.look(name, None, receipt).await;
+        receipt.memory.release();
         let code = found.ok().and_then(|view| view.siblings.into_iter().find(|(_, content)| !content.deleted));
         match code {
             Some((_, content)) => *script = Script::Code(content.value),

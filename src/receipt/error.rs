@@ -4,6 +4,7 @@ use std::io;
 
 use thiserror::Error;
 
+use super::cause::Cause;
 use crate::telemetry::request::Severity;
 
 /// The failure of a store. After a failed write, [`is_certain`](StoreError::is_certain) tells whether the write can
@@ -22,7 +23,7 @@ pub enum StoreError {
     #[error("the store is closing")]
     Closed,
     /// A part of the store reported an error. If the request was a write, it may be durable or not.
-    #[error("the storage engine failed: {reason}")]
+    #[error("{}", failure_text(reason))]
     Failed {
         /// The kind of the failure.
         kind: FailureKind,
@@ -103,7 +104,7 @@ impl StoreError {
     /// Whether it is certain that the request has written nothing.
     pub fn is_certain(&self) -> bool {
         match self {
-            Self::Failed { .. } => Shortfall::of(self).is_some_and(Shortfall::is_certain),
+            Self::Failed { .. } => Cause::of(self).is_some_and(Cause::is_certain),
             Self::Unanswered { .. } | Self::Overloaded => false,
             Self::ReadOnly { .. }
             | Self::Closed
@@ -126,9 +127,13 @@ impl StoreError {
             Self::TooLarge { .. } | Self::Overloaded | Self::Crowded { .. } | Self::NotGranted | Self::Overtaken => {
                 Severity::Limit
             }
-            Self::Failed { .. } if Shortfall::of(self).is_some() => Severity::Known,
-            Self::Failed { .. } | Self::Damaged { .. } => Severity::Fault,
+            Self::Failed { .. } | Self::Damaged { .. } => Cause::of(self).map_or(Severity::Fault, Cause::severity),
         }
+    }
+
+    /// Whether the request asks for more than the store allows, so that it is no use to repeat it.
+    pub(crate) fn is_over_limit(&self) -> bool {
+        matches!(self, Self::TooLarge { .. }) || matches!(Cause::of(self), Some(Cause::LongNames { .. }))
     }
 
     /// Whether the disk was full.
@@ -137,62 +142,7 @@ impl StoreError {
     }
 }
 
-/// The quorums of Riak's requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum QuorumName {
-    R,
-    Pr,
-    W,
-    Dw,
-    Pw,
-}
-
-impl QuorumName {
-    const ALL: [Self; 5] = [Self::R, Self::Pr, Self::W, Self::Dw, Self::Pw];
-
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            Self::R => "r",
-            Self::Pr => "pr",
-            Self::W => "w",
-            Self::Dw => "dw",
-            Self::Pw => "pw",
-        }
-    }
-}
-
-/// Too few primaries were there, or too few replicas have succeeded because others have failed.
-///
-/// Programs may match all variants of [`StoreError`], so this has none of its own. It is a [`StoreError::Failed`] whose
-/// reason has a fixed form.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shortfall {
-    pub(crate) quorum: QuorumName,
-    pub(crate) wanted: u32,
-    pub(crate) had: u32,
-}
-
-const NOT_MET: &str = " is not met, replicas: ";
-const OF: &str = " of ";
-
-impl Shortfall {
-    /// The shortfall that an error stands for, if any.
-    pub(crate) fn of(error: &StoreError) -> Option<Self> {
-        let StoreError::Failed { reason, .. } = error else { return None };
-        let (name, counts) = reason.split_once(NOT_MET)?;
-        let quorum = QuorumName::ALL.into_iter().find(|quorum| quorum.text() == name)?;
-        let (had, wanted) = counts.split_once(OF)?;
-        Some(Self { quorum, wanted: wanted.parse().ok()?, had: had.parse().ok()? })
-    }
-
-    /// Whether it is certain that the request has written nothing.
-    fn is_certain(self) -> bool {
-        !matches!(self.quorum, QuorumName::W | QuorumName::Dw)
-    }
-
-    /// The error that stands for it.
-    pub(crate) fn error(self) -> StoreError {
-        let Self { quorum, wanted, had } = self;
-        StoreError::failed(format!("{}{NOT_MET}{had}{OF}{wanted}", quorum.text()))
-    }
+/// The text of a failure. One with a [`Cause`] is no fault of the store.
+fn failure_text(reason: &str) -> String {
+    if Cause::decode(reason).is_some() { reason.to_owned() } else { format!("the storage engine failed: {reason}") }
 }

@@ -1,7 +1,8 @@
 //! Job: say when the outcome of a request is durable, and why a store has failed.
-//! Knows: how far the writes of a log are durable.
+//! Knows: how far the writes of a log are durable, and the memory that a request has taken for its reads.
 //! Must not know: what is written, by whom, and to which store. So every room may use it.
 
+mod cause;
 mod error;
 pub(crate) mod watermark;
 
@@ -12,9 +13,10 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
 
 use self::watermark::{LogPosition, Watermarks};
+use crate::budget::Allowance;
 
+pub(crate) use self::cause::{Cause, QuorumName};
 pub use self::error::{FailureKind, StoreError};
-pub(crate) use self::error::{QuorumName, Shortfall};
 
 /// A future that resolves when the outcome of a request is durable. Before that, nobody may learn the outcome. This
 /// includes values, "not found" and errors.
@@ -36,6 +38,8 @@ pub struct Receipt {
     is_applied: bool,
     /// Resolves with the latest write. It exists once the receipt was polled.
     told: Option<oneshot::Receiver<Result<(), StoreError>>>,
+    /// The memory for what the request has read. It is neither cloned nor absorbed.
+    pub(crate) memory: Allowance,
 }
 
 impl Receipt {
@@ -103,7 +107,8 @@ impl Receipt {
 /// The clone waits for the same writes.
 impl Clone for Receipt {
     fn clone(&self) -> Self {
-        Self { latest: self.latest.clone(), until_synced: self.until_synced, is_applied: self.is_applied, told: None }
+        let Self { until_synced, is_applied, .. } = *self;
+        Self { latest: self.latest.clone(), until_synced, is_applied, ..Self::default() }
     }
 }
 

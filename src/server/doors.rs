@@ -68,7 +68,7 @@ impl Doors {
         guard: Guard,
     ) -> Result<Self, ServerError> {
         let config = &settings.config;
-        let budget = Budget::new(config.requests_in_flight_max, config.buffered_bytes_max);
+        let budget = Budget::over(config.requests_in_flight_max, engine.budget().clone());
         let feeds = Feeds::default();
         let (tls, feeds_shown) = (guard.entrance.tls.clone(), feeds.clone());
         let parts = Parts {

@@ -79,7 +79,8 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     let store = OpenStore::open(config, idleness).await?;
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };
-    let engine = Engine::start_with(store.objects(), options, options::expiry_options(effective));
+    let engine =
+        Engine::start_within(store.objects(), options, options::expiry_options(effective), options::budget(config));
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
     if let Err(error) = types.create(engine.buckets(), config).await {
         store.close().await;

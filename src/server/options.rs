@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::machine::memory_bytes;
+use crate::budget::MemoryBudget;
 use crate::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings};
 use crate::domain::atomix::Partitions;
 use crate::domain::datatype::limits::UpdateLimits;
@@ -32,6 +33,11 @@ pub fn store_memory_bytes(config: &Config) -> u64 {
         0 => (memory_bytes() / 4).max(MemoryShares::MEMORY_BYTES_MIN),
         memory_bytes_max => memory_bytes_max,
     }
+}
+
+/// The memory for large requests and answers.
+pub(super) fn budget(config: &Config) -> MemoryBudget {
+    MemoryBudget::new(config.buffered_bytes_max).in_process_of(memory_bytes())
 }
 
 /// The store's options. A new data directory gets the identity `actor`.

@@ -20,6 +20,7 @@ use zeroize::Zeroize;
 
 use super::peer::Peer;
 use super::pipeline::{Pipeline, ReplyFrame};
+use crate::budget::Reservation;
 use crate::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
 use crate::frame::{Frame, FrameCodec, FrameError};
 use crate::message::Reply;
@@ -113,8 +114,8 @@ pub struct Connection<S> {
     options: SessionOptions,
     /// The time by which the current frame must have arrived.
     frame_deadline: Option<Instant>,
-    /// The current frame's share of the memory budget, if it is large.
-    frame_bytes: Share,
+    /// The memory of the current frame, if it is large.
+    frame_memory: Reservation,
     state: ClientState,
     service: Service,
 }
@@ -130,7 +131,7 @@ impl<S: Stream> Connection<S> {
             budget,
             options,
             frame_deadline: None,
-            frame_bytes: Share::default(),
+            frame_memory: Reservation::default(),
             state,
             service,
         }
@@ -207,7 +208,7 @@ impl<S: Stream> Connection<S> {
                         None => self.answer(frame).await?,
                         Some(deadline) => self.answer_stranger(frame, deadline).await?,
                     };
-                    self.frame_bytes = Share::default();
+                    self.frame_memory = Reservation::default();
                     has_answered = true;
                     if let Some(end) = end {
                         return Ok(end);
@@ -224,7 +225,7 @@ impl<S: Stream> Connection<S> {
                 }
                 Err(FrameError::ZeroLength) => return Ok(End::Refused),
                 Err(FrameError::TooLarge { .. }) => {
-                    self.push(&frame_too_large(), Receipt::default())?;
+                    self.push(&frame_too_large())?;
                     return Ok(End::Refused);
                 }
                 Err(FrameError::Io(error)) => return Err(error),
@@ -250,14 +251,14 @@ impl<S: Stream> Connection<S> {
     /// last request, returns the reason.
     async fn answer(&mut self, frame: Frame) -> io::Result<Option<End>> {
         // Clients that have not logged in must not use up the budget of the others.
-        let mut share = match self.state.login_deadline() {
+        let share = match self.state.login_deadline() {
             None => self.peer.attend(self.budget.request()).await?,
             Some(_) => Share::default(),
         };
         let log = RequestLog { slow: self.options.slow_request, all: self.options.access_log };
         let trace = RequestTrace::begin(log, frame.payload.len(), || self.request_info(&frame));
         let meter = Meter::begin(KINDS[usize::from(frame.code)], trace.began());
-        let (answer, mut work) = self.ask(&frame, &trace, Some(trace.began())).await?;
+        let (answer, work) = self.ask(&frame, &trace).await?;
         let (reply, mut receipt, end) = match answer {
             Answer::Reply(reply, receipt) => (reply, receipt, None),
             Answer::LastReply(reply, receipt) => (reply, receipt, Some(End::Refused)),
@@ -275,22 +276,11 @@ impl<S: Stream> Connection<S> {
             }
         };
         let outcome = Outcome::of(!matches!(reply, Reply::Error(_)));
-        let mut reply = ReplyFrame::new(&reply)?;
+        let mut reply = encoded(reply)?;
         // A small reply is ready right after the operation. Another look at the clock would not be cheap, compared with a
         // small request.
-        let mut ended = work.ended;
-        if reply.size_bytes() > SMALL_BYTES_MAX {
-            ended = None;
-            match self.budget.try_bytes(reply.size_bytes()) {
-                Some(bytes) => reply.hold(bytes),
-                None => {
-                    drop(std::mem::take(&mut share));
-                    let is_read = Code::from_number(frame.code).is_some_and(Code::is_read);
-                    let again = is_read.then_some(&frame);
-                    (reply, receipt, share) = self.afford(reply, receipt, again, &trace, &mut work).await?;
-                }
-            }
-        }
+        let ended = work.ended.filter(|_| reply.size_bytes() <= SMALL_BYTES_MAX);
+        self.settle(&mut reply, &mut receipt).await?;
         let at = ended.unwrap_or_else(time::Instant::now);
         let answered = meter.answered(at, outcome, &work);
         let info = || self.request_info(&frame);
@@ -307,17 +297,11 @@ impl<S: Stream> Connection<S> {
         request_info(&self.state, frame.code, &frame.payload)
     }
 
-    /// Has the service answer a request. Also returns the work that it has cost the store. If the request has just
-    /// begun, `began` is this time.
-    async fn ask(
-        &mut self,
-        frame: &Frame,
-        trace: &RequestTrace,
-        began: Option<time::Instant>,
-    ) -> io::Result<(Answer, Work)> {
+    /// Has the service answer a request. Also returns the work that it has cost the store.
+    async fn ask(&mut self, frame: &Frame, trace: &RequestTrace) -> io::Result<(Answer, Work)> {
         // These futures are large. Pinned here, they are not moved.
         let answering = pin!(self.service.answer(&mut self.state, frame.code, &frame.payload));
-        let answering = pin!(counted(trace.span(), began, answering));
+        let answering = pin!(counted(trace.span(), Some(trace.began()), answering));
         self.peer.attend(answering).await
     }
 
@@ -326,9 +310,12 @@ impl<S: Stream> Connection<S> {
     async fn stream(&mut self, mut replies: Replies) -> io::Result<()> {
         while let Some((reply, mut receipt)) = self.peer.attend(replies.recv()).await? {
             if let Err(refusal) = self.peer.attend(settled(&mut receipt)).await? {
-                return self.push(&refusal, Receipt::default());
+                return self.push(&refusal);
             }
-            self.push(&reply, receipt)?;
+            let mut reply = encoded(reply)?;
+            // To wait for more would be a deadlock, since the next replies have their memory already.
+            reply.hold(receipt.memory.hand_over());
+            self.peer.pipeline.push(reply, receipt, Share::default());
             if replies.is_empty() || self.peer.pipeline.is_worth_writing() {
                 self.peer.write_all().await?;
             }
@@ -336,47 +323,19 @@ impl<S: Stream> Connection<S> {
         Ok(())
     }
 
-    /// Queues a reply that needs no share of the budget.
-    fn push(&mut self, reply: &Reply, receipt: Receipt) -> io::Result<()> {
-        self.peer.pipeline.push(ReplyFrame::new(reply)?, receipt, Share::default());
+    /// Queues a small reply that depends on nothing.
+    fn push(&mut self, reply: &Reply) -> io::Result<()> {
+        self.peer.pipeline.push(ReplyFrame::new(reply)?, Receipt::default(), Share::default());
         Ok(())
     }
 
-    /// Waits for the two shares of the budget that a large reply needs: first for its bytes, then for its request. All
-    /// connections take them in this order, so there is no deadlock. The reply to a read is dropped before the wait,
-    /// and the read is repeated after it. `again` is the frame of such a read.
-    async fn afford(
-        &mut self,
-        reply: ReplyFrame,
-        receipt: Receipt,
-        again: Option<&Frame>,
-        trace: &RequestTrace,
-        work: &mut Work,
-    ) -> io::Result<(ReplyFrame, Receipt, Share)> {
-        let size_bytes = reply.size_bytes();
-        // A share that this connection holds must not keep it waiting.
-        self.frame_bytes = Share::default();
-        let kept = again.is_none().then_some((reply, receipt));
-        let bytes = self.peer.attend(self.budget.bytes(size_bytes)).await?;
-        let share = self.peer.attend(self.budget.request()).await?;
-        let (mut reply, receipt) = match (kept, again) {
-            (Some(kept), _) => kept,
-            (None, Some(frame)) => {
-                let (answer, more) = self.ask(frame, trace, None).await?;
-                *work = *work + more;
-                match answer {
-                    Answer::Reply(reply, receipt) | Answer::LastReply(reply, receipt) => {
-                        (ReplyFrame::new(&reply)?, receipt)
-                    }
-                    Answer::Stream(_) | Answer::Handshake(_) => {
-                        return Err(io::Error::other("a request is answered otherwise than before"));
-                    }
-                }
-            }
-            (None, None) => return Err(io::Error::other("a reply was neither kept nor made again")),
-        };
-        reply.hold(bytes);
-        Ok((reply, receipt, share))
+    /// Gives a large reply the memory that its request has taken for it.
+    async fn settle(&mut self, reply: &mut ReplyFrame, receipt: &mut Receipt) -> io::Result<()> {
+        match reply.size_bytes() {
+            ..=SMALL_BYTES_MAX => receipt.memory.release(),
+            bytes => reply.hold(self.peer.attend(receipt.memory.settle(&self.budget.memory.answers, bytes)).await?),
+        }
+        Ok(())
     }
 
     /// Waits until bytes arrive, a reply may be written, or the connection ends.
@@ -417,10 +376,12 @@ impl<S: Stream> Connection<S> {
     async fn wait_for_large_frame(&mut self, mut cancelled: Cancelled<'_, '_>) -> io::Result<Waited> {
         self.peer.write_all().await?;
         let announced_bytes = FrameCodec::announced_bytes(&self.input).unwrap_or_default();
-        if self.frame_bytes.is_none() {
+        if self.frame_memory.bytes() == 0 {
             tokio::select! {
                 () = &mut cancelled => return Ok(Waited::Stopped),
-                bytes = self.peer.attend(self.budget.bytes(announced_bytes)) => self.frame_bytes = bytes?,
+                memory = self.peer.attend(self.budget.memory.requests.reserve(announced_bytes)) => {
+                    self.frame_memory = memory?;
+                }
             }
             // The peer did not cause the wait, so its time begins now.
             self.frame_deadline = None;
@@ -440,6 +401,11 @@ impl<S: Stream> Connection<S> {
             }
         }
     }
+}
+
+/// Encodes a reply, and frees the values that it was made of.
+fn encoded(reply: Reply) -> io::Result<ReplyFrame> {
+    ReplyFrame::new(&reply)
 }
 
 /// How a wait ended.

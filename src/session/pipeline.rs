@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
 use tokio::time::timeout;
 
+use crate::budget::Reservation;
 use crate::door::{Door, Share};
 use crate::frame;
 use crate::message::Reply;
@@ -32,7 +33,7 @@ pub(super) struct Pipeline {
     /// Replies that wait for the disk, or follow such a reply, in order.
     held: VecDeque<Held>,
     /// The bytes that may be written: large parts, and the collected small ones after them.
-    ready: VecDeque<(Bytes, Share)>,
+    ready: VecDeque<(Bytes, Reservation)>,
     gathered: BytesMut,
     ready_bytes: usize,
 }
@@ -48,8 +49,8 @@ struct Held {
 pub(super) struct ReplyFrame {
     header: [u8; frame::HEADER_BYTES],
     parts: [Bytes; 2],
-    /// The reply's part of the budget for bytes, if it is large. It ends when the reply is written.
-    bytes: Share,
+    /// The memory of a large reply, until it is written.
+    memory: Reservation,
     /// The trace of its request, until the reply may be written.
     trace: AnsweredTrace,
     /// Counts the request when the reply may be written.
@@ -63,15 +64,15 @@ impl ReplyFrame {
         Ok(Self {
             header: header.map_err(io::Error::other)?,
             parts,
-            bytes: Share::default(),
+            memory: Reservation::default(),
             trace: AnsweredTrace::default(),
             answered: None,
         })
     }
 
-    /// Gives the frame its part of the budget.
-    pub(super) fn hold(&mut self, bytes: Share) {
-        self.bytes = bytes;
+    /// Gives a large frame its memory.
+    pub(super) fn hold(&mut self, memory: Reservation) {
+        self.memory = memory;
     }
 
     /// Gives the frame the trace of its request.
@@ -143,17 +144,17 @@ impl Pipeline {
     fn make_ready(&mut self, frame: ReplyFrame) {
         self.ready_bytes += frame.size_bytes();
         self.gathered.extend_from_slice(&frame.header);
-        let mut bytes = frame.bytes;
+        let mut memory = frame.memory;
         for part in frame.parts {
             if part.len() <= GATHERED_BYTES_MAX {
                 self.gathered.extend_from_slice(&part);
                 continue;
             }
             if !self.gathered.is_empty() {
-                self.ready.push_back((self.gathered.split().freeze(), Share::default()));
+                self.ready.push_back((self.gathered.split().freeze(), Reservation::default()));
             }
-            // The value is the last part, and it has the frame's part of the budget.
-            self.ready.push_back((part, std::mem::take(&mut bytes)));
+            // The value is the last part, and it has the frame's memory.
+            self.ready.push_back((part, std::mem::take(&mut memory)));
         }
     }
 

@@ -8,6 +8,8 @@
 //!   [`Receipt`], which resolves once the delta is durable.
 //! - Every read takes a receipt too. The receipt notes the writes that the read has seen, even if the read fails. Once
 //!   it resolves, the result may be passed on to others.
+//! - A read takes the memory for large plain values from its receipt before it loads them, and may wait for that.
+//! - A reader that rests between two pages holds nothing that writers need.
 //! - Times are issued under a [`Grant`]. Nothing is written under a grant that has ended.
 //! - No two deltas have the same dot, even if they change different objects. For each object, the times of one actor
 //!   rise. So a put replaces the cell that its actor already has at the same key.
@@ -64,6 +66,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use crate::budget::Allowance;
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -71,9 +74,9 @@ use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::domain::object;
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
+use crate::domain::{object, object_size};
 use crate::receipt::Receipt;
 use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
@@ -193,6 +196,13 @@ pub trait Store: StoreBase {
     /// than a write, tombstones stay until the reaper removes them. Clients never see them.
     fn has_eager_tombstones(&self) -> bool {
         true
+    }
+
+    /// The ability to tell the ages of objects without reading them.
+    #[doc(hidden)]
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn ages(&self) -> Option<&dyn Ages> {
+        None
     }
 
     /// Searches a part of the objects for those that have only tombstones. `after` is the place that the last call has
@@ -358,6 +368,25 @@ pub trait Store: StoreBase {
     ) -> StoreFuture<'a, Vec<Posting>>;
 }
 
+/// Tells when objects were written last, at a cost that does not depend on their size.
+pub(crate) trait Ages: Sync {
+    /// For each key, the time of its [last write](crate::domain::expiry::last_write). Keys may repeat.
+    ///
+    /// # Errors
+    /// When an object cannot be read.
+    fn last_writes<'a>(
+        &'a self,
+        bucket: &BucketName,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<Option<Duration>>>;
+}
+
+/// The memory of the plain values among some cells, in bytes.
+fn values_bytes(cells: &LiveCells) -> usize {
+    cells.siblings().map(|(_, content)| object_size::content_bytes(content)).sum()
+}
+
 /// All records of a store at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records {
@@ -401,6 +430,16 @@ pub trait Snapshot: Send {
     /// # Errors
     /// When the object is damaged. The objects after it can still be read.
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>>;
+
+    /// Does the same, and takes the memory for the object's plain values first.
+    ///
+    /// # Errors
+    /// Those of [`next`](Self::next).
+    #[doc(hidden)]
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn next_within<'a>(&'a mut self, _memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
+        self.next()
+    }
 
     /// The names and values of all records.
     ///
@@ -451,6 +490,12 @@ pub enum Layout {
     Spread,
 }
 
+/// What a store knows of the next page before it reads it.
+pub(crate) struct Ahead {
+    /// The memory that its large cells take, or zero.
+    pub(crate) bytes: usize,
+}
+
 /// Cells that are read page by page.
 pub trait CellPages: Send {
     /// The next cells, in the order of their keys and then of their actors. The list is empty at the end. If the future
@@ -459,6 +504,13 @@ pub trait CellPages: Send {
     /// # Errors
     /// When they cannot be read.
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>>;
+
+    /// Tells of large cells in the next page, so that the caller can get the memory for them first.
+    #[doc(hidden)]
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn ahead(&self) -> Ahead {
+        Ahead { bytes: 0 }
+    }
 
     /// Gives the next cells to a folder instead. Returns whether more may follow. A store can do this without making
     /// the cells.

@@ -96,7 +96,12 @@ pub struct Folder<'a, S: ?Sized> {
     shown: Shown,
     /// The last field that has cells and no presence. Such a field does not exist, so its cells are skipped.
     absent: Option<Vec<FieldName>>,
+    /// The size of the cells that nobody has [asked for](Self::new_bytes) yet.
+    new_bytes: usize,
 }
+
+/// What a part takes in an answer besides its name or value, in bytes.
+const PART_BYTES: usize = 4;
 
 /// The value of a field that is not complete. Sets and maps have already passed their parts on.
 enum Shown {
@@ -142,7 +147,21 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             Kind::Field(kind) => Shown::of_field(kind),
         };
         let depth = path.fields().len();
-        Self { sink, open: path.clone(), open_count: depth, last_member: Vec::new(), depth, shown, absent: None }
+        let (open, last_member) = (path.clone(), Vec::new());
+        Self { sink, open, open_count: depth, last_member, depth, shown, absent: None, new_bytes: 0 }
+    }
+
+    /// The size of the members, fields and registers that it has taken since the last call, in bytes.
+    pub(crate) fn new_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.new_bytes)
+    }
+
+    /// The size of the register that it has taken, and not passed on yet, in bytes.
+    pub(crate) fn held_bytes(&self) -> usize {
+        match &self.shown {
+            Shown::Register(Some(RegisterValue { value: Some(value), .. })) => value.len(),
+            _ => 0,
+        }
     }
 
     pub(crate) fn sink(&mut self) -> &mut S {
@@ -171,6 +190,7 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             *is_empty = false;
             self.last_member.clear();
             self.last_member.extend_from_slice(member);
+            self.new_bytes += PART_BYTES + member.len();
             self.sink.take_member(member)?;
         }
         Ok(())
@@ -203,6 +223,7 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             [] => {}
             // A field exists exactly while it has a presence cell, which is its first one.
             [field] if is_presence => {
+                self.new_bytes += 4 * PART_BYTES + field.name.len();
                 self.sink.take(Part::FieldStart(field))?;
                 (self.open, self.open_count) = (path.clone(), fields.len());
                 self.shown = Shown::of_field(field.kind);
@@ -230,6 +251,7 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
             (Shown::Register(winner), _, Payload::Register(value))
                 if winner.as_ref().is_none_or(|winner| winner < value) =>
             {
+                self.new_bytes += value.value.as_ref().map_or(0, Bytes::len);
                 *winner = Some(value.clone());
             }
             (Shown::Flag(enabled), Element::Flag, _) => *enabled = true,

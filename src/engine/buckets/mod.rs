@@ -70,6 +70,18 @@ pub struct Buckets {
     shared: Arc<Shared>,
 }
 
+/// The properties of one moment.
+pub(super) struct FrozenProps {
+    known: Known,
+    default_props: Arc<BucketProps>,
+}
+
+impl FrozenProps {
+    pub(super) fn props(&self, bucket: &BucketName) -> Option<Arc<BucketProps>> {
+        self.known.props(bucket, &self.default_props)
+    }
+}
+
 /// The store, and what its records say.
 struct Shared {
     store: Arc<dyn Store>,
@@ -77,7 +89,7 @@ struct Shared {
     known: RwLock<Known>,
     // A change holds this lock from its first look at `known` until `known` has the change.
     changing: Arc<Mutex<()>>,
-    /// Tells that `known` may have a new `expire_after_ms`.
+    /// Tells that `known` has changed.
     changed: watch::Sender<()>,
 }
 
@@ -120,15 +132,11 @@ impl Shared {
         let mut receipt = Receipt::default();
         let version = self.store.put_record(change.key(), change.value(), Some(since), &mut receipt).await?;
         receipt.await?;
-        let props = match &change {
-            Change::Type(_, record) => Some(&record.props),
-            Change::Bucket(_, props) => props.as_ref(),
-        };
-        let expires = props.is_some_and(|props| props.expire_after().is_some());
         let mut known = self.known_mut();
         known.take_in(change);
         known.version = version;
-        self.changed.send_if_modified(|()| expires);
+        drop(known);
+        self.changed.send_replace(());
         Ok(())
     }
 }
@@ -210,23 +218,17 @@ impl Buckets {
 
     /// The effective properties of a bucket; `None` if its type is unknown or not active.
     pub fn props(&self, bucket: &BucketName) -> Option<Arc<BucketProps>> {
-        let known = self.shared.known();
-        match known.buckets.get(bucket) {
-            Some(props) => Some(props.clone()),
-            None => self.active_props(&known, &bucket.bucket_type),
-        }
+        self.shared.known().props(bucket, &self.default_props)
     }
 
     /// The properties of a bucket type; `None` if it is unknown or not active.
     pub fn type_props(&self, bucket_type: &[u8]) -> Option<Arc<BucketProps>> {
-        self.active_props(&self.shared.known(), bucket_type)
+        self.shared.known().type_props(bucket_type, &self.default_props)
     }
 
-    fn active_props(&self, known: &Known, bucket_type: &[u8]) -> Option<Arc<BucketProps>> {
-        if bucket_type == DEFAULT_TYPE {
-            return Some(self.default_props.clone());
-        }
-        known.types.get(bucket_type).filter(|record| record.active).map(|record| record.props.clone())
+    /// Tells the properties of each bucket as they are now, whatever changes later.
+    pub(super) fn frozen(&self) -> FrozenProps {
+        FrozenProps { known: self.shared.known().clone(), default_props: self.default_props.clone() }
     }
 
     /// The properties of all active types, and of all buckets that have their own, each with the name of the type.
@@ -238,8 +240,8 @@ impl Buckets {
         types.chain(buckets).map(|(name, props)| (name.clone(), props.clone())).chain([default]).collect()
     }
 
-    /// Receives a note after each change that may have set `expire_after_ms`.
-    pub(super) fn expiry_changes(&self) -> watch::Receiver<()> {
+    /// Receives a note after each change.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
         self.shared.changed.subscribe()
     }
 

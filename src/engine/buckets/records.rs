@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::ready_made::looks_ready_made;
-use crate::domain::key::BucketName;
+use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
 use crate::engine::error::EngineError;
 use crate::receipt::StoreError;
@@ -82,7 +82,7 @@ struct BucketRecord {
 }
 
 /// The content of the records.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Known {
     /// The version of the store's records that this shows.
     pub(super) version: u64,
@@ -149,6 +149,19 @@ impl Change {
 }
 
 impl Known {
+    /// The effective properties of a bucket; `None` if its type is unknown or not active.
+    pub(super) fn props(&self, bucket: &BucketName, of_default_type: &Arc<BucketProps>) -> Option<Arc<BucketProps>> {
+        self.buckets.get(bucket).cloned().or_else(|| self.type_props(&bucket.bucket_type, of_default_type))
+    }
+
+    /// The same for a type.
+    pub(super) fn type_props(&self, name: &[u8], of_default_type: &Arc<BucketProps>) -> Option<Arc<BucketProps>> {
+        if name == DEFAULT_TYPE {
+            return Some(of_default_type.clone());
+        }
+        self.types.get(name).filter(|record| record.active).map(|record| record.props.clone())
+    }
+
     /// Reads all records.
     ///
     /// # Errors

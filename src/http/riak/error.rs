@@ -22,7 +22,7 @@ use crate::http::error::HttpError;
 use crate::http::login::CHALLENGE;
 use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
-use crate::receipt::{Shortfall, StoreError};
+use crate::receipt::{Cause, StoreError};
 use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but, job_error, metadata_limit, riak_text, update_error};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
@@ -261,15 +261,14 @@ const TIMED_OUT: &str = "request timed out\n";
 
 /// The status and text of a failure of the store.
 fn store(error: &StoreError) -> (StatusCode, String) {
-    let text = match (error, Shortfall::of(error)) {
+    let text = match (error, Cause::of(error)) {
         (StoreError::Unanswered { .. }, _) => TIMED_OUT.into(),
-        (_, Some(Shortfall { quorum, wanted, had })) => {
+        (_, Some(Cause::Shortfall { quorum, wanted, had })) => {
             format!("{}-value unsatisfied: {had}/{wanted}\n", quorum.text().to_uppercase())
         }
         _ => riak_text(error).map_or_else(|| format!("{error}\n"), |text| format!("Error:\n{text}\n")),
     };
-    let is_too_large = matches!(error, StoreError::TooLarge { .. });
-    (if is_too_large { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::SERVICE_UNAVAILABLE }, text)
+    (if error.is_over_limit() { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::SERVICE_UNAVAILABLE }, text)
 }
 
 /// The invalid index entries, one per line.
@@ -355,7 +354,7 @@ fn failure_of_phase(phase: usize, reason: &str) -> String {
 fn failures_of_replicas_have_the_words_of_riak() {
     use crate::receipt::QuorumName;
 
-    let unmet = |quorum| Shortfall { quorum, wanted: 3, had: 2 }.error();
+    let unmet = |quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 }.error();
     for (error, status, text) in [
         (unmet(QuorumName::Pr), 503, "PR-value unsatisfied: 2/3\n"),
         (unmet(QuorumName::Dw), 503, "DW-value unsatisfied: 2/3\n"),

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::json::value::push_text;
+use crate::json::text::push_text;
 
 /// Appends a member of an object. If it is not the first one, a comma comes before it.
 pub(super) fn push_member(out: &mut Vec<u8>, name: &str, value: &Value) {

@@ -60,7 +60,7 @@ fn request(call: &Call<'_, '_>, patience: Duration) -> NamesRequest {
     NamesRequest { prefix, after, count_max: call.parameters.limit + 1, patience }
 }
 
-pub(super) fn list(names: &[Bytes]) -> Json {
+fn list(names: &[Bytes]) -> Json {
     names.iter().map(|name| bytes(name)).collect()
 }
 

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use serde_json::Value as Json;
 
 use super::call::{Call, require};
 use super::endpoints::READ;
@@ -20,23 +19,24 @@ use crate::http::bom::without_bom;
 use crate::http::problem::{Code, Problem};
 use crate::http::response::{self, JSON, Response};
 use crate::json::operation::{Parser, TERMS_MAX, check_elements};
+use crate::json::text::{enclosed, push_list};
 use crate::json::value::{JsonValue, base64};
 use crate::json::{Dialect, content};
 
 /// The JSON of an object that exists, in one line. `value` is that of its data type.
 pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue) -> Vec<u8> {
     let type_name = view.typed.map_or(PLAIN, |typed| typed.data_type.name());
-    let mut json = format!("{{\"type\":\"{type_name}\"").into_bytes();
-    if view.typed.is_some() {
-        json.extend(b",\"value\":");
-        json.extend(value.finish());
-    }
+    let head = format!("{{\"type\":\"{type_name}\"");
+    let mut json = match view.typed {
+        Some(_) => enclosed((head + ",\"value\":").as_bytes(), value.finish(), b""),
+        None => head.into_bytes(),
+    };
     // Beside a data type, a tombstone is only what is left of a delete that had no effect.
-    let siblings = view.siblings.iter().filter(|(_, sibling)| view.typed.is_none() || !sibling.deleted);
-    let siblings: Vec<_> = siblings.map(|(_, sibling)| content::write(sibling)).collect();
-    if !siblings.is_empty() {
-        let siblings = Json::from(siblings);
-        json.extend(format!(",\"siblings\":{siblings}").bytes());
+    let siblings = view.siblings.iter().map(|(_, sibling)| sibling);
+    let mut siblings = siblings.filter(|sibling| view.typed.is_none() || !sibling.deleted).peekable();
+    if siblings.peek().is_some() {
+        json.extend(b",\"siblings\":");
+        push_list(&mut json, siblings, content::push);
     }
     json.extend(format!(",\"context\":\"{}\"}}", base64(&view.context.encode(ObjectIdentity::of(name)))).bytes());
     json

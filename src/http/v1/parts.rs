@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use serde_json::json;
 
 use super::call::{Call, answer};
-use super::lists::{list, next};
+use super::lists::next;
 use crate::domain::cell::FieldName;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::FieldValue;
@@ -14,7 +14,8 @@ use crate::domain::part::{PartContext, is_collection};
 use crate::engine::PageRequest;
 use crate::http::problem::{Code, Problem};
 use crate::http::response::{self, Response};
-use crate::json::value::{JsonValue, base64, bytes, push_text};
+use crate::json::text::{enclosed, push_bytes, push_list, push_text};
+use crate::json::value::{JsonValue, base64, bytes};
 use crate::json::{Dialect, field};
 
 pub(super) async fn value(call: Call<'_, '_>) -> Result<Response, Problem> {
@@ -26,17 +27,16 @@ pub(super) async fn value(call: Call<'_, '_>) -> Result<Response, Problem> {
     };
     let mut value = JsonValue::new(kind, Dialect::Web, call.api.shared.service.reply_size_bytes_max);
     let context = engine.part_value(name, parameters.path, &mut value, receipt).await?;
-    let mut json = format!("{{\"type\":\"{type_name}\",\"value\":").into_bytes();
-    json.extend(value.finish());
+    let json = enclosed(format!("{{\"type\":\"{type_name}\",\"value\":").as_bytes(), value.finish(), b"");
     Ok(with_context(json, name, &context))
 }
 
 pub(super) async fn fields(call: Call<'_, '_>) -> Result<Response, Problem> {
     let request = page_request(&call, call.parameters.after_field.clone());
     let (page, context) = call.engine.part_fields(call.name, call.parameters.path, request, call.receipt).await?;
-    let mut json = b"{\"fields\":[".to_vec();
-    json.extend(page.fields.iter().map(|(name, value)| field_json(name, value)).collect::<Vec<_>>().join(&b','));
-    json.extend(b"],\"next\":");
+    let mut json = b"{\"fields\":".to_vec();
+    push_list(&mut json, &page.fields, |json, (name, value)| push_field(json, name, value));
+    json.extend(b",\"next\":");
     match &page.next_after {
         Some(last) => push_text(&mut json, &field::text(last, Dialect::Web)),
         None => json.extend(b"null"),
@@ -44,10 +44,13 @@ pub(super) async fn fields(call: Call<'_, '_>) -> Result<Response, Problem> {
     Ok(with_context(json, call.name, &context))
 }
 
-fn field_json(name: &FieldName, value: &FieldValue) -> Vec<u8> {
-    let mut json = b"{\"name\":".to_vec();
-    push_text(&mut json, &field::text(name, Dialect::Web));
-    if !is_collection(name) {
+fn push_field(json: &mut Vec<u8>, name: &FieldName, value: &FieldValue) {
+    json.extend(b"{\"name\":");
+    push_text(json, &field::text(name, Dialect::Web));
+    if let FieldValue::Register(Some(value)) = value {
+        json.extend(b",\"value\":");
+        push_bytes(json, value);
+    } else if !is_collection(name) {
         let mut written = JsonValue::new(Kind::Field(name.kind), Dialect::Web, usize::MAX);
         // Without a limit there is always room.
         let _ = value.write(&mut written);
@@ -55,14 +58,15 @@ fn field_json(name: &FieldName, value: &FieldValue) -> Vec<u8> {
         json.extend(written.finish());
     }
     json.push(b'}');
-    json
 }
 
 pub(super) async fn members(call: Call<'_, '_>) -> Result<Response, Problem> {
     let request = page_request(&call, call.parameters.after.clone());
     let (page, context) = call.engine.part_members(call.name, call.parameters.path, request, call.receipt).await?;
-    let (members, next) = (list(&page.members), next(&page.members, page.next.as_ref()).unwrap_or_default());
-    Ok(with_context(format!("{{\"members\":{members},\"next\":{next}").into_bytes(), call.name, &context))
+    let mut json = b"{\"members\":".to_vec();
+    push_list(&mut json, page.members.iter().map(|member| &member[..]), push_bytes);
+    json.extend(format!(",\"next\":{}", next(&page.members, page.next.as_ref()).unwrap_or_default()).bytes());
+    Ok(with_context(json, call.name, &context))
 }
 
 pub(super) async fn member(call: Call<'_, '_>) -> Result<Response, Problem> {

@@ -15,7 +15,9 @@ use super::source::{Answer, Gets, Link};
 use super::spool::{Names, Sorted};
 use super::stop::Stop;
 use super::{object, verify};
+use crate::budget::Reservation;
 use crate::client::RpbGetResp;
+use crate::domain::datatype::DataType;
 use crate::domain::imported::{Arrival, Verdict};
 use crate::domain::key::ObjectName;
 use crate::domain::object::ObjectError;
@@ -29,6 +31,10 @@ const GETS_MAX: usize = 64;
 const NAMES_BYTES_MAX: usize = 16 * 1024;
 /// Objects of so many bytes are written side by side.
 const OBJECTS_BYTES_MAX: usize = 1024 * 1024;
+/// The memory that one byte of an answer takes until its object is written. Riak compresses sets and maps, and each of
+/// their members becomes a cell.
+const PLAIN_WEIGHT: usize = 4;
+const COLLECTION_WEIGHT: usize = 128;
 
 /// Reads all keys. The receipt resolves when all that was written is on disk.
 pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &Sorted) -> Result<Receipt, Stop> {
@@ -100,8 +106,11 @@ impl Reader {
     async fn take_all(&mut self, answers: Vec<(ObjectName, Answer<RpbGetResp>)>) -> Result<(), Stop> {
         let (shared, job) = (&*self.shared, &self.shared.job);
         let taken = answers.into_iter().map(|(name, answer)| async move {
+            let _memory = shared.reserve(&name, &answer).await;
             let mut receipt = Receipt::until_synced();
-            (shared.take(&name, answer, &mut receipt).await, name, receipt)
+            let outcome = shared.take(&name, answer, &mut receipt).await;
+            receipt.memory.release();
+            (outcome, name, receipt)
         });
         for (outcome, name, receipt) in join_all(taken).await {
             self.receipt.absorb(receipt);
@@ -149,6 +158,19 @@ impl Shared {
             }
         }
         Ok(left)
+    }
+
+    /// Waits for the memory to decode an answer.
+    async fn reserve(&self, name: &ObjectName, answer: &Answer<RpbGetResp>) -> Reservation {
+        let weight = match self.type_of(name).props.data_type() {
+            Some(DataType::Set | DataType::GSet | DataType::Map) => COLLECTION_WEIGHT,
+            _ => PLAIN_WEIGHT,
+        };
+        let bytes = answer.as_ref().map_or(0, Message::encoded_len).saturating_mul(weight);
+        match &self.job.target.engine {
+            Some(engine) if bytes > OBJECTS_BYTES_MAX => engine.budget().imports.reserve(bytes).await,
+            _ => Reservation::default(),
+        }
     }
 
     async fn take(

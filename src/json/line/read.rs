@@ -12,7 +12,7 @@ use crate::erlang::{Term, json};
 use crate::json::shape::{self, Mismatch};
 use crate::json::{Dialect, content, field};
 
-/// The longest line, in bytes. JSON takes up to six for one byte of a value.
+/// The longest line, in bytes.
 pub(crate) const LINE_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The greatest number of parsed terms in a line. A member in base64 takes six.
 const TERMS_MAX: usize = 10 * super::write::LINE_ELEMENTS_MAX;

@@ -1,17 +1,19 @@
-//! Writes the lines of an object.
+//! Writes the lines of an object. The caller may send any part of them as soon as it is written.
 
 use std::mem;
 
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use crate::domain::cell::FieldName;
+use super::Weight;
+use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
 use crate::domain::dot::Time;
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::ObjectName;
-use crate::json::value::{JsonValue, base64, bytes};
+use crate::json::text::{push_bytes, push_list};
+use crate::json::value::{JsonValue, base64};
 use crate::json::{Dialect, content};
 
 /// Every line that is written begins with this.
@@ -21,78 +23,110 @@ pub(crate) const LINE_START: &str = r#"{"bucket_type":"#;
 pub(super) const LINE_ELEMENTS_MAX: usize = 1024 * 1024;
 const FULL_LINE_BYTES: usize = 32 * 1024 * 1024;
 
-/// The beginning of a line.
-fn head(name: &ObjectName, siblings: &[&Content]) -> String {
-    let [bucket_type, bucket, key] = [&name.bucket.bucket_type, &name.bucket.bucket, &name.key].map(|part| bytes(part));
-    let head = format!(r#"{LINE_START}{bucket_type},"bucket":{bucket},"key":{key}"#);
-    if siblings.is_empty() {
-        return head;
+/// Appends the beginning of a line.
+fn push_head(out: &mut Vec<u8>, name: &ObjectName, siblings: &[&Content]) {
+    let parts = [&name.bucket.bucket_type, &name.bucket.bucket, &name.key];
+    for (before, part) in [LINE_START, r#","bucket":"#, r#","key":"#].into_iter().zip(parts) {
+        out.extend_from_slice(before.as_bytes());
+        push_bytes(out, part);
     }
-    format!(r#"{head},"siblings":{}"#, siblings.iter().copied().map(content::write).collect::<Json>())
+    if !siblings.is_empty() {
+        out.extend_from_slice(br#","siblings":"#);
+        push_list(out, siblings.iter().copied(), content::push);
+    }
 }
 
 /// Appends the line of an object without a data type.
 pub(crate) fn write_plain(name: &ObjectName, siblings: &[&Content], out: &mut Vec<u8>) {
-    out.extend_from_slice(head(name, siblings).as_bytes());
+    push_head(out, name, siblings);
     out.extend_from_slice(b"}\n");
 }
 
-/// Makes the lines of an object with a data type, while its value is read.
+/// Appends the lines of an object with a data type, while its value is read.
 pub(crate) struct ValueLines<'a> {
     name: &'a ObjectName,
     data_type: DataType,
-    head: String,
     /// The time of the last update, if each line is to have it.
-    pub(crate) updated: Option<Time>,
+    updated: Option<Time>,
     value: JsonValue,
-    /// The fields around the current position.
+    /// The fields around the current position. A register is begun only with its value, whose size counts.
     open: Vec<FieldName>,
+    register: Option<FieldName>,
     elements: usize,
     elements_max: usize,
-    /// The lines that are complete. The caller may take them at any time.
-    pub(crate) complete: Vec<u8>,
+    weight: Weight,
+    weight_max: usize,
+    pub(crate) out: &'a mut Vec<u8>,
 }
 
 impl<'a> ValueLines<'a> {
-    pub(crate) fn new(name: &'a ObjectName, siblings: &[&Content], data_type: DataType) -> Self {
-        let (head, value, open, complete) = (head(name, siblings), empty(data_type), Vec::new(), Vec::new());
-        Self {
+    /// Begins the first line. Lines are kept so small that `import_bytes_max` of memory are enough to import each.
+    pub(crate) fn new(
+        (name, siblings): (&'a ObjectName, &[&Content]),
+        (data_type, updated): (DataType, Option<Time>),
+        import_bytes_max: usize,
+        out: &'a mut Vec<u8>,
+    ) -> Self {
+        let mut lines = Self {
             name,
             data_type,
-            head,
-            updated: None,
-            value,
-            open,
+            updated,
+            value: empty(data_type),
+            open: Vec::new(),
+            register: None,
             elements: 0,
             elements_max: LINE_ELEMENTS_MAX,
-            complete,
-        }
+            weight: Weight::default(),
+            weight_max: import_bytes_max / 8 * 7,
+            out,
+        };
+        lines.begin_line(siblings, "");
+        lines
     }
 
-    /// The remaining lines. A HyperLogLog comes with its registers, since they do not follow from its estimate.
-    pub(crate) fn finish(mut self, registers: Option<&Registers>) -> Vec<u8> {
+    /// Ends the last line. A HyperLogLog comes with its registers, since they do not follow from its estimate.
+    pub(crate) fn finish(mut self, registers: Option<&Registers>) {
         self.end_line(&registers.map_or_else(String::new, |registers| {
             let form = if registers.form() == Form::Sparse { "sparse" } else { "dense" };
             let json = json!({ "precision": registers.precision(), form: { "base64": base64(registers.packed()) } });
             format!(r#","registers":{json}"#)
         }));
-        self.complete
+    }
+
+    fn begin_line(&mut self, siblings: &[&Content], more: &str) {
+        let start = self.out.len();
+        push_head(self.out, self.name, siblings);
+        let updated = self.updated.map_or_else(String::new, |time| format!(r#","last_modified_us":{}"#, time.0));
+        self.out.extend(format!(r#"{more}{updated},"type":"{}","value":"#, self.data_type.name()).bytes());
+        (self.elements, self.weight) = (0, Weight::default());
+        self.weight.add(&self.out[start..]);
     }
 
     fn end_line(&mut self, tail: &str) {
-        let updated = self.updated.map_or_else(String::new, |time| format!(r#","last_modified_us":{}"#, time.0));
-        let head = format!(r#"{}{updated},"type":"{}","value":"#, self.head, self.data_type.name());
-        let value = mem::replace(&mut self.value, empty(self.data_type)).finish();
-        for part in [head.as_bytes(), &value, tail.as_bytes(), b"}\n"] {
-            self.complete.extend_from_slice(part);
+        let rest = mem::replace(&mut self.value, empty(self.data_type)).finish();
+        for part in [&rest, tail.as_bytes(), b"}\n"] {
+            self.out.extend_from_slice(part);
         }
     }
 
-    fn continue_in_next_line(&mut self) -> Result<(), Full> {
-        self.open.iter().try_for_each(|_| self.value.take(Part::FieldEnd))?;
-        self.end_line("");
-        (self.head, self.elements) = (head(self.name, &[]) + r#","continued":true"#, 0);
-        self.open.iter().try_for_each(|field| self.value.take(Part::FieldStart(field)))
+    /// Goes on in the next line, if this one has no room for a member or field of this size.
+    fn make_room(&mut self, size_bytes: usize) -> Result<(), Full> {
+        let is_full = self.elements >= self.elements_max || self.value.size_bytes() >= FULL_LINE_BYTES;
+        if is_full || (self.elements > 0 && self.weight.bytes() + Weight::of_element(size_bytes) > self.weight_max) {
+            self.open.iter().try_for_each(|_| self.value.take(Part::FieldEnd))?;
+            self.end_line("");
+            self.begin_line(&[], r#","continued":true"#);
+            self.open.iter().try_for_each(|field| self.value.take(Part::FieldStart(field)))?;
+        }
+        self.elements += 1;
+        Ok(())
+    }
+
+    fn begin_field(&mut self, field: FieldName, value_bytes: usize) -> Result<(), Full> {
+        self.make_room(field.name.len() + value_bytes)?;
+        self.value.take(Part::FieldStart(&field))?;
+        self.open.push(field);
+        Ok(())
     }
 }
 
@@ -102,18 +136,20 @@ fn empty(data_type: DataType) -> JsonValue {
 
 impl ValueSink for ValueLines<'_> {
     fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
-        if matches!(part, Part::Member(_) | Part::FieldStart(_)) {
-            if self.elements >= self.elements_max || self.value.size_bytes() >= FULL_LINE_BYTES {
-                self.continue_in_next_line()?;
-            }
-            self.elements += 1;
+        if let Some(register) = self.register.take() {
+            self.begin_field(register, if let Part::Register(Some(value)) = part { value.len() } else { 0 })?;
         }
         match part {
-            Part::FieldStart(field) => self.open.push(field.clone()),
-            Part::FieldEnd => drop(self.open.pop()),
-            _ => {}
+            Part::FieldStart(field) if field.kind == FieldKind::Register => self.register = Some(field.clone()),
+            Part::FieldStart(field) => self.begin_field(field.clone(), 0)?,
+            Part::Member(member) => self.make_room(member.len()).and_then(|()| self.value.take(part))?,
+            Part::FieldEnd => self.value.take(part).map(|()| drop(self.open.pop()))?,
+            _ => self.value.take(part)?,
         }
-        self.value.take(part)
+        let start = self.out.len();
+        self.value.move_to(self.out);
+        self.weight.add(&self.out[start..]);
+        Ok(())
     }
 }
 
@@ -131,14 +167,36 @@ mod tests {
         let inner = FieldValue::Map(vec![named("s_set", set), named("t_counter", FieldValue::Counter(2))]);
         let value = Value::Map(vec![named("m_map", inner), named("z_flag", FieldValue::Flag(true))]);
         let name = ObjectName { bucket: BucketName::new(Some("t".into()), "b".into()), key: "k".into() };
-        let mut lines = ValueLines { elements_max: 3, ..ValueLines::new(&name, &[&Content::default()], DataType::Map) };
+        let mut out = Vec::new();
+        let mut lines = ValueLines::new((&name, &[&Content::default()]), (DataType::Map, None), usize::MAX, &mut out);
+        lines.elements_max = 3;
         value.write(&mut lines).unwrap();
+        lines.finish(None);
         let expected = [
             r#""siblings":[{"value":""}],"type":"map","value":{"m_map":{"s_set":["a"]}}"#,
             r#""continued":true,"type":"map","value":{"m_map":{"s_set":["b","c"],"t_counter":2}}"#,
             r#""continued":true,"type":"map","value":{"z_flag":true}"#,
         ];
         let expected = expected.map(|rest| format!(r#"{{"bucket_type":"t","bucket":"b","key":"k",{rest}}}"#) + "\n");
-        assert_eq!(String::from_utf8(lines.finish(None)).unwrap(), expected.concat());
+        assert_eq!(String::from_utf8(out).unwrap(), expected.concat());
+    }
+
+    #[test]
+    fn no_line_is_too_heavy_for_the_import_of_the_same_server() {
+        const MAX: usize = 100_000;
+        let members = FieldValue::Set((0..2000_u32).map(|n| [&[0xff][..], &n.to_be_bytes()].concat().into()).collect());
+        let register = FieldValue::Register(Some(vec![0xff; 20_000].into()));
+        let fields = [("a_set", members), ("b_register", register.clone()), ("c_register", register)];
+        let named = |(name, value): (&str, _)| (field::parse(name.as_bytes(), Dialect::Extended).unwrap(), value);
+        let name = ObjectName { bucket: BucketName::new(Some("t".into()), "b".into()), key: "k".into() };
+        let mut out = Vec::new();
+        let mut lines = ValueLines::new((&name, &[]), (DataType::Map, None), MAX, &mut out);
+        Value::Map(fields.map(named).into()).write(&mut lines).unwrap();
+        lines.finish(None);
+        for line in out.split_inclusive(|byte| *byte == b'\n') {
+            let mut weight = Weight::default();
+            weight.add(line);
+            assert!(weight.bytes() <= MAX && crate::json::line::parse(line).is_ok(), "{}", weight.bytes());
+        }
     }
 }

@@ -35,10 +35,12 @@ pub(in crate::service) async fn query(
     }
     let (mut message, mut size_bytes) = (RpbIndexResp::default(), 0);
     while let Some(page) = results.next(receipt).await? {
-        size_bytes += page.iter().map(posting_bytes).sum::<usize>();
+        let page_bytes: usize = page.iter().map(posting_bytes).sum();
+        size_bytes += page_bytes;
         if size_bytes > service.options.reply_size_bytes_max {
             return Err(QueryFault::TooLarge.into());
         }
+        service.engine.afford(page_bytes + page.len() * size_of::<Bytes>(), receipt).await?;
         message = with_page(message, page);
     }
     Ok(Outcome::Reply(Reply::Index(RpbIndexResp { continuation: results.continuation, ..message })))

@@ -28,15 +28,16 @@ pub(in crate::service) async fn list_buckets(
     let listing = service.engine.list_buckets(bucket_type.clone(), patience, service.options.list_buckets_chunk);
     let listing = listing.map_err(|error| listing_refusal(error, &bucket_type))?;
     if !streams {
-        return collect(listing, receipt).await;
+        return collect(service, listing, receipt).await;
     }
     let frame = |buckets, done| Reply::ListBuckets(RpbListBucketsResp { buckets, done });
     Ok(Outcome::Stream(ReplyStream::new(ListingFrames { listing, frame })))
 }
 
-async fn collect(mut listing: Listing, receipt: &mut Receipt) -> Result<Outcome, Refusal> {
+async fn collect(service: &Service, mut listing: Listing, receipt: &mut Receipt) -> Result<Outcome, Refusal> {
     let mut buckets = Vec::new();
     while let Some(page) = listing.next(receipt).await? {
+        service.engine.afford(page.iter().map(|name| size_of::<Bytes>() + name.len()).sum(), receipt).await?;
         buckets.extend(page);
     }
     Ok(Outcome::Reply(Reply::ListBuckets(RpbListBucketsResp { buckets, done: None })))

@@ -448,7 +448,7 @@ impl Store for CassandraStore {
         name: &'a ObjectName,
         selections: &'a [Selection],
         demand: Demand,
-        _: &'a mut Receipt,
+        receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Seen> {
         Box::pin(async move {
             if *selections != Selection::values()[..] {
@@ -456,7 +456,8 @@ impl Store for CassandraStore {
                     in_remote_store(self.reader.find(name, selections, true, self.effort(name, demand).await?)).await?;
                 return Ok(Seen { cells: LiveCells::new(found.cells), ..Seen::default() });
             }
-            let look = in_remote_store(self.reader.look(name, true, self.effort(name, demand).await?)).await?;
+            let effort = self.effort(name, demand).await?;
+            let look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
             Ok(Seen { cells: LiveCells::new(look.values), context: look.context })
         })
     }
@@ -467,10 +468,11 @@ impl Store for CassandraStore {
         path: Path,
         from: Option<CellKey>,
         demand: Demand,
-        _: &'a mut Receipt,
+        receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
         Box::pin(async move {
-            let look = in_remote_store(self.reader.look(name, true, self.effort(name, demand).await?)).await?;
+            let effort = self.effort(name, demand).await?;
+            let look = in_remote_store(self.reader.look(name, Some(&mut receipt.memory), effort)).await?;
             let (values, pages) = look.into_pages(self.reader.clone(), name, &path, from, time_to_read(demand));
             Ok(OpenObject { values, pages })
         })
@@ -487,7 +489,7 @@ impl Store for CassandraStore {
 
     fn inspect<'a>(&'a self, name: &'a ObjectName, demand: Demand, _: &'a mut Receipt) -> StoreFuture<'a, ObjectState> {
         Box::pin(async move {
-            let look = in_remote_store(self.reader.look(name, false, self.effort(name, demand).await?)).await?;
+            let look = in_remote_store(self.reader.look(name, None, self.effort(name, demand).await?)).await?;
             let values = Seen { cells: LiveCells::new(look.values), context: look.context };
             Ok(ObjectState { values, layout: Layout::Spread, floors: 0 })
         })

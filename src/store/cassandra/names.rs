@@ -172,7 +172,7 @@ impl Names {
                     None => name.is_named,
                     Some(marked) => self.look_at_marked(bucket, &name, marked, effort).await?,
                 };
-                Ok(is_living.then_some(name.key))
+                Ok::<_, StoreError>(is_living.then_some(name.key))
             });
             for key in join_all(looks).await {
                 living.extend(key?);

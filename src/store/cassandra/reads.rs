@@ -16,10 +16,12 @@ use super::precautions::Precaution;
 use super::requests::{Effort, Merged, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
+use crate::budget::Allowance;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::key::ObjectName;
+use crate::domain::object_size::content_bytes;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::StoreError;
 use crate::store::{CellPages, StoreFuture};
@@ -70,20 +72,30 @@ pub(super) struct Found {
 }
 
 impl Reader {
-    /// Reads an object, again if necessary, and computes the context for the client. Without `with_values`, it leaves
-    /// out large values.
-    pub(super) async fn look(&self, name: &ObjectName, with_values: bool, effort: Effort) -> Result<Look, StoreError> {
-        let mut looked = self.look_once(name, with_values, effort).await;
+    /// Reads an object, again if necessary, and computes the context for the client. Without `memory` for
+    /// large values, it leaves them out.
+    pub(super) async fn look(
+        &self,
+        name: &ObjectName,
+        mut memory: Option<&mut Allowance>,
+        effort: Effort,
+    ) -> Result<Look, StoreError> {
+        let mut looked = self.look_once(name, memory.as_deref_mut(), effort).await;
         for _ in 1..LOOKS_MAX {
             if !matches!(&looked, Err(error) if *error == rows::INCOMPLETE_VALUE) {
                 break;
             }
-            looked = self.look_once(name, with_values, effort).await;
+            looked = self.look_once(name, memory.as_deref_mut(), effort).await;
         }
         looked
     }
 
-    async fn look_once(&self, name: &ObjectName, with_values: bool, effort: Effort) -> Result<Look, StoreError> {
+    async fn look_once(
+        &self,
+        name: &ObjectName,
+        memory: Option<&mut Allowance>,
+        effort: Effort,
+    ) -> Result<Look, StoreError> {
         let partition = rows::partition(name);
         let mut before = None;
         let mut looks = 0;
@@ -108,8 +120,11 @@ impl Reader {
             };
             self.known.learn(name, &context);
             let mut siblings = rows::siblings(&rows)?;
-            if with_values {
+            if let Some(memory) = memory {
+                let bytes = siblings.iter().map(|sibling| content_bytes(&sibling.content)).sum();
+                memory.make_room(bytes).await?;
                 siblings = self.with_chunks(&partition, siblings, effort).await?;
+                memory.take(bytes).await?;
             }
             let mut values: Vec<Cell> = siblings.iter().map(StoredSibling::cell).collect();
             for row in rows.iter().filter(|row| row.section == HEADS) {

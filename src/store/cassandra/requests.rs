@@ -14,7 +14,7 @@ use super::database::{Consistency, Database, DatabaseError, Mutation, Page, Part
 use super::milestones;
 use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
 use crate::domain::dot::Time;
-use crate::receipt::{QuorumName, Shortfall, StoreError};
+use crate::receipt::{Cause, QuorumName, StoreError};
 
 /// The greatest number of attempts for a request.
 const ATTEMPTS_MAX: usize = 3;
@@ -178,7 +178,7 @@ fn told(error: DatabaseError, quorum: QuorumName) -> StoreError {
         error => return error.told(true),
     };
     tracing::warn!(%error, "replicas have failed");
-    Shortfall { quorum, wanted, had }.error()
+    Cause::Shortfall { quorum, wanted, had }.error()
 }
 
 /// Reads the rows of a slice page by page.

@@ -10,6 +10,7 @@ use super::names::Names;
 use super::reads::{Look, Reader, is_living};
 use super::records::RecordKeeper;
 use super::requests::{Effort, READ_TIME};
+use crate::budget::Allowance;
 use crate::domain::cell::{Cell, Path, Payload};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
@@ -50,20 +51,20 @@ impl AllObjects {
     }
 
     /// The next object with all its values, or `None` at the end.
-    async fn next_look(&mut self) -> Result<Option<(ObjectName, Look)>, StoreError> {
+    async fn next_look(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, Look)>, StoreError> {
         if self.read_ahead.is_empty() {
             let first = self.next_name().await?;
             let names: Vec<_> =
                 first.into_iter().chain(self.keys.drain(..self.keys.len().min(OBJECTS_TOGETHER - 1))).collect();
             let effort = self.reader.requests.quorum_within(READ_TIME);
-            let looks = join_all(names.iter().map(|name| self.reader.look(name, false, effort))).await;
+            let looks = join_all(names.iter().map(|name| self.reader.look(name, None, effort))).await;
             self.read_ahead.extend(names.into_iter().zip(looks));
         }
         let Some((name, look)) = self.read_ahead.pop_front() else { return Ok(None) };
         let is_unread = |cell: &Cell| matches!(&cell.payload, Payload::Content(content) if content.unread_bytes > 0);
         let look = match look {
             Ok(look) if !look.values.iter().any(is_unread) => look,
-            _ => self.reader.look(&name, true, self.reader.requests.quorum_within(READ_TIME)).await?,
+            _ => self.reader.look(&name, Some(memory), self.reader.requests.quorum_within(READ_TIME)).await?,
         };
         Ok(Some((name, look)))
     }
@@ -100,8 +101,12 @@ impl AllObjects {
 
 impl Snapshot for AllObjects {
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
+        Box::pin(async { self.next_within(&mut Allowance::default()).await })
+    }
+
+    fn next_within<'a>(&'a mut self, memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
         Box::pin(async move {
-            while let Some((name, look)) = self.next_look().await? {
+            while let Some((name, look)) = self.next_look(memory).await? {
                 // It may have been deleted since its name was read.
                 if look.values.iter().any(is_living) {
                     let (values, pages) = look.into_pages(self.reader.clone(), &name, &Path::root(), None, READ_TIME);

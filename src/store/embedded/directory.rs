@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
@@ -14,7 +15,9 @@ use crate::receipt::StoreError;
 use crate::store::LAST_BACKUP_FILE;
 
 /// The format of this release. Formats of later releases are refused.
-const FORMAT: &str = "ombak 3\n";
+const FORMAT: &str = "ombak 4\n";
+/// The format whose rows this release reads as they are, but whose programs could not read the rows of this one.
+const FORMAT_EXTENDED: &str = "ombak 3\n";
 
 /// Earlier formats, whose tables were written by the engine fjall. The first one had no commit log.
 const FORMATS_MIGRATED: [&str; 2] = ["ombak 1\n", "ombak 2\n"];
@@ -117,7 +120,7 @@ pub(super) struct Claim {
 pub(super) enum Format {
     /// There is no format yet, so there are no data.
     None,
-    /// The format that this release writes.
+    /// The format that this release writes, or one that it only [extends](extend_format).
     Current,
     /// A format that must be [migrated](super::migrate).
     Earlier { has_log: bool },
@@ -177,7 +180,7 @@ fn take_lock(
 /// When it is unknown, or cannot be read.
 pub(super) fn read_format(dir: &Path) -> Result<Format, OpenError> {
     Ok(match fs::read(dir.join("FORMAT")) {
-        Ok(found) if found == FORMAT.as_bytes() => Format::Current,
+        Ok(found) if found == FORMAT.as_bytes() || found == FORMAT_EXTENDED.as_bytes() => Format::Current,
         Ok(found) if FORMATS_MIGRATED.iter().any(|format| found == format.as_bytes()) => {
             Format::Earlier { has_log: found != FORMATS_MIGRATED[0].as_bytes() }
         }
@@ -247,6 +250,21 @@ pub(super) fn write_format(dir: &Path, disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir(dir)?;
     fs::rename(&new, dir.join("FORMAT"))?;
     disk.sync_dir(dir)
+}
+
+/// Names the current format in a directory that has the one before. This must come before any row is written.
+///
+/// # Errors
+/// When the system reports one.
+pub(super) fn extend_format(dir: &Path) -> io::Result<()> {
+    // One byte changes in place, so this works on a full disk too, and a crash leaves either text.
+    let file = dir.join("FORMAT");
+    if fs::read(&file)? == FORMAT_EXTENDED.as_bytes() {
+        let file = File::options().write(true).open(file)?;
+        file.write_all_at(FORMAT.as_bytes(), 0)?;
+        file.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Makes a directory and its missing parents. All of them are on disk when this returns.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::tree::Tree;
 use super::tree::changes::Changes;
 use super::tree::view::View;
-use crate::receipt::StoreError;
+use crate::receipt::{Cause, StoreError};
 
 /// A longer key is long.
 const KEY_BYTES_MAX: usize = 1024;
@@ -40,10 +40,7 @@ impl LongKeys {
         let single = changes.rows.clone().into_iter().chain(changes.last.clone());
         for (key, value) in single.chain(changes.bulks.iter().flat_map(|bulk| bulk.iter())) {
             if value.is_some() && key.len() > KEY_BYTES_MAX && tree.view().get(&key)?.is_none() {
-                return Err(StoreError::failed(format!(
-                    "nothing was written, because keys, members and index terms of more than {KEY_BYTES_MAX} bytes \
-                     have used up their memory: delete some, or raise store_memory_bytes_max"
-                )));
+                return Err(Cause::LongNames { bytes_max: KEY_BYTES_MAX }.error());
             }
         }
         Ok(())

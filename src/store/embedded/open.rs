@@ -54,6 +54,7 @@ impl EmbeddedStore {
         let damaged = |error| OpenError::Damaged { dir: dir.clone(), error };
         let log_error = |error| OpenError::Log { dir: dir.clone(), error };
         let io = |error| OpenError::Io { dir: dir.clone(), error };
+        directory::extend_format(&dir).map_err(io)?;
         let tables = Tables::open(&tables_dir, options.cache_size_bytes).map_err(|error| failed(&dir, &error))?;
         let first_id = tables.next_id();
         let tree = Tree::new(tables, options.recent_size_bytes_max, claim.lock);

@@ -16,6 +16,7 @@
 //! | `p` `o` | partition, position | the keys of a partition in the order of their last changes |
 //! | `p` `t` | partition, time, position | removed keys by their age |
 //! | `p` `m` | partition | the partition's numbers |
+//! | `ff` | id, number | a [piece](super::tree::pieces) of a large value; only the tables have these |
 //!
 //! Keys have the same order as the things that they name: see [`encoding`](crate::store::encoding). A key longer than
 //! [`KEY_BYTES_MAX`] is cut there, and ends with the SHA-256 of the whole key. The value of the row then begins with
@@ -196,6 +197,34 @@ pub(super) fn names() -> &'static [u8] {
 /// The key of an object's header.
 pub(super) fn name(name: &ObjectName) -> RowKey {
     RowKey::of(parts(NAMES, &[&name.bucket.bucket_type, &name.bucket.bucket, &name.key]))
+}
+
+/// The keys of many headers in one bucket. They are in one piece of memory, since a query makes one for each result.
+pub(super) struct NameRows {
+    bytes: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl NameRows {
+    pub(super) fn of(of_bucket: &BucketName, keys: &mut dyn Iterator<Item = &[u8]>) -> Self {
+        let (prefix, mut bytes, mut ends) = (bucket(of_bucket), Vec::new(), Vec::new());
+        for key in keys {
+            let start = bytes.len();
+            bytes.extend_from_slice(&prefix);
+            put_part(&mut bytes, key);
+            if bytes.len() - start > KEY_BYTES_MAX {
+                let cut = RowKey::of(bytes.split_off(start));
+                bytes.extend_from_slice(&cut.row);
+            }
+            ends.push(bytes.len());
+        }
+        Self { bytes, ends }
+    }
+
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        let mut start = 0;
+        self.ends.iter().map(move |&end| self.bytes.get(std::mem::replace(&mut start, end)..end).unwrap_or_default())
+    }
 }
 
 /// The prefix of the names in a bucket.

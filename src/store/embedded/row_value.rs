@@ -6,6 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use super::row_key::RowKey;
+use super::tree::pieces;
 use super::tree::view::View;
 use crate::domain::cell::Cell;
 use crate::domain::dot::Time;
@@ -66,6 +67,7 @@ pub(super) fn split(value: &[u8]) -> Result<(Option<&[u8]>, &[u8]), StoreError> 
             Ok((Some(whole), rest))
         }
         [VERSION_LACKING, ..] => Err(StoreError::Damaged { what: LACKING }),
+        [pieces::MARK, ..] => Err(StoreError::Damaged { what: "a large value lacks a piece" }),
         _ => Err(DAMAGED),
     }
 }

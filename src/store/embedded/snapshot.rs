@@ -11,11 +11,12 @@ use super::tree::layers::{TreeRows, TreeView};
 use super::tree::table_files::ReadShare;
 use super::tree::view::Range;
 use super::{maps, metadata, row_key, row_value};
+use crate::budget::Allowance;
 use crate::domain::cell::Path;
 use crate::domain::key::ObjectName;
 use crate::receipt::StoreError;
 use crate::store::maps::{PartitionEntry, PartitionState};
-use crate::store::{OpenObject, Snapshot, StoreFuture};
+use crate::store::{OpenObject, Snapshot, StoreFuture, values_bytes};
 
 /// All that a view has. Objects come in the order of their names.
 pub(super) struct EmbeddedSnapshot {
@@ -36,10 +37,13 @@ impl EmbeddedSnapshot {
         Self { view, names, map_entries, read, _lock: lock }
     }
 
-    fn read_object(&mut self) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
+    async fn read_object(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
         let Some((row, value)) = self.names.next_uncounted()? else { return Ok(None) };
         let (key, value) = row_value::open(&row, value)?;
-        let object = opened(&self.view, &Header::decode(value)?, Path::root(), None)?;
+        let header = Header::decode(value)?;
+        memory.make_room(header.values_bytes()).await?;
+        let object = opened(&self.view, &header, Path::root(), None)?;
+        memory.take(values_bytes(&object.values)).await?;
         Ok(Some((row_key::parse_name(&key)?, object)))
     }
 
@@ -61,7 +65,11 @@ impl EmbeddedSnapshot {
 
 impl Snapshot for EmbeddedSnapshot {
     fn next(&mut self) -> StoreFuture<'_, Option<(ObjectName, OpenObject)>> {
-        Box::pin(ready(self.read_object()))
+        Box::pin(async { self.read_object(&mut Allowance::default()).await })
+    }
+
+    fn next_within<'a>(&'a mut self, memory: &'a mut Allowance) -> StoreFuture<'a, Option<(ObjectName, OpenObject)>> {
+        Box::pin(self.read_object(memory))
     }
 
     fn records(&mut self) -> StoreFuture<'_, Vec<(Bytes, Bytes)>> {

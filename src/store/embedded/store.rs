@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -14,8 +15,8 @@ use super::commit::Commits;
 use super::log::Log;
 use super::log_entry::LogEntry;
 use super::memory::MemoryShares;
-use super::objects::read::Found;
-use super::objects::{index, listing, read, tombstones};
+use super::objects::read::{Fitting, Found};
+use super::objects::{ages, index, listing, read, tombstones};
 use super::snapshot::EmbeddedSnapshot;
 use super::tree::Tree;
 use super::tree::counts::RowCounts;
@@ -34,8 +35,8 @@ use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Demand, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreBase,
-    StoreFuture, TombstonePage,
+    Ages, Demand, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreBase,
+    StoreFuture, TombstonePage, values_bytes,
 };
 use crate::telemetry::measure::{DurableCounts, Measure};
 use crate::telemetry::metrics;
@@ -128,13 +129,14 @@ impl EmbeddedStore {
         &self,
         name: &ObjectName,
         selections: Cow<'_, [Selection]>,
+        room: usize,
         receipt: &mut Receipt,
-    ) -> Result<(Found, LiveCells), StoreError> {
+    ) -> Result<(Found, Fitting<LiveCells>), StoreError> {
         let (found, view) = if self.tree().disk_waits().are_likely() {
             let (name, selections) = (name.clone(), selections.into_owned());
-            self.read_from_disk(move |view| read::read(view, &name, &selections)).await?
+            self.read_from_disk(move |view| read::read(view, &name, &selections, room)).await?
         } else {
-            self.read_here(|view| read::read(view, name, &selections))
+            self.read_here(|view| read::read(view, name, &selections, room))
         };
         receipt.note(&self.commits.watermarks, view.seen());
         let (object, cells) = found?;
@@ -182,6 +184,14 @@ impl EmbeddedStore {
     pub fn row_count(&self) -> Result<u64, StoreError> {
         row_count(&self.tree().view())
     }
+}
+
+/// Takes the memory for the plain values that were read. Without it they are dropped, so that a request holds nothing
+/// while it waits. The header does not tell the size of metadata.
+fn afforded<T>(found: Fitting<T>, cells: fn(&T) -> &LiveCells, receipt: &mut Receipt) -> Fitting<T> {
+    let found = found?;
+    let bytes = values_bytes(cells(&found));
+    if receipt.memory.try_take(bytes) { Ok(found) } else { Err(bytes) }
 }
 
 /// Prepares a read for another thread. That thread also returns the view from which it has read, and its work.
@@ -322,6 +332,11 @@ impl Store for EmbeddedStore {
         Ok(Grant { actor: self.actor, after: self.issued_before, until: *until })
     }
 
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn ages(&self) -> Option<&dyn Ages> {
+        Some(self)
+    }
+
     fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {
         Box::pin(async move {
             let view = self.tree().view();
@@ -363,8 +378,13 @@ impl Store for EmbeddedStore {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Seen> {
         Box::pin(async move {
-            let (_, cells) = self.find(name, Cow::Borrowed(selections), receipt).await?;
-            Ok(Seen::at_one_moment(cells))
+            loop {
+                let (_, found) = self.find(name, Cow::Borrowed(selections), receipt.memory.room(), receipt).await?;
+                match afforded(found, |cells| cells, receipt) {
+                    Ok(cells) => return Ok(Seen::at_one_moment(cells)),
+                    Err(bytes) => receipt.memory.make_room(bytes).await?,
+                }
+            }
         })
     }
 
@@ -376,8 +396,16 @@ impl Store for EmbeddedStore {
         _: Demand,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, OpenObject> {
-        let name = name.clone();
-        Box::pin(self.read_with(receipt, move |view| read::open(view, &name, path, from)))
+        Box::pin(async move {
+            loop {
+                let (name, place, room) = (name.clone(), (path.clone(), from.clone()), receipt.memory.room());
+                let found = self.read_with(receipt, move |view| read::open(view, &name, place, room)).await?;
+                match afforded(found, |object| &object.values, receipt) {
+                    Ok(object) => return Ok(object),
+                    Err(bytes) => receipt.memory.make_room(bytes).await?,
+                }
+            }
+        })
     }
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
@@ -423,8 +451,8 @@ impl Store for EmbeddedStore {
     ) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             // The selections may be very large. They are freed before the write.
-            let (found, cells) = self.find(name, Cow::Owned(selections), receipt).await?;
-            if let Some(delta) = resolve(cells) {
+            let (found, cells) = self.find(name, Cow::Owned(selections), usize::MAX, receipt).await?;
+            if let Some(delta) = cells.ok().and_then(resolve) {
                 let entry = LogEntry::Delta(name.clone(), delta);
                 let written = work::in_store(|| self.commits.write_to(Some(found), entry));
                 receipt.note(&self.commits.watermarks, written?);
@@ -465,6 +493,22 @@ impl Store for EmbeddedStore {
     ) -> StoreFuture<'a, Vec<Posting>> {
         let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
         self.scan(receipt, move |view| index::postings(view, &bucket, &range, after.as_ref(), limit))
+    }
+}
+
+impl Ages for EmbeddedStore {
+    fn last_writes<'a>(
+        &'a self,
+        bucket: &BucketName,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<Option<Duration>>> {
+        let names = ages::Names::of(bucket, keys);
+        if names.count() > 1 {
+            self.scan(receipt, move |view| names.last_writes(view))
+        } else {
+            Box::pin(self.read_with(receipt, move |view| names.last_writes(view)))
+        }
     }
 }
 

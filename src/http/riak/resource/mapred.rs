@@ -7,6 +7,7 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use tokio::sync::mpsc::Receiver;
 
+use crate::budget::Reservation;
 use crate::engine::{EngineError, Turn, text_elements};
 use crate::http::body::{Body, Source};
 use crate::http::bom::without_bom;
@@ -65,16 +66,17 @@ impl Resource for MapReduce {
         let kept = job.phases.iter().filter(|phase| phase.keep).count();
         let service = &ask.api.service;
         let guard = read_guard(ask.let_in().await?);
-        let charge = mapreduce::reserve(&ask.api.engine, &job, &service.map_reduce)?;
+        let mut charge = mapreduce::reserve(&ask.api.engine, &job, &service.map_reduce)?;
         let results = mapreduce::start(ask.api.engine.clone(), guard, job, &service.map_reduce)?;
         drop(self.turn);
         if !is_chunked {
-            let gathered = gather(results, service.reply_size_bytes_max).await?;
+            let (gathered, bytes) = gather(results, service.reply_size_bytes_max, &mut charge).await?;
+            ask.api.engine.afford(bytes, ask.receipt).await?;
             return Ok(response::json(StatusCode::OK, whole(&gathered, kept > 1)));
         }
         let parts = Multipart::new()?;
         let content_type = parts.tight_content_type();
-        let stream = Stream { results, parts: Some(parts), _charge: charge };
+        let stream = Stream { results, parts: Some(parts), _charge: charge, memory: Reservation::default() };
         let mut response = response::with_body(StatusCode::OK, JSON, Body::of(stream));
         set(response.headers_mut(), "content-type", content_type);
         Ok(response)
@@ -84,7 +86,12 @@ impl Resource for MapReduce {
 /// The results of each phase, in the order in which they came: lists, or objects with a part of the members.
 type Gathered = BTreeMap<u32, Vec<Bytes>>;
 
-async fn gather(mut results: Receiver<Sent>, bytes_max: usize) -> Result<Gathered, Refusal> {
+/// Also returns the size of the results.
+async fn gather(
+    mut results: Receiver<Sent>,
+    bytes_max: usize,
+    charge: &mut Charge,
+) -> Result<(Gathered, usize), Refusal> {
     let mut gathered = Gathered::new();
     let mut bytes = 0;
     while let Some((result, receipt)) = results.recv().await {
@@ -94,9 +101,10 @@ async fn gather(mut results: Receiver<Sent>, bytes_max: usize) -> Result<Gathere
         if bytes > bytes_max {
             return Err(Refusal::AnswerTooLarge);
         }
+        charge.add_bytes(response.len())?;
         gathered.entry(phase).or_default().push(response);
     }
-    Ok(gathered)
+    Ok((gathered, bytes))
 }
 
 /// All results as one JSON value. If several phases are kept, it is a list with a list for each.
@@ -126,12 +134,16 @@ struct Stream {
     /// `None` at the end.
     parts: Option<Multipart>,
     _charge: Charge,
+    /// The memory of the last part.
+    memory: Reservation,
 }
 
 impl Source for Stream {
     async fn next(&mut self) -> io::Result<Option<Bytes>> {
         let Some(mut parts) = self.parts.take() else { return Ok(None) };
-        let Some((result, receipt)) = self.results.recv().await else { return Ok(Some(parts.finish())) };
+        self.memory = Reservation::default();
+        let Some((result, mut receipt)) = self.results.recv().await else { return Ok(Some(parts.finish())) };
+        self.memory = receipt.memory.hand_over();
         receipt.await.map_err(io::Error::other)?;
         Ok(Some(match result {
             Ok(PhaseResults { phase, response }) => {

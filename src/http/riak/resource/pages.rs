@@ -10,7 +10,7 @@ use crate::engine::{EngineError, Listing};
 use crate::http::body::{Body, Source};
 use crate::http::response::{self, JSON, Response};
 use crate::http::riak::multipart::Multipart;
-use crate::json::value::push_text;
+use crate::json::text::push_text;
 use crate::receipt::Receipt;
 use crate::riak::index_query::Results;
 use crate::riak::stream_error;

@@ -11,7 +11,8 @@ use crate::domain::cell::{CellKey, Path};
 use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::layers::{TreeRows, TreeView};
+use crate::store::embedded::tree::layers::{Gate, TreeView};
+use crate::store::embedded::tree::resting::RestingRows;
 use crate::store::embedded::tree::view::{Borrowed, Flow, Range};
 
 /// A key is cut if it has more bytes than this after its table and id.
@@ -24,22 +25,23 @@ pub(super) struct CellRows {
     ahead: Option<(Bytes, Bytes)>,
     /// The rows before it, with their whole keys and without the versions of their values.
     opened: VecDeque<(Bytes, Bytes)>,
+    pub(super) gate: Gate,
 }
 
 enum Source {
     /// The header of a packed object.
     Packed(PackedCells),
     /// The tree, for a spread object.
-    Stored(Box<TreeRows>),
+    Stored(RestingRows),
     /// There are no rows, since the object has no data type.
     None,
 }
 
 impl Source {
-    fn visit(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+    fn visit(&mut self, gate: &mut Gate, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
         match self {
             Self::Packed(rows) => rows.visit(visit),
-            Self::Stored(rows) => rows.visit(|key, value| visit(suffix(key)?, value)),
+            Self::Stored(rows) => rows.visit(gate, |key, value| visit(suffix(key)?, value)),
             Self::None => Ok(ControlFlow::Continue(())),
         }
     }
@@ -66,10 +68,15 @@ impl CellRows {
                         range.start = Bound::Included(start.to_vec());
                     }
                 }
-                Source::Stored(Box::new(view.iter(range)))
+                Source::Stored(view.iter_resting(range))
             }
         };
-        Self { source, ahead: None, opened: VecDeque::new() }
+        Self { source, ahead: None, opened: VecDeque::new(), gate: Gate::OPEN }
+    }
+
+    /// The size of the rows that were read ahead, in bytes.
+    pub(super) fn opened_bytes(&self) -> usize {
+        self.opened.iter().map(|(key, value)| key.len() + value.len()).sum()
     }
 
     /// Lends the next rows to a visitor, until it breaks. It gets whole keys, and values without their versions.
@@ -82,7 +89,7 @@ impl CellRows {
             } else if let Some(row) = self.ahead.take() {
                 self.open(row)?;
             } else {
-                let flow = self.source.visit(|key, value| {
+                let flow = self.source.visit(&mut self.gate, |key, value| {
                     if key.len() > SUFFIX_BYTES_MAX {
                         self.ahead = Some((key.to_bytes(), value.to_bytes()));
                         return Ok(ControlFlow::Break(()));
@@ -106,7 +113,8 @@ impl CellRows {
         };
         let mut group = vec![opened((&key).into(), (&value).into())?];
         if key.len() > SUFFIX_BYTES_MAX {
-            let _ended = self.source.visit(|next, value| {
+            let mut gate = Gate::OPEN;
+            let _ended = self.source.visit(&mut gate, |next, value| {
                 if !next.starts_with(&key[..SUFFIX_BYTES_MAX]) {
                     self.ahead = Some((next.to_bytes(), value.to_bytes()));
                     return Ok(ControlFlow::Break(()));

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::floors;
-use super::header::{Header, ObjectRows, SiblingEntry};
+use super::header::{Header, ObjectRows, SiblingEntry, Summary};
 use super::read::{self, StoredObject};
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
@@ -270,7 +270,13 @@ impl<'a> ObjectChange<'a> {
             indexed = true;
             self.begun.insert(entry);
         }
-        siblings.push(SiblingEntry { dot: cell.dot, slot, deleted: content.deleted, indexed });
+        siblings.push(SiblingEntry {
+            dot: cell.dot,
+            slot,
+            deleted: content.deleted,
+            indexed,
+            summary: Summary::of(content),
+        });
         self.put_row(row_key::sibling(self.header.id, slot), row_value::encode_cell(None, cell), true)
     }
 

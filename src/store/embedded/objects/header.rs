@@ -4,10 +4,12 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 
 use super::packed::PackedRows;
+use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
@@ -45,6 +47,30 @@ pub(crate) struct SiblingEntry {
     pub(crate) deleted: bool,
     /// Whether it has index entries. If so, it must be read before it is deleted.
     pub(crate) indexed: bool,
+    /// Values that the format 3 or an earlier one has stored have none.
+    pub(crate) summary: Option<Summary>,
+}
+
+/// What is known of a plain value without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Summary {
+    modified_us: u64,
+    value_bytes: u32,
+}
+
+impl Summary {
+    pub(crate) fn of(content: &Content) -> Option<Self> {
+        let modified_us = content.modified.as_micros().try_into().ok()?;
+        Some(Self { modified_us, value_bytes: content.value.len().try_into().ok()? })
+    }
+
+    pub(crate) fn modified(self) -> Duration {
+        Duration::from_micros(self.modified_us)
+    }
+
+    pub(crate) fn value_bytes(self) -> usize {
+        self.value_bytes as usize
+    }
 }
 
 impl Header {
@@ -100,7 +126,7 @@ impl Header {
     pub(crate) fn encode(&self, key: &RowKey) -> Bytes {
         #[expect(clippy::expect_used, reason = "a request has fewer bytes than that")]
         let count = |items: usize| u32::try_from(items).expect("a header has counts of four bytes");
-        let listed_bytes = self.actors.len() * ACTOR_BYTES + self.siblings.len() * SIBLING_BYTES;
+        let listed_bytes = self.actors.len() * ACTOR_BYTES + self.siblings.len() * (SIBLING_BYTES + SUMMARY_BYTES);
         let packed_bytes = self.packed.as_ref().map_or(0, |packed| packed.encoded().len());
         let mut out = row_value::begin(Some(key), FIXED_BYTES + listed_bytes + packed_bytes);
         out.put_slice(&self.id.0);
@@ -123,7 +149,12 @@ impl Header {
             out.put_u64(sibling.dot.time.0);
             out.put_u64(sibling.dot.actor.0);
             out.put_u32(sibling.slot);
-            out.put_u8(u8::from(sibling.deleted) * SIBLING_DELETED + u8::from(sibling.indexed) * SIBLING_INDEXED);
+            let marks = u8::from(sibling.deleted) * SIBLING_DELETED + u8::from(sibling.indexed) * SIBLING_INDEXED;
+            out.put_u8(marks + u8::from(sibling.summary.is_some()) * SIBLING_SUMMARY);
+            if let Some(Summary { modified_us, value_bytes }) = sibling.summary {
+                out.put_u64(modified_us);
+                out.put_u32(value_bytes);
+            }
         }
         out.put_u8(u8::from(self.packed.is_some()));
         if let Some(packed) = &self.packed {
@@ -188,6 +219,29 @@ impl Header {
         Some(false)
     }
 
+    /// The time of the [last write](crate::domain::expiry::last_write), by the value of the header's row without its
+    /// version. `None` if the header alone does not tell it.
+    pub(crate) fn last_write_in(mut value: &[u8]) -> Option<Duration> {
+        take_id(&mut value)?;
+        if take_bool(&mut value)? {
+            take_id(&mut value)?;
+        }
+        value.try_get_u32().ok()?;
+        let mut last = None;
+        for _ in 0..value.try_get_u32().ok()? {
+            last = last.max(take_actor(&mut value)?.1.map(|time| Duration::from_micros(time.0)));
+        }
+        for _ in 0..value.try_get_u32().ok()? {
+            last = last.max(Some(take_sibling(&mut value)?.summary?.modified()));
+        }
+        last
+    }
+
+    /// The size of the plain values, as far as the header tells it, in bytes.
+    pub(crate) fn values_bytes(&self) -> usize {
+        self.siblings.iter().filter_map(|sibling| sibling.summary).map(Summary::value_bytes).sum()
+    }
+
     /// The header without its packed rows, and their bytes.
     fn try_decode(mut value: &[u8]) -> Option<(Self, Option<&[u8]>)> {
         let id = take_id(&mut value)?;
@@ -200,10 +254,7 @@ impl Header {
         }
         let mut actors = Vec::with_capacity(count);
         for _ in 0..count {
-            let actor = ActorId(value.try_get_u64().ok()?);
-            let present = take_bool(&mut value)?;
-            let time = Time(value.try_get_u64().ok()?);
-            actors.push((actor, present.then_some(time)));
+            actors.push(take_actor(&mut value)?);
         }
         let count = value.try_get_u32().ok()? as usize;
         if value.len() / SIBLING_BYTES < count {
@@ -254,14 +305,29 @@ const ACTOR_BYTES: usize = 8 + 1 + 8;
 const SIBLING_BYTES: usize = 16 + 4 + 1;
 const SIBLING_DELETED: u8 = 1;
 const SIBLING_INDEXED: u8 = 2;
+const SIBLING_SUMMARY: u8 = 4;
+/// The size of a time and a length.
+const SUMMARY_BYTES: usize = 8 + 4;
+
+fn take_actor(value: &mut &[u8]) -> Option<(ActorId, Option<Time>)> {
+    let actor = ActorId(value.try_get_u64().ok()?);
+    let is_present = take_bool(value)?;
+    let time = Time(value.try_get_u64().ok()?);
+    Some((actor, is_present.then_some(time)))
+}
 
 fn take_sibling(value: &mut &[u8]) -> Option<SiblingEntry> {
     let time = Time(value.try_get_u64().ok()?);
     let actor = ActorId(value.try_get_u64().ok()?);
     let slot = value.try_get_u32().ok()?;
-    let marks = value.try_get_u8().ok().filter(|marks| marks & !(SIBLING_DELETED | SIBLING_INDEXED) == 0)?;
+    let marks =
+        value.try_get_u8().ok().filter(|marks| marks & !(SIBLING_DELETED | SIBLING_INDEXED | SIBLING_SUMMARY) == 0)?;
     let (deleted, indexed) = (marks & SIBLING_DELETED != 0, marks & SIBLING_INDEXED != 0);
-    Some(SiblingEntry { dot: Dot { actor, time }, slot, deleted, indexed })
+    let summary = match marks & SIBLING_SUMMARY {
+        0 => None,
+        _ => Some(Summary { modified_us: value.try_get_u64().ok()?, value_bytes: value.try_get_u32().ok()? }),
+    };
+    Some(SiblingEntry { dot: Dot { actor, time }, slot, deleted, indexed, summary })
 }
 
 fn take_id(value: &mut &[u8]) -> Option<RowId> {
@@ -281,8 +347,15 @@ mod tests {
 
     fn header() -> impl Strategy<Value = Header> {
         let id = || any::<[u8; 16]>().prop_map(RowId);
-        let sibling = (dot(), any::<u32>(), any::<(bool, bool)>());
-        let sibling = sibling.prop_map(|(dot, slot, (deleted, indexed))| SiblingEntry { dot, slot, deleted, indexed });
+        let summary = any::<(u64, u32)>().prop_map(|(modified_us, value_bytes)| Summary { modified_us, value_bytes });
+        let sibling = (dot(), any::<u32>(), any::<(bool, bool)>(), option::of(summary));
+        let sibling = sibling.prop_map(|(dot, slot, (deleted, indexed), summary)| SiblingEntry {
+            dot,
+            slot,
+            deleted,
+            indexed,
+            summary,
+        });
         let actors = vec((any::<u64>().prop_map(ActorId), option::of(any::<u64>().prop_map(Time))), 0..4);
         let parts = (
             id(),
@@ -313,6 +386,10 @@ mod tests {
             prop_assert_eq!(&Header::decode(value.clone()).unwrap(), &header);
             let is_listed = header.data_type.is_some() || header.siblings.iter().any(|sibling| !sibling.deleted);
             prop_assert_eq!(Header::is_listed_in(&value), Ok(is_listed));
+            let modified = header.siblings.iter().map(|sibling| sibling.summary.map(Summary::modified));
+            let updated = header.presence().map(|dot| Some(Duration::from_micros(dot.time.0)));
+            let times: Option<Vec<_>> = modified.chain(updated).collect();
+            prop_assert_eq!(Header::last_write_in(&value), times.and_then(|times| times.into_iter().max()));
             for end in 0..value.len() {
                 let cut = Header::decode(value.slice(..end));
                 prop_assert_eq!(cut, Err(StoreError::Damaged { what: "object header" }));

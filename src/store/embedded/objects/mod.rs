@@ -1,5 +1,6 @@
 //! Objects as rows: their encoding, and how they are read, listed, indexed, changed and swept.
 
+pub(crate) mod ages;
 mod cell_rows;
 pub(crate) mod change;
 mod floors;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::floors::floors_above;
 use super::header::{Header, SiblingEntry};
 use super::scan::{LivePages, LiveScan};
+use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
@@ -50,7 +51,10 @@ pub(crate) struct Found {
     pub(crate) object: Box<StoredObject>,
 }
 
-/// The selected live cells, and the object.
+/// What was read, or else the size of the plain values that it would have, in bytes.
+pub(crate) type Fitting<T> = Result<T, usize>;
+
+/// The object, and its selected live cells if their plain values have at most `room` bytes.
 ///
 /// # Errors
 /// When a row cannot be read.
@@ -58,26 +62,35 @@ pub(crate) fn read(
     view: &TreeView,
     name: &ObjectName,
     selections: &[Selection],
-) -> Result<(Box<StoredObject>, LiveCells), StoreError> {
+    room: usize,
+) -> Result<(Box<StoredObject>, Fitting<LiveCells>), StoreError> {
     let object = StoredObject::find(view, name)?;
     let cells = match &object.header {
-        Some(header) => live_cells(view, header, selections)?,
-        None => LiveCells::default(),
+        Some(header) if header.values_bytes() > room && selections.contains(&Selection::Siblings) => {
+            Err(header.values_bytes())
+        }
+        Some(header) => Ok(live_cells(view, header, selections)?),
+        None => Ok(LiveCells::default()),
     };
     Ok((object, cells))
 }
 
-/// Opens an object, to read its data type at and under a path.
+/// Opens an object, to read its data type at and under a path, if its plain values have at most `room` bytes.
 ///
 /// # Errors
 /// When a row cannot be read.
 pub(crate) fn open(
     view: &TreeView,
     name: &ObjectName,
-    path: Path,
-    from: Option<CellKey>,
-) -> Result<OpenObject, StoreError> {
-    opened(view, &header_or_empty(view, name)?, path, from)
+    (path, from): (Path, Option<CellKey>),
+    room: usize,
+) -> Result<Fitting<OpenObject>, StoreError> {
+    let header = header_or_empty(view, name)?;
+    if header.values_bytes() > room {
+        Ok(Err(header.values_bytes()))
+    } else {
+        opened(view, &header, path, from).map(Ok)
+    }
 }
 
 /// Opens an object with a known header.
@@ -87,7 +100,7 @@ pub(crate) fn opened(
     path: Path,
     from: Option<CellKey>,
 ) -> Result<OpenObject, StoreError> {
-    let values = live_cells(view, header, &Selection::values())?;
+    let values = values(view, header)?;
     // Every write of the object also writes its header. So a reader of the header already depends on all of these
     // writes.
     let scan = LiveScan::new(view, header, path, from)?;
@@ -100,16 +113,40 @@ fn header_or_empty(view: &TreeView, name: &ObjectName) -> Result<Header, StoreEr
     Ok(StoredObject::find(view, name)?.header.unwrap_or_else(|| Header::new(RowId([0; 16]))))
 }
 
-/// The state of an object in the store.
+/// The state of an object in the store. Of a large plain value it has only what the header tells.
 ///
 /// # Errors
 /// When a row cannot be read.
 pub(crate) fn inspect(view: &TreeView, name: &ObjectName) -> Result<ObjectState, StoreError> {
-    let header = header_or_empty(view, name)?;
-    let values = live_cells(view, &header, &Selection::values())?;
-    let values = Seen::at_one_moment(values);
+    let mut header = header_or_empty(view, name)?;
+    let mut cells = Vec::new();
+    header.siblings.retain(|sibling| {
+        let Some(large) = sibling.summary.filter(|summary| summary.value_bytes() > SMALL_BYTES_MAX) else {
+            return true;
+        };
+        let (modified, unread_bytes) = (large.modified(), large.value_bytes());
+        let content = content::Content { modified, unread_bytes, deleted: sibling.deleted, ..Default::default() };
+        cells.push(Cell { key: sibling_key(sibling), dot: sibling.dot, payload: Payload::Content(Box::new(content)) });
+        false
+    });
+    let mut values = values(view, &header)?;
+    if !cells.is_empty() {
+        values = LiveCells::new([values.all(), &cells].concat());
+    }
     let layout = if header.packed.is_some() { Layout::Packed } else { Layout::Spread };
-    Ok(ObjectState { values, layout, floors: header.floors })
+    Ok(ObjectState { values: Seen::at_one_moment(values), layout, floors: header.floors })
+}
+
+fn sibling_key(sibling: &SiblingEntry) -> CellKey {
+    CellKey { path: Path::root(), element: Element::Sibling(sibling.dot.time) }
+}
+
+/// The cells that [`Selection::values`] selects.
+///
+/// # Errors
+/// When a row cannot be read.
+pub(super) fn values(view: &TreeView, header: &Header) -> Result<LiveCells, StoreError> {
+    live_cells(view, header, &Selection::values())
 }
 
 /// The selected live cells.
@@ -140,7 +177,7 @@ fn live_cells(store: &TreeView, header: &Header, selections: &[Selection]) -> Re
 /// Adds the selected siblings.
 fn siblings(view: &dyn View, header: &Header, selection: &Selection, cells: &mut Vec<Cell>) -> Result<(), StoreError> {
     for sibling in &header.siblings {
-        let key = CellKey { path: Path::root(), element: Element::Sibling(sibling.dot.time) };
+        let key = sibling_key(sibling);
         if !selection.takes(&key) {
             continue;
         }

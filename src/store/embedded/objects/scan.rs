@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
 use super::header::Header;
+use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -15,16 +16,16 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, DAMAGED_CELL};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::layers::TreeView;
+use crate::store::embedded::tree::layers::{Gate, TreeView};
 use crate::store::embedded::tree::view::{Borrowed, Flow};
 use crate::store::encoding::payload::decode_payload;
 use crate::store::encoding::place::{BorrowedElement, after_path, take_path_with};
-use crate::store::{CellPages, StoreFuture};
+use crate::store::{Ahead, CellPages, StoreFuture};
 
 /// The number of cells in a page. Such a page takes some tens of kilobytes, and a fraction of a millisecond.
 const CELLS_PER_PAGE: usize = 256;
-/// A page of large cells ends with the one that reaches this size.
-const PAGE_BYTES: usize = 1024 * 1024;
+/// A page of large cells ends with the one that reaches this size. A cell that is larger itself begins a page.
+const PAGE_BYTES: usize = SMALL_BYTES_MAX;
 /// The size of most encoded paths, in bytes.
 const PATH_BYTES: usize = 64;
 
@@ -209,22 +210,45 @@ pub(crate) struct LivePages {
     pub(crate) seen: CausalContext,
 }
 
+impl LivePages {
+    /// Lets the next page have the large cell that was announced, and no larger one.
+    fn begin_page(&mut self) -> Page {
+        let gate = &mut self.scan.rows.gate;
+        *gate = Gate { bytes_max: gate.stopped_bytes.max(PAGE_BYTES), stopped_bytes: 0 };
+        Page::default()
+    }
+
+    fn read_page(&mut self) -> Result<Vec<Cell>, StoreError> {
+        let mut cells = Vec::new();
+        loop {
+            let mut page = self.begin_page();
+            let flow = self.scan.visit(|cell| {
+                cells.push(cell.to_cell()?);
+                Ok(page.add(cell.size_bytes))
+            })?;
+            // An empty page would pass for the end.
+            if flow.is_continue() || !cells.is_empty() {
+                return Ok(cells);
+            }
+        }
+    }
+}
+
 impl CellPages for LivePages {
     fn next(&mut self) -> StoreFuture<'_, Vec<Cell>> {
-        let (mut cells, mut page) = (Vec::new(), Page::default());
-        let visited = self.scan.visit(|cell| {
-            cells.push(cell.to_cell()?);
-            Ok(page.add(cell.size_bytes))
-        });
-        Box::pin(ready(visited.map(|_| cells)))
+        Box::pin(ready(self.read_page()))
+    }
+
+    fn ahead(&self) -> Ahead {
+        Ahead { bytes: self.scan.rows.gate.stopped_bytes + self.scan.rows.opened_bytes() }
     }
 
     fn fold<'a>(
         &'a mut self,
         folder: &'a mut Folder<'_, dyn ValueSink + Send + '_>,
     ) -> StoreFuture<'a, Result<bool, Full>> {
+        let (mut folded, mut page) = (Ok(()), self.begin_page());
         let LiveScan { rows, filter } = &mut self.scan;
-        let (mut folded, mut page) = (Ok(()), Page::default());
         let visited = rows.visit(|key, value| {
             folded = match filter.plain_member(key.bytes(), &value) {
                 Some(member) => folder.push_member(&filter.at, member),

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::memtable::Memtable;
+use super::pieces::value_bytes;
 use super::table_set::TableSet;
 
 /// To step over the mark of a deleted row costs about as much as to merge this many bytes.
@@ -45,7 +46,6 @@ pub(super) fn deleted_sizes(memtable: &Memtable, stored: &TableSet) -> Vec<Optio
         return Vec::new();
     }
     // A row that cannot be read may exist.
-    let size =
-        |key: &[u8]| stored.get(key).map_or(Some(0), |value| value.map(|value| (key.len() + value.len()) as u64));
+    let size = |key: &[u8]| stored.row(key).map_or(Some(0), |row| Some((key.len() + value_bytes(&row?)) as u64));
     memtable.last_versions().filter(|(_, value)| value.is_none()).map(|(key, _)| size(&key)).collect()
 }

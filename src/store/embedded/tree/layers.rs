@@ -10,18 +10,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::bulk::BulkBuilder;
 use super::changes::Changes;
 use super::counts::Counters;
 use super::cursors::Cursors;
 use super::garbage::{DELETE_MARK_BYTES, Garbage};
 use super::memtable::{Memtable, SequenceNumber};
 use super::outdated::Outdated;
+use super::pieces::{Head, value_bytes};
 use super::recent::Recent;
+use super::resting::{Resting, RestingRows};
 use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
 use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
+
+/// A scan that gives up its memtables copies values of up to so many bytes, and shares larger ones.
+const COPIED_BYTES_MAX: usize = 1024;
 
 /// The layers for all reads from a sequence number on.
 #[derive(Clone)]
@@ -38,15 +44,22 @@ pub(crate) struct Layers {
     /// The tables. They may already have the rows of the frozen memtable. This does no harm, since no read through
     /// these layers is for an earlier moment.
     pub(crate) stored: Arc<TableSet>,
-    /// If the tables were opened a second time, the first ones. They keep the files from being deleted.
-    pub(crate) _originals: Option<Arc<TableSet>>,
+    pub(crate) resting: Arc<Resting>,
+    /// If the tables were opened a second time, the layers with the first ones. They keep the files from being deleted,
+    /// and the versions of rows in memory.
+    pub(crate) _originals: Option<Arc<Layers>>,
 }
 
 impl Layers {
     /// Tables without rows in memory.
     pub(super) fn over(stored: Arc<TableSet>) -> Self {
-        let (since, counters, garbage, outdated, active, recent) = Default::default();
-        Self { since, counters, garbage, outdated, active, frozen: None, recent, stored, _originals: None }
+        let (since, counters, garbage, outdated, active, recent, resting) = Default::default();
+        Self { since, counters, garbage, outdated, active, frozen: None, recent, stored, resting, _originals: None }
+    }
+
+    /// The memtables whose rows the tables may lack, the newer one first.
+    fn unflushed(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+        [&self.active].into_iter().chain(&self.frozen)
     }
 }
 
@@ -101,8 +114,10 @@ impl TreeView {
     /// The same rows for a reader of all of them, who would otherwise fill the cache that requests need.
     pub(crate) fn with_own_cache(&self) -> (Self, ReadShare) {
         let (stored, read) = reopen(&self.layers.stored);
-        let _originals = Some(self.layers.stored.clone());
-        let layers = Layers { stored: Arc::new(stored), _originals, ..Layers::clone(&self.layers) };
+        let _originals = Some(self.layers.clone());
+        // Its scans cannot give up the memtables, which the view itself holds.
+        let layers =
+            Layers { stored: Arc::new(stored), resting: Arc::default(), _originals, ..Layers::clone(&self.layers) };
         (Self::new(Arc::new(layers), self.sequence), read)
     }
 
@@ -139,7 +154,28 @@ impl TreeView {
             in_memory_from: Some(range.start),
             end: range.end,
             seen: LogPosition::default(),
+            gate: Gate::OPEN,
         }
+    }
+
+    /// Does the same as [`View::scan`], but only lends the rows.
+    ///
+    /// # Errors
+    /// The same.
+    pub(crate) fn visit(
+        &self,
+        range: Range,
+        visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow,
+    ) -> Result<(), StoreError> {
+        let mut rows = self.iter(range);
+        let scanned = rows.visit(visit);
+        self.see(rows.seen);
+        scanned.map(drop)
+    }
+
+    /// The rows of a range, for a reader who may rest for long between two of them.
+    pub(crate) fn iter_resting(&self, range: Range) -> RestingRows {
+        self.layers.resting.add(self.iter(range))
     }
 }
 
@@ -160,10 +196,7 @@ impl View for TreeView {
     }
 
     fn scan(&self, range: Range, visit: &mut Visitor<'_>) -> Result<(), StoreError> {
-        let mut rows = self.iter(range);
-        let scanned = rows.visit(|key, value| visit(key.to_bytes(), value.to_bytes()));
-        self.see(rows.seen);
-        scanned.map(drop)
+        self.visit(range, |key, value| visit(key.to_bytes(), value.to_bytes()))
     }
 }
 
@@ -178,6 +211,20 @@ pub(crate) struct TreeRows {
     in_memory_from: Option<Bound<Vec<u8>>>,
     end: Bound<Vec<u8>>,
     seen: LogPosition,
+    pub(crate) gate: Gate,
+}
+
+/// Makes a scan break before a large value, so that its reader can first get the memory for it.
+#[derive(Clone, Copy)]
+pub(crate) struct Gate {
+    /// The largest value that passes, in bytes.
+    pub(crate) bytes_max: usize,
+    /// The size of the value at which the scan has stopped, or else zero.
+    pub(crate) stopped_bytes: usize,
+}
+
+impl Gate {
+    pub(crate) const OPEN: Self = Self { bytes_max: usize::MAX, stopped_bytes: 0 };
 }
 
 impl Drop for TreeRows {
@@ -214,6 +261,35 @@ impl TreeRows {
         visited
     }
 
+    /// Whether this keeps a memtable in memory.
+    pub(super) fn holds(&self, memtable: &Arc<Memtable>) -> bool {
+        self.layers.unflushed().chain(self.layers.recent.iter()).any(|held| Arc::ptr_eq(held, memtable))
+    }
+
+    /// Gives up all memtables, and keeps a copy of the rows in them that are still to come.
+    pub(super) fn detach(&mut self) {
+        let Layers { counters, garbage, outdated, stored, .. } = Layers::clone(&self.layers);
+        let own = Layers { counters, garbage, outdated, ..Layers::over(stored) };
+        let mut rows = Cursors::new(self.end.as_ref().map(Vec::as_slice), self.sequence);
+        if let Some(from) = &self.in_memory_from {
+            self.layers.unflushed().for_each(|memtable| rows.add(memtable, from.as_ref().map(Vec::as_slice)));
+        }
+        let (mut small, mut position) = (BulkBuilder::default(), LogPosition::default());
+        while let Some(row) = rows.first() {
+            position = position.max(row.position);
+            match row.value() {
+                Some(value) if value.len() > COPIED_BYTES_MAX => {
+                    own.active.write(row.key().to_bytes(), Some(value.to_bytes()), self.sequence, position);
+                }
+                value => small.push(&row.key(), value.as_deref()),
+            }
+            rows.advance();
+        }
+        drop(rows);
+        own.active.link(small.finish(), self.sequence, position);
+        self.layers = Arc::new(own);
+    }
+
     fn visit_uncounted(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
         let layers = &*self.layers;
         let mut in_memory = Cursors::new(self.end.as_ref().map(Vec::as_slice), self.sequence);
@@ -228,13 +304,29 @@ impl TreeRows {
             // The memtables are not searched while the tables have earlier rows.
             let is_reached = |from: &mut Bound<_>| stored_key.is_none_or(|key| bound_key(from) <= Some(key));
             if let Some(from) = self.in_memory_from.take_if(is_reached) {
-                for memtable in [&layers.active].into_iter().chain(&layers.frozen) {
+                for memtable in layers.unflushed() {
                     in_memory.add(memtable, from.as_ref().map(Vec::as_slice));
                 }
             }
             let written = in_memory.first().filter(|first| stored_key.is_none_or(|key| *first.key() <= *key));
+            let size_bytes = match (written, &self.next_stored) {
+                (Some(first), _) => first.value().map_or(0, |value| value.len()),
+                (None, stored) => stored.as_ref().map_or(0, |(_, row)| value_bytes(row)),
+            };
+            if size_bytes > self.gate.bytes_max {
+                self.gate.stopped_bytes = size_bytes;
+                break Ok(ControlFlow::Break(()));
+            }
             // If the tables have the same row, theirs is older.
-            let stored = self.next_stored.take_if(|(key, _)| written.is_none_or(|first| *first.key() == **key));
+            let mut stored = self.next_stored.take_if(|(key, _)| written.is_none_or(|first| *first.key() == **key));
+            if let (None, Some((_, row))) = (written, &mut stored)
+                && Head::of(row).is_some()
+            {
+                match layers.stored.whole(row.clone()) {
+                    Ok(value) => *row = value,
+                    Err(error) => break Err(error),
+                }
+            }
             let (key, value) = match (written, &stored) {
                 (Some(first), _) => {
                     self.seen = self.seen.max(first.position);

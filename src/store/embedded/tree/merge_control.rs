@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
+use super::pieces::{Collector, Owners};
 use super::rest::Stretch;
 use super::writeback::Writeback;
 use crate::store::embedded::pace::FREE_RUNS;
@@ -100,11 +101,12 @@ impl MergeControl {
 }
 
 /// Makes a [`MergeFilter`] for each merge.
-pub(super) struct MergeFilters(pub(super) Arc<MergeControl>);
+pub(super) struct MergeFilters(pub(super) Arc<MergeControl>, pub(super) Owners);
 
 /// The crate calls this for each row that a merge keeps.
 struct MergeFilter {
     control: Arc<MergeControl>,
+    collector: Collector,
     writeback: Writeback,
     stretch: Stretch,
 }
@@ -115,8 +117,8 @@ impl Factory for MergeFilters {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        let control = self.0.clone();
-        Box::new(MergeFilter { writeback: Writeback::new(&control.dir), control, stretch: Stretch::begin() })
+        let (control, collector) = (self.0.clone(), self.1.collector());
+        Box::new(MergeFilter { writeback: Writeback::new(&control.dir), control, collector, stretch: Stretch::begin() })
     }
 }
 
@@ -130,6 +132,6 @@ impl CompactionFilter for MergeFilter {
             self.control.note_piece(row.key())?;
         }
         self.stretch.note(bytes, || self.control.rest_times());
-        Ok(Verdict::Keep)
+        self.collector.verdict(&row)
     }
 }

@@ -18,8 +18,10 @@ pub(crate) mod memtable;
 pub(crate) mod merge_control;
 pub(crate) mod merges;
 pub(crate) mod outdated;
+pub(crate) mod pieces;
 mod recent;
 pub(crate) mod rest;
+pub(crate) mod resting;
 pub(crate) mod salvage;
 pub(crate) mod table_files;
 pub(crate) mod table_list;
@@ -211,9 +213,9 @@ impl Tree {
         self.0.tables.counts(&self.layers().stored)
     }
 
-    /// The memory of flushed memtables that still serve look-ups, in bytes.
+    /// The memory of flushed memtables that still serve look-ups, or that readers hold, in bytes.
     pub(crate) fn recent_bytes(&self) -> usize {
-        self.layers().recent.size_bytes()
+        self.layers().recent.size_bytes() + self.0.held_bytes.load(Ordering::Relaxed)
     }
 
     /// The number of runs of new tables.
@@ -256,7 +258,6 @@ impl Tree {
             active_delete_marks: active.delete_marks(),
             active_bulks: active.bulk_count(),
             frozen_bytes: self.0.frozen_bytes.load(Ordering::Relaxed),
-            held_bytes: self.0.held_bytes.load(Ordering::Relaxed),
         }
     }
 
@@ -288,20 +289,24 @@ impl Tree {
         // If a row is deleted, the tables need a mark for it only if they have the row.
         let mut deleted = deleted.into_iter();
         let rows = frozen.last_versions().filter(|(_, value)| value.is_some() || deleted.next() != Some(None));
+        let rows = pieces::split(merged(rows, metadata))?;
         let mut stretch = Stretch::begin();
         let rows = rows.inspect(|(key, value)| {
             stretch.note(key.len() + value.as_ref().map_or(0, Bytes::len), &rest_times);
         });
-        self.0.tables.flush(merged(rows, metadata))?;
+        self.0.tables.flush(rows)?;
         let mut gone = Vec::new();
         self.publish(|layers| {
             layers.frozen = None;
-            let (recent, oldest) = layers.recent.with(frozen, self.0.recent_size_bytes_max);
+            // What readers still hold is taken from the recent memtables, and not from writers.
+            let held_bytes = self.0.held_bytes.load(Ordering::Relaxed);
+            let (recent, oldest) = layers.recent.with(frozen, self.0.recent_size_bytes_max.saturating_sub(held_bytes));
             layers.recent = Arc::new(recent);
             gone = oldest;
         });
         self.0.frozen_bytes.store(0, Ordering::Relaxed);
         for memtable in gone {
+            self.layers().resting.detach_from(&memtable);
             match Arc::ptr_eq(&memtable, frozen) {
                 // The caller still holds this one.
                 true => self.replaced().memtables.push(Arc::downgrade(frozen)),
@@ -395,14 +400,12 @@ pub(crate) struct MemoryUse {
     pub(crate) active_bulks: usize,
     /// The size of the memtable that is being flushed, in bytes.
     pub(crate) frozen_bytes: usize,
-    /// The size of flushed memtables that serve no more look-ups but still have readers, in bytes.
-    pub(crate) held_bytes: usize,
 }
 
 impl MemoryUse {
     /// The sum of all sizes.
     pub(crate) fn size_bytes(&self) -> usize {
-        self.active_bytes + self.frozen_bytes + self.held_bytes
+        self.active_bytes + self.frozen_bytes
     }
 
     /// Whether writers must wait because of the number of bulks.

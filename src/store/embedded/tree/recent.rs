@@ -34,6 +34,10 @@ impl Recent {
         self.0.iter().find_map(|memtable| memtable.get(key, sequence)).map(|version| version.value)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Memtable>> {
+        self.0.iter()
+    }
+
     /// The memory of the memtables, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         self.0.iter().map(|memtable| memtable.size_bytes()).sum()

@@ -9,6 +9,7 @@ use lsm_tree::{InternalValue, Slice, Table};
 
 use super::damage::DamagedTables;
 use super::disk_waits::DiskWaits;
+use super::pieces::{self, Head};
 use super::view::Range;
 use crate::receipt::StoreError;
 
@@ -104,6 +105,25 @@ impl TableSet {
     /// # Errors
     /// When a table cannot be read.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.row(key)?.map(|row| self.whole(row)).transpose()
+    }
+
+    /// The value that a row stands for. If it lacks a piece, this is the row itself, which nothing decodes.
+    ///
+    /// # Errors
+    /// When a table cannot be read.
+    #[inline]
+    pub(super) fn whole(&self, row: Bytes) -> Result<Bytes, StoreError> {
+        let Some(head) = Head::of(&row) else { return Ok(row) };
+        let mut pieces = self.rows(&head.pieces());
+        Ok(self.disk_waits.measure(|| head.join(|| pieces.next()))?.unwrap_or(row))
+    }
+
+    /// A row as the tables have it: a value, or the [head](Head) of a large one.
+    ///
+    /// # Errors
+    /// When a table cannot be read.
+    pub(super) fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let hash = Filter::get_hash(key);
         self.disk_waits.measure(|| {
             for table in self.runs.iter().filter_map(|run| run.table_of(key)) {
@@ -120,8 +140,15 @@ impl TableSet {
         })
     }
 
-    /// The rows of a range in order.
+    /// The rows of a range in order. Of a large value, they have only the [head](Head).
     pub(crate) fn range(&self, range: &Range) -> TableRows {
+        match pieces::before_pieces(range) {
+            Some(shorter) => self.rows(&shorter),
+            None => self.rows(range),
+        }
+    }
+
+    fn rows(&self, range: &Range) -> TableRows {
         let mut sources = Vec::new();
         for run in &self.runs {
             let tables = run.tables_of(range);

@@ -25,6 +25,7 @@ use lsm_tree::{
 use super::damage::{DamagedTables, is_damage, tables_error};
 use super::disk_waits::DiskWaits;
 use super::merge_control::{MergeControl, MergeFilters};
+use super::pieces::{KnownOwners, Owners};
 use super::rest::rest_after;
 use super::table_list::{FILES_DIR, TableList};
 use super::table_set::{Run, TableSet};
@@ -49,6 +50,7 @@ pub(super) const ALL_OLD_VERSIONS: u64 = u64::MAX >> 1;
 /// The tables of a directory. One thread at a time flushes to them, and one merges.
 pub(crate) struct Tables {
     pub(super) tree: AnyTree,
+    _owners: KnownOwners,
     dir: PathBuf,
     cache: Arc<Cache>,
     /// The number of the last flush. If a row has two versions, the one with the higher number is valid.
@@ -95,6 +97,7 @@ impl Tables {
         remove_left_over(dir).map_err(|error| tables_error(error.into()))?;
         let cache = Arc::new(Cache::with_capacity_bytes(cache_size_bytes));
         let control = Arc::new(MergeControl::new(dir.join(FILES_DIR)));
+        let owners = Owners::default();
         // The crate counts its changes too, but nobody uses these numbers.
         let config = |pins_filters: bool| {
             Config::new(dir, SequenceNumberCounter::default(), SequenceNumberCounter::default())
@@ -114,7 +117,7 @@ impl Tables {
                     [NEW_FILTER_BITS_PER_ROW, FILTER_BITS_PER_ROW]
                         .map(|bits| FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(bits))),
                 ))
-                .with_compaction_filter_factory(Some(Arc::new(MergeFilters(control.clone()))))
+                .with_compaction_filter_factory(Some(Arc::new(MergeFilters(control.clone(), owners.clone()))))
         };
         let tree = match config(true).open() {
             // The crate reads a pinned filter at once. Look-ups can do without a damaged one.
@@ -124,6 +127,7 @@ impl Tables {
         let tree = tree.map_err(tables_error)?;
         let last_written = Mutex::new(tree.get_highest_persisted_seqno().unwrap_or_default());
         Ok(Self {
+            _owners: owners.know(tree.clone()),
             tree,
             dir: dir.to_owned(),
             cache,
@@ -273,13 +277,14 @@ impl Tables {
 
     /// A row as the crate's documented look-up finds it.
     pub(crate) fn get_by_crate(&self, key: &[u8]) -> Option<Bytes> {
-        self.tree.get(key, u64::MAX).unwrap().map(Bytes::from)
+        self.tree.get(key, u64::MAX).unwrap().map(|row| self.current().whole(row.into()).unwrap())
     }
 
     /// All rows as the crate's documented scan finds them.
     pub(crate) fn rows_by_crate(&self) -> Vec<(Bytes, Bytes)> {
         let rows = self.tree.iter(u64::MAX, None).map(|row| lsm_tree::Guard::into_inner(row).unwrap());
-        rows.map(|(key, value)| (key.into(), value.into())).collect()
+        let (rows, set) = (rows.filter(|(key, _)| !super::pieces::is_piece(key)), self.current());
+        rows.map(|(key, row)| (key.into(), set.whole(row.into()).unwrap())).collect()
     }
 }
 

@@ -1,0 +1,61 @@
+//! Job: bound the memory of all that is large and passes through the server: requests, answers, exports and imports.
+//! Knows: numbers of bytes, and who waits for them.
+//! Must not know: what the bytes are for, any other room.
+//!
+//! The budget has three [pools](Pool), so that a slow reader never holds what a writer needs. Memory is reserved before
+//! it is used. Small things need no reservation, and so never wait.
+
+mod allowance;
+mod pool;
+
+pub(crate) use self::allowance::{Allowance, NoMemory};
+pub(crate) use self::pool::{Pool, Reservation};
+
+/// Requests and answers of up to so many bytes are small.
+pub(crate) const SMALL_BYTES_MAX: usize = 64 * 1024;
+
+/// The budget of a server. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct MemoryBudget {
+    /// For frames and bodies, until their requests are carried out.
+    pub(crate) requests: Pool,
+    /// For what is read for a client, an export or a backup, until it is sent.
+    pub(crate) answers: Pool,
+    /// For what an import decodes, until it is written.
+    pub(crate) imports: Pool,
+    /// No single reservation may be larger. It would endanger the process.
+    pub(crate) reservation_bytes_max: usize,
+}
+
+impl MemoryBudget {
+    /// A budget of `bytes_max`, in a process that may have any amount of memory.
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let (requests, imports) = (bytes_max / 2, bytes_max / 8);
+        let [requests, answers, imports] = [requests, bytes_max - requests - imports, imports].map(Pool::new);
+        Self { requests, answers, imports, reservation_bytes_max: usize::MAX }
+    }
+
+    /// The same budget in a process that may have `process_bytes`. Zero means that this is unknown.
+    pub(crate) fn in_process_of(self, process_bytes: u64) -> Self {
+        let half = usize::try_from(process_bytes / 2).ok().filter(|half| *half > 0);
+        Self { reservation_bytes_max: half.unwrap_or(usize::MAX), ..self }
+    }
+
+    fn pools(&self) -> [&Pool; 3] {
+        [&self.requests, &self.answers, &self.imports]
+    }
+
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.pools().map(Pool::used_bytes).iter().sum()
+    }
+
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.pools().map(Pool::bytes_max).iter().sum()
+    }
+}
+
+impl Default for MemoryBudget {
+    fn default() -> Self {
+        Self::new(256 * 1024 * 1024)
+    }
+}

@@ -1,0 +1,196 @@
+//! A pool of memory whose reservations can grow.
+//!
+//! The size of an answer is known only when it is complete. If all who hold a part of the pool waited for more, none
+//! would ever get it. So the pool grants everything until it is *overdrawn*. From then on only the reservation that has
+//! overdrawn it can grow, and the others wait in the order of their arrival. So a pool exceeds its size by one
+//! reservation at most, and that one never waits.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::{Notify, Semaphore};
+
+/// A pool. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Pool(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    bytes_max: usize,
+    state: Mutex<State>,
+    /// Whoever waits holds its only permit, or queues for that. It is never closed.
+    queue: Semaphore,
+    /// Tells the first in the queue that the pool is no longer overdrawn.
+    repaid: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    used_bytes: usize,
+    /// The number of times that the pool was overdrawn.
+    overdrafts: u64,
+}
+
+impl Pool {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(Inner { bytes_max, state: Mutex::default(), queue: Semaphore::new(1), repaid: Notify::new() }))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // No change of the state can panic halfway.
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn used_bytes(&self) -> usize {
+        self.state().used_bytes
+    }
+
+    pub(super) fn bytes_max(&self) -> usize {
+        self.0.bytes_max
+    }
+
+    /// A reservation of no bytes yet.
+    pub(crate) fn reservation(&self) -> Reservation {
+        Reservation { pool: Some(self.clone()), bytes: 0, overdraft: 0 }
+    }
+
+    /// Waits for a reservation of this size.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Reservation {
+        let mut reservation = self.reservation();
+        reservation.resize(bytes).await;
+        reservation
+    }
+}
+
+/// Memory of a pool, until this is dropped. The default belongs to no pool, and can have any size.
+#[must_use]
+#[derive(Debug, Default)]
+pub(crate) struct Reservation {
+    pool: Option<Pool>,
+    bytes: usize,
+    /// The number of the last overdraft that it has caused.
+    overdraft: u64,
+}
+
+impl Reservation {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn has_pool(&self) -> bool {
+        self.pool.is_some()
+    }
+
+    /// Takes its memory out, and leaves it with none of the same pool.
+    pub(super) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self { pool: self.pool.clone(), bytes: 0, overdraft: 0 })
+    }
+
+    /// Changes the size, unless that needs a wait. It can always shrink.
+    pub(crate) fn try_resize(&mut self, bytes: usize) -> bool {
+        self.change(bytes, false)
+    }
+
+    /// Changes the size. If the future is dropped, the size stays.
+    pub(crate) async fn resize(&mut self, bytes: usize) {
+        if !self.try_resize(bytes) {
+            // The future is large, and few requests need it.
+            Box::pin(self.wait_for(bytes)).await;
+        }
+    }
+
+    async fn wait_for(&mut self, bytes: usize) {
+        let Some(pool) = self.pool.clone() else { return };
+        let _first = pool.0.queue.acquire().await;
+        loop {
+            let mut repaid = pin!(pool.0.repaid.notified());
+            repaid.as_mut().enable();
+            if self.change(bytes, true) {
+                return;
+            }
+            repaid.await;
+        }
+    }
+
+    fn change(&mut self, bytes: usize, is_first_in_queue: bool) -> bool {
+        if let Some(pool) = self.pool.as_ref().filter(|_| bytes != self.bytes) {
+            let mut state = pool.state();
+            let was_overdrawn = state.used_bytes > pool.0.bytes_max;
+            let is_granted = match was_overdrawn {
+                _ if bytes < self.bytes => true,
+                true => self.overdraft == state.overdrafts,
+                false => is_first_in_queue || pool.0.queue.available_permits() > 0,
+            };
+            if !is_granted {
+                return false;
+            }
+            state.used_bytes = (state.used_bytes - self.bytes).saturating_add(bytes);
+            match (was_overdrawn, state.used_bytes > pool.0.bytes_max) {
+                (false, true) => {
+                    state.overdrafts += 1;
+                    self.overdraft = state.overdrafts;
+                }
+                (true, false) => pool.0.repaid.notify_waiters(),
+                _ => {}
+            }
+        }
+        self.bytes = bytes;
+        true
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.try_resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use futures_util::poll;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_reservation_that_has_overdrawn_the_pool_can_grow() {
+        let pool = Pool::new(100);
+        let (mut first, mut second) = (pool.reserve(60).await, pool.reserve(60).await);
+        assert!(!first.try_resize(61) && !pool.reservation().try_resize(1));
+        assert!(second.try_resize(500) && first.try_resize(50));
+        assert_eq!(pool.used_bytes(), 550);
+        assert!(second.try_resize(50) && first.try_resize(51));
+        assert!(!second.try_resize(51), "its overdraft has ended");
+        drop((first, second));
+        assert_eq!(pool.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn those_who_wait_are_served_in_order() {
+        let pool = Pool::new(100);
+        let all = pool.reserve(101).await;
+        let (mut first, mut left, mut last) =
+            (Box::pin(pool.reserve(101)), Box::pin(pool.reserve(1)), Box::pin(pool.reserve(1)));
+        assert!(poll!(&mut first).is_pending() && poll!(&mut left).is_pending() && poll!(&mut last).is_pending());
+        drop((all, left));
+        assert!(!pool.reservation().try_resize(1) && poll!(&mut last).is_pending());
+        let first = first.await;
+        assert!(poll!(&mut last).is_pending());
+        drop(first);
+        assert_eq!(last.await.bytes(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reservations_that_all_grow_come_to_their_end_within_the_bound() {
+        let pool = Pool::new(100);
+        let grow = async |_| {
+            let mut reservation = pool.reservation();
+            for bytes in 1..=70 {
+                reservation.resize(bytes).await;
+                assert!(pool.used_bytes() <= 100 + 70);
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(1), join_all((0..16).map(grow))).await.unwrap();
+    }
+}

@@ -1,0 +1,134 @@
+//! Finds out which objects of a listing or a query have expired. An age is read once for each object, and without its
+//! values where the store can do that.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::Inner;
+use crate::domain::expiry;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::receipt::{Receipt, StoreError};
+use crate::store::Demand;
+
+/// So many objects are read side by side to find their ages. Over a network, one at a time would be slow.
+pub(super) const AGES_TOGETHER: usize = 32;
+
+/// Whether the objects in the last page of a query were alive, by their keys. One object may fill many pages.
+#[derive(Default)]
+pub(super) struct Alive(HashMap<Bytes, bool>);
+
+impl Inner {
+    /// The time of an object's last write. `None` if there is no object.
+    pub(super) async fn last_write(
+        &self,
+        name: &ObjectName,
+        demand: Demand,
+        receipt: &mut Receipt,
+    ) -> Result<Option<Duration>, StoreError> {
+        Ok(match self.store.ages() {
+            Some(ages) => {
+                let written = ages.last_writes(&name.bucket, &mut [&name.key[..]].into_iter(), receipt);
+                written.await?.pop().flatten()
+            }
+            // Unlike a read, this leaves large values in a database.
+            None => expiry::last_write(&self.store.inspect(name, demand, receipt).await?.values.cells),
+        })
+    }
+
+    /// Whether an object exists, and is no older than `age_max`.
+    pub(super) async fn is_younger(
+        &self,
+        name: &ObjectName,
+        age_max: Duration,
+        receipt: &mut Receipt,
+    ) -> Result<bool, StoreError> {
+        let now = self.clock.wall();
+        Ok(expiry::is_alive(self.last_write(name, self.majority_in(&name.bucket), receipt).await?, age_max, now))
+    }
+
+    /// Leaves out the results of a listing or a query whose objects have expired.
+    pub(super) async fn unexpired_results<T: Sync>(
+        &self,
+        bucket: &BucketName,
+        (mut results, key_of): (Vec<T>, fn(&T) -> &Bytes),
+        known: &mut Alive,
+        receipt: &mut Receipt,
+    ) -> Result<Vec<T>, StoreError> {
+        let Some(age_max) = self.age_max_in(bucket) else { return Ok(results) };
+        let are_alive = match self.store.ages() {
+            Some(ages) => {
+                let now = self.clock.wall();
+                let written = ages.last_writes(bucket, &mut results.iter().map(|it| &key_of(it)[..]), receipt);
+                written.await?.into_iter().map(|written| expiry::is_alive(written, age_max, now)).collect()
+            }
+            None => self.read_ages(bucket, results.iter().map(key_of).collect(), age_max, known, receipt).await?,
+        };
+        let mut are_alive = are_alive.into_iter();
+        results.retain(|_| are_alive.next() == Some(true));
+        Ok(results)
+    }
+
+    /// Whether the object of each key is alive. This reads those that are not known.
+    async fn read_ages(
+        &self,
+        bucket: &BucketName,
+        keys: Vec<&Bytes>,
+        age_max: Duration,
+        known: &mut Alive,
+        receipt: &mut Receipt,
+    ) -> Result<Vec<bool>, StoreError> {
+        let (before, mut unknown) = (std::mem::take(&mut known.0), Vec::new());
+        for &key in &keys {
+            known.0.entry(key.clone()).or_insert_with(|| {
+                let is_alive = before.get(key).copied();
+                unknown.extend(is_alive.is_none().then(|| ObjectName { bucket: bucket.clone(), key: key.clone() }));
+                is_alive.unwrap_or_default()
+            });
+        }
+        for together in unknown.chunks(AGES_TOGETHER) {
+            let looks = together.iter().map(async |name| {
+                let mut receipt = Receipt::default();
+                (name, self.is_younger(name, age_max, &mut receipt).await, receipt)
+            });
+            for (name, is_alive, of_look) in join_all(looks).await {
+                receipt.absorb(of_look);
+                known.0.insert(name.key.clone(), is_alive?);
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(keys.into_iter().map(|key| known.0.get(key) == Some(&true)).collect())
+    }
+
+    /// Leaves out the buckets of a type whose objects have all expired.
+    pub(super) async fn unexpired_buckets(
+        &self,
+        bucket_type: &Bytes,
+        buckets: Vec<Bytes>,
+        receipt: &mut Receipt,
+    ) -> Result<Vec<Bytes>, StoreError> {
+        let mut kept = Vec::with_capacity(buckets.len());
+        for bucket in buckets {
+            let name = BucketName { bucket_type: bucket_type.clone(), bucket };
+            if self.age_max_in(&name).is_none() || self.has_unexpired(&name, receipt).await? {
+                kept.push(name.bucket);
+            }
+        }
+        Ok(kept)
+    }
+
+    async fn has_unexpired(&self, bucket: &BucketName, receipt: &mut Receipt) -> Result<bool, StoreError> {
+        // The first object mostly decides.
+        let (mut after, mut limit) = (None, 1);
+        loop {
+            let keys = self.store.keys(bucket, after.as_ref(), limit, receipt).await?;
+            let Some(last) = keys.last().cloned() else { return Ok(false) };
+            if !self.unexpired_results(bucket, (keys, |key| key), &mut Alive::default(), receipt).await?.is_empty() {
+                return Ok(true);
+            }
+            (after, limit) = (Some(last), AGES_TOGETHER);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Reads for clients. They take their memory from the budget, so every answer has it before it is built. It stays with
+//! the request's receipt.
+
+use std::time::Duration;
+
+use super::{EngineError, Inner};
+use crate::budget::Allowance;
+use crate::domain::cell::{Cell, CellKey, Path};
+use crate::domain::context::CausalContext;
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::value::{Folder, Full, ValueSink};
+use crate::domain::key::ObjectName;
+use crate::domain::selection::Selection;
+use crate::receipt::{Cause, Receipt, StoreError};
+use crate::store::{CellPages, Demand, OpenObject, Seen, StoreFuture};
+
+impl Inner {
+    /// Reads what [`Selection::values`] selects.
+    pub(super) async fn read_values(
+        &self,
+        name: &ObjectName,
+        demand: Demand,
+        receipt: &mut Receipt,
+    ) -> Result<Seen, StoreError> {
+        receipt.memory.draw_on(&self.budget.answers, demand.timeout);
+        self.store.read(name, &Selection::values(), demand, receipt).await
+    }
+
+    /// Opens the cells at and under a path, without those before `from`.
+    pub(super) fn open_object<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        (path, from): (Path, Option<CellKey>),
+        demand: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, OpenObject> {
+        receipt.memory.draw_on(&self.budget.answers, demand.timeout);
+        self.store.open_object(name, path, from, demand, receipt)
+    }
+
+    /// Opens a whole object.
+    pub(super) fn open_whole<'a>(
+        &'a self,
+        name: &'a ObjectName,
+        demand: Demand,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, OpenObject> {
+        self.open_object(name, (Path::root(), None), demand, receipt)
+    }
+
+    /// Makes the next reads fail rather than wait for memory, as those must that hold the lock of an object.
+    pub(super) fn hurry(&self, receipt: &mut Receipt) {
+        receipt.memory.draw_on(&self.budget.answers, Duration::ZERO);
+        receipt.memory.patience = Duration::ZERO;
+    }
+}
+
+/// Lets reads wait again. Returns the result of a [hurried](Inner::hurry) one, or `None` if it has found no memory.
+pub(super) fn unhurried<T>(
+    read: Result<T, StoreError>,
+    demand: Demand,
+    receipt: &mut Receipt,
+) -> Result<Option<T>, StoreError> {
+    receipt.memory.patience = demand.timeout;
+    match read {
+        Err(error) if Cause::of(&error) == Some(Cause::NoMemory) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Sends the value of data type content to a sink while the content is read. Returns the client's context for this
+/// value.
+///
+/// # Errors
+/// [`EngineError::ValueTooLarge`] when the sink takes no more.
+pub(super) async fn send_value(
+    data_type: DataType,
+    mut pages: Box<dyn CellPages>,
+    sink: &mut (dyn ValueSink + Send),
+    memory: &mut Allowance,
+) -> Result<CausalContext, EngineError> {
+    fold(&mut *pages, Folder::new(data_type, sink), memory).await?;
+    Ok(pages.seen())
+}
+
+/// Gives all cells to a folder, and ends its value. Other requests get their turn between two pages.
+///
+/// # Errors
+/// [`EngineError::ValueTooLarge`] when the sink takes no more.
+pub(super) async fn fold(
+    pages: &mut dyn CellPages,
+    mut folder: Folder<'_, dyn ValueSink + Send + '_>,
+    memory: &mut Allowance,
+) -> Result<(), EngineError> {
+    let too_large = |Full| EngineError::ValueTooLarge;
+    loop {
+        memory.make_room(pages.ahead().bytes).await?;
+        let has_more = pages.fold(&mut folder).await?.map_err(too_large)?;
+        memory.take(folder.new_bytes()).await?;
+        if !has_more {
+            return folder.finish().map_err(too_large);
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Reads the next page; `None` at the end. Other requests get their turn first. The caller takes the memory for what it
+/// keeps.
+pub(crate) async fn next_page(
+    pages: &mut dyn CellPages,
+    memory: &mut Allowance,
+) -> Result<Option<Vec<Cell>>, StoreError> {
+    tokio::task::yield_now().await;
+    memory.make_room(pages.ahead().bytes).await?;
+    let page = pages.next().await?;
+    Ok((!page.is_empty()).then_some(page))
+}

@@ -1,0 +1,125 @@
+//! Writes bytes as JSON. The size is known first, so a large value is refused or gets exactly its memory.
+
+use base64::engine::general_purpose::STANDARD as BASE64;
+use base64::write::EncoderWriter;
+
+use super::Dialect;
+
+/// Beyond so many bytes of JSON, a text whose escapes would make it much longer is written in base64.
+const COMPACT_FROM_BYTES: usize = 1024 * 1024;
+/// Room for what follows a large value, so that its buffer need not double.
+const SPARE_BYTES: usize = 4096;
+const BASE64_START: &[u8] = br#"{"base64":""#;
+const BASE64_END: &[u8] = br#""}"#;
+
+/// Bytes in the form that they get at some place of a document.
+pub(super) struct Encoded<'a> {
+    value: &'a [u8],
+    is_text: bool,
+    pub(super) size_bytes: usize,
+}
+
+impl<'a> Encoded<'a> {
+    /// The form after `offset` bytes of JSON.
+    pub(super) fn new(value: &'a [u8], dialect: Dialect, offset: usize) -> Self {
+        if dialect == Dialect::Riak || std::str::from_utf8(value).is_ok() {
+            let size_bytes = text_bytes(value);
+            let is_short = offset + size_bytes <= COMPACT_FROM_BYTES;
+            if dialect == Dialect::Riak || is_short || size_bytes <= (value.len() * 7 / 4).max(base64_bytes(value)) {
+                return Self { value, is_text: true, size_bytes };
+            }
+        }
+        Self { value, is_text: false, size_bytes: base64_bytes(value) }
+    }
+
+    pub(super) fn push(&self, out: &mut Vec<u8>) {
+        if self.size_bytes > out.len().max(COMPACT_FROM_BYTES) {
+            out.reserve_exact(self.size_bytes + SPARE_BYTES);
+        }
+        if self.is_text {
+            return push_text(out, self.value);
+        }
+        out.extend_from_slice(BASE64_START);
+        // Writes to memory never fail. The encoder writes the last characters when it is dropped.
+        let _ = std::io::copy(&mut &*self.value, &mut EncoderWriter::new(&mut *out, &BASE64));
+        out.extend_from_slice(BASE64_END);
+    }
+}
+
+/// The size of what [`push_text`] appends.
+fn text_bytes(value: &[u8]) -> usize {
+    let escaped = |byte: u8| match byte {
+        b'"' | b'\\' | 8 | b'\t' | b'\n' | 12 | b'\r' => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    let replaced = |invalid: &[u8]| if invalid.is_empty() { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() };
+    let chunks = value.utf8_chunks();
+    2 + chunks.map(|chunk| chunk.valid().bytes().map(escaped).sum::<usize>() + replaced(chunk.invalid())).sum::<usize>()
+}
+
+fn base64_bytes(value: &[u8]) -> usize {
+    BASE64_START.len() + value.len().div_ceil(3) * 4 + BASE64_END.len()
+}
+
+/// Appends a text in quotes. JSON can only have UTF-8, so other bytes are replaced with a special character. The rest
+/// of the answer stays useful.
+pub(crate) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
+    // Writes to memory never fail.
+    let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
+}
+
+/// Appends any bytes, as a text or as `{"base64": "…"}`.
+pub(crate) fn push_bytes(out: &mut Vec<u8>, value: &[u8]) {
+    Encoded::new(value, Dialect::Extended, out.len()).push(out);
+}
+
+/// Appends a list.
+pub(crate) fn push_list<T>(out: &mut Vec<u8>, items: impl IntoIterator<Item = T>, push: impl Fn(&mut Vec<u8>, T)) {
+    out.push(b'[');
+    for (index, item) in items.into_iter().enumerate() {
+        out.extend((index > 0).then_some(b','));
+        push(out, item);
+    }
+    out.push(b']');
+}
+
+/// Puts JSON between two texts, without a copy of it.
+pub(crate) fn enclosed(head: &[u8], mut json: Vec<u8>, tail: &[u8]) -> Vec<u8> {
+    json.reserve_exact(head.len() + tail.len());
+    json.splice(..0, head.iter().copied());
+    json.extend_from_slice(tail);
+    json
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(value: &[u8], dialect: Dialect, offset: usize) -> String {
+        let (encoded, mut out) = (Encoded::new(value, dialect, offset), Vec::new());
+        encoded.push(&mut out);
+        assert_eq!(out.len(), encoded.size_bytes, "{value:?}");
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn the_size_is_known_before() {
+        let all: Vec<u8> = (0..=255).collect();
+        for value in (0..256).map(|end| &all[..end]).chain(["é🌊".as_bytes(), &"🌊".as_bytes()[..3]]) {
+            for (dialect, offset) in [(Dialect::Riak, 0), (Dialect::Web, 0), (Dialect::Web, COMPACT_FROM_BYTES)] {
+                written(value, dialect, offset);
+            }
+        }
+    }
+
+    #[test]
+    fn only_large_documents_trade_escapes_for_base64() {
+        assert_eq!(written(&[0; 6], Dialect::Web, 0), format!("\"{}\"", r"\u0000".repeat(6)));
+        assert_eq!(written(&[0; 6], Dialect::Web, COMPACT_FROM_BYTES), r#"{"base64":"AAAAAAAA"}"#);
+        assert!(written(&[0; 6], Dialect::Riak, COMPACT_FROM_BYTES).starts_with('"'));
+        assert!(
+            written(br#"{"a":"b","c":"d"}"#.repeat(99).as_slice(), Dialect::Web, COMPACT_FROM_BYTES).starts_with('"')
+        );
+    }
+}

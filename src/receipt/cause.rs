@@ -1,0 +1,116 @@
+//! The causes of failures that [`StoreError`] has no variant for.
+//!
+//! Programs may match all its variants, so it gets no new ones. A cause travels as a [`StoreError::Failed`] whose reason
+//! has a fixed form. Only this file knows these forms.
+
+use super::error::StoreError;
+use crate::budget::NoMemory;
+use crate::telemetry::request::Severity;
+
+/// Why a request has failed, although nothing is wrong with the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Too few primaries were there, or too few replicas have succeeded because others have failed.
+    Shortfall { quorum: QuorumName, wanted: u32, had: u32 },
+    /// A write adds a name of more than so many bytes, and such names have used up their memory.
+    LongNames { bytes_max: usize },
+    /// Other answers have held the memory that a read needs for too long.
+    NoMemory,
+}
+
+/// The quorums of Riak's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QuorumName {
+    R,
+    Pr,
+    W,
+    Dw,
+    Pw,
+}
+
+impl QuorumName {
+    const ALL: [Self; 5] = [Self::R, Self::Pr, Self::W, Self::Dw, Self::Pw];
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Self::R => "r",
+            Self::Pr => "pr",
+            Self::W => "w",
+            Self::Dw => "dw",
+            Self::Pw => "pw",
+        }
+    }
+}
+
+const SHORTFALL: [&str; 2] = [" is not met, replicas: ", " of "];
+const LONG_NAMES: [&str; 2] = [
+    "nothing was written, because keys, members and index terms of more than ",
+    " bytes have used up their memory: delete some, or raise store_memory_bytes_max",
+];
+const NO_MEMORY: &str = "other large answers hold all memory for answers: try again, or raise buffered_bytes_max";
+
+impl Cause {
+    /// The cause that an error stands for, if any.
+    pub(crate) fn of(error: &StoreError) -> Option<Self> {
+        let StoreError::Failed { reason, .. } = error else { return None };
+        Self::decode(reason)
+    }
+
+    pub(super) fn decode(reason: &str) -> Option<Self> {
+        if reason == NO_MEMORY {
+            return Some(Self::NoMemory);
+        }
+        if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
+            return Some(Self::LongNames { bytes_max: rest.strip_suffix(LONG_NAMES[1])?.parse().ok()? });
+        }
+        let (name, counts) = reason.split_once(SHORTFALL[0])?;
+        let quorum = QuorumName::ALL.into_iter().find(|quorum| quorum.text() == name)?;
+        let (had, wanted) = counts.split_once(SHORTFALL[1])?;
+        Some(Self::Shortfall { quorum, wanted: wanted.parse().ok()?, had: had.parse().ok()? })
+    }
+
+    /// The error that stands for it.
+    pub(crate) fn error(self) -> StoreError {
+        StoreError::failed(match self {
+            Self::Shortfall { quorum, wanted, had } => {
+                format!("{}{}{had}{}{wanted}", quorum.text(), SHORTFALL[0], SHORTFALL[1])
+            }
+            Self::LongNames { bytes_max } => format!("{}{bytes_max}{}", LONG_NAMES[0], LONG_NAMES[1]),
+            Self::NoMemory => NO_MEMORY.to_owned(),
+        })
+    }
+
+    /// Whether it is certain that nothing was written because of it.
+    pub(super) fn is_certain(self) -> bool {
+        !matches!(self, Self::Shortfall { quorum: QuorumName::W | QuorumName::Dw, .. })
+    }
+
+    pub(super) fn severity(self) -> Severity {
+        match self {
+            Self::Shortfall { .. } => Severity::Known,
+            Self::LongNames { .. } | Self::NoMemory => Severity::Limit,
+        }
+    }
+}
+
+impl From<NoMemory> for StoreError {
+    fn from(NoMemory: NoMemory) -> Self {
+        Cause::NoMemory.error()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_cause_comes_back_and_no_failure_passes_for_one() {
+        let shortfalls = QuorumName::ALL.map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
+        for cause in shortfalls.into_iter().chain([Cause::LongNames { bytes_max: 1024 }, Cause::NoMemory]) {
+            let error = cause.error();
+            assert_eq!(Cause::of(&error), Some(cause));
+            assert!(!error.to_string().contains("failed"), "{error}");
+            assert_eq!(Cause::of(&StoreError::failed(format!("the tables: {error}"))), None);
+        }
+    }
+}
