@@ -204,7 +204,7 @@ config_keys! {
     requests_in_flight_max: usize = 65_536,
         "Requests of all connections that may be in work or wait for the disk.";
     buffered_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory for frames and replies of more than 64 KiB, over all connections, in bytes. A frame that does not fit waits; one that is larger than this takes all of it.";
+        "Memory for requests, answers, exports and imports of more than 64 KiB, over all connections, in bytes. What does not fit waits; what is larger than this runs alone.";
     idle_timeout_ms: u32 = 0,
         "How long a connection may be idle before it is closed; 0 means forever, which connection pools expect.";
     keepalive_ms: u32 = 15_000,

@@ -3,6 +3,7 @@
 mod backup;
 mod checkpoints;
 mod commands;
+mod company;
 mod crash;
 mod doors;
 mod export;

@@ -81,7 +81,13 @@ fn values() -> Vec<(&'static str, Json)> {
         json!({ "type": "string", "pattern": "_(counter|register|flag|set|map)$", "examples": ["likes_set"] });
     let map = fields([schema("Integer"), or_null(bytes()), of_type("boolean"), list(bytes()), schema("Map")]);
     vec![
-        ("Bytes", described("A text, or base64 if the bytes are no UTF-8.", any_of([of_type("string"), base64]))),
+        (
+            "Bytes",
+            described(
+                "A text, or base64 if the bytes are no UTF-8 or need too many escapes.",
+                any_of([of_type("string"), base64]),
+            ),
+        ),
         ("Integer", described("Answers have a text of digits beyond 2^53 - 1.", any_of([of_type("integer"), digits]))),
         ("FieldName", described("NAME_KIND. A name that is no UTF-8 is `base64:` and its base64.", field_name)),
         ("Context", described("What the client has seen. Send it back with removes and puts.", of_type("string"))),

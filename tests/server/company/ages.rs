@@ -1,0 +1,74 @@
+//! Expiry beside exports, listings, index queries and watches.
+
+use std::time::Duration;
+
+use super::{MIB, Paused, noise, put_bytes, start};
+use crate::support::{Server, http_get};
+use crate::v1::{Watcher, key};
+
+fn set_age_max(server: &Server, ms: u64) {
+    server.printed(&["bucket-type", "update", "aging", &format!(r#"{{"props":{{"expire_after_ms":{ms}}}}}"#)]);
+}
+
+#[test]
+fn a_slow_export_has_what_was_alive_at_its_moment() {
+    let server = start(&[]);
+    server.create_type("aging", r#"{"expire_after_ms":3600000}"#);
+    for number in 0..8 {
+        put_bytes(&server, ("aging", "a", &number.to_string()), noise(number, MIB));
+    }
+    put_bytes(&server, ("aging", "b", "k"), "v".into());
+    let export = Paused::start(&server, &["export"]);
+    set_age_max(&server, 1);
+    assert_eq!(http_get(server.http.unwrap(), &key("aging", "k"), &[]).0, 404);
+    assert_eq!(export.lines().len(), 9);
+}
+
+#[test]
+fn a_watch_follows_a_change_of_the_age_limit() {
+    let server = start(&[]);
+    server.create_type("aging", "{}");
+    put_bytes(&server, ("aging", "b", "k"), "v".into());
+    let mut watcher = Watcher::of(&server, &key("aging", "k"));
+    assert_eq!(watcher.state()["siblings"][0]["value"], "v");
+    std::thread::sleep(Duration::from_millis(2));
+    set_age_max(&server, 1);
+    watcher.until(|state| state["type"].is_null());
+    set_age_max(&server, 0);
+    watcher.until(|state| state["siblings"][0]["value"] == "v");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn an_age_costs_no_value_and_no_index_entries() {
+    use ombak::message::generated::{RpbContent, RpbPair};
+
+    use super::{bytes_read, put_content, restart};
+
+    let env = [("OMBAK_CACHE_SIZE_BYTES", "1048576")];
+    let mut first = start(&env);
+    first.create_type("aging", r#"{"expire_after_ms":3600000}"#);
+    for number in 0..10 {
+        let term = |term| RpbPair { key: Some("n_int".into()), value: Some(format!("{term}").into()) };
+        let content = RpbContent {
+            value: noise(number, 2 * MIB).into(),
+            indexes: (0..20).map(term).collect(),
+            ..RpbContent::default()
+        };
+        put_content(&first, ("aging", "b", &number.to_string()), content);
+    }
+    let server = restart(&mut first, &env);
+    for (path, member, count) in [
+        ("buckets/b/keys?keys=true", "keys", 10),
+        ("buckets?buckets=true", "buckets", 1),
+        ("buckets/b/index/n_int/0/99", "keys", 200),
+        ("buckets/b/index/$bucket/_", "keys", 10),
+    ] {
+        let read = bytes_read(&server, || {
+            let (_, body) = http_get(server.http.unwrap(), &format!("/types/aging/{path}"), &[]);
+            let names = &serde_json::from_str::<serde_json::Value>(&body).expect(&body)[member];
+            assert_eq!(names.as_array().unwrap().len(), count, "{path}");
+        });
+        assert!(read < MIB, "{path} reads {read} bytes");
+    }
+}

@@ -1,0 +1,82 @@
+//! Large answers, exports and imports in a server whose memory has a cap.
+
+use std::io::Write;
+use std::path::Path;
+use std::process::Stdio;
+
+use serde_json::json;
+
+use super::{MIB, QUIET, bytes_of, noise, put_bytes};
+use crate::export::any_store::{import, imported};
+use crate::requests::{in_register, map, update};
+use crate::support::{Server, after_shell, ombak, serve, text};
+use crate::v1::{Client, key};
+
+const CAP: &str = "ulimit -d 1048576";
+
+fn capped(dir: &Path) -> Server {
+    let (data, log) = (dir.join("data"), dir.join("data.log"));
+    let mut command = after_shell(CAP, &serve(&data));
+    command.envs(QUIET);
+    Server::try_spawn(command, &data, &log).unwrap()
+}
+
+#[test]
+fn many_readers_of_large_objects_wait_for_their_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = capped(dir.path());
+    put_bytes(&server, ("default", "b", "k"), noise(0, 20 * MIB));
+    let members: Vec<_> = (0..240).map(|member| format!("{member:04}").repeat(25_000)).collect();
+    imported(
+        &server,
+        json!({"bucket_type": "sets", "bucket": "b", "key": "k", "type": "set", "value": members}).to_string(),
+    );
+    for (bucket_type, size_bytes) in [("default", 20 * MIB), ("sets", 24_000_000)] {
+        std::thread::scope(|scope| {
+            for _ in 0..16 {
+                scope.spawn(|| {
+                    let (status, body) = Client::of(&server).text("GET", &key(bucket_type, "k"), "");
+                    assert!((status == 200 && body.len() > size_bytes) || status == 503, "{status}");
+                });
+            }
+        });
+    }
+    assert!(server.memory("VmHWM").unwrap() < 600 * MIB as u64);
+}
+
+#[test]
+fn zero_bytes_are_read_exported_and_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = capped(dir.path());
+    put_bytes(&server, ("default", "b", "k"), vec![0; 48 * MIB]);
+    server.connect().ask(&update("maps", "k", map(&[], &[in_register("r", &"\0".repeat(40 * MIB))])));
+    let lines = server.printed(&["export"]);
+    assert!((88 * MIB..120 * MIB).contains(&lines.len()), "{}", lines.len());
+    assert_eq!(imported(&server, lines), "Imported 2 objects\n");
+    let mut client = Client::of(&server);
+    assert!(bytes_of(&client.get(&key("default", "k"))["siblings"][0]["value"]) == vec![0; 48 * MIB]);
+    assert!(bytes_of(&client.get(&key("maps", "k"))["value"]["r_register"]) == vec![0; 40 * MIB]);
+    // Riak's JSON has no base64, so this answer would have 240 MiB.
+    let (status, body) = crate::support::http_get(server.http.unwrap(), "/types/maps/buckets/b/datatypes/k", &[]);
+    assert!(status == 500 && body.contains("large"), "{status} {body}");
+}
+
+#[test]
+fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = capped(dir.path());
+    let start = r#"{"bucket":"b","key":"k","siblings":[{"value":"v"}]}
+{"bucket_type":"sets","bucket":"b","key":"k","type":"set","value":[""#;
+    let refused = import(&server, format!("{start}{}\"]}}\n", "1234567\",\"".repeat(5_000_000)));
+    assert!(text(&refused.stderr).contains("line 2: needs more than 536870912 bytes of memory"), "{refused:?}");
+
+    let mut command = ombak();
+    command.arg("--data-dir").arg(&server.data_dir).args(["import", "jsonl", "-"]);
+    let mut child = after_shell(CAP, &command).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let (mut input, piece) = (child.stdin.take().unwrap(), vec![b'x'; MIB]);
+    input.write_all(start.as_bytes()).unwrap();
+    assert!((0..520).try_for_each(|_| input.write_all(&piece)).is_err());
+    let refused = child.wait_with_output().unwrap();
+    assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("line 2: needs"), "{refused:?}");
+    assert_eq!(Client::of(&server).get(&key("default", "k"))["siblings"][0]["value"], "v");
+}

@@ -1,0 +1,94 @@
+//! Faults where features meet, one at a time. `tests/whole` looks for new ones.
+
+mod ages;
+mod large_values;
+#[cfg(target_os = "linux")]
+mod memory;
+mod paused;
+
+use std::io::Read;
+use std::process::{Child, Stdio};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use ombak::message::generated::{RpbContent, RpbPutReq};
+use ombak::message::{Reply, Request};
+use serde_json::Value as Json;
+
+use crate::support::{Env, Server, ombak};
+
+const MIB: usize = 1024 * 1024;
+
+/// These tests are about large and slow things, so the server is not to warn of them.
+const QUIET: [(&str, &str); 2] = [("OMBAK_OBJECT_SIZE_BYTES_WARN", "52428800"), ("OMBAK_SLOW_REQUEST_MS", "0")];
+
+fn start(env: Env) -> Server {
+    Server::start_with(&[env, &QUIET].concat())
+}
+
+/// Bytes that cannot be compressed.
+fn noise(seed: u64, size_bytes: usize) -> Vec<u8> {
+    let mut bytes = vec![0; size_bytes];
+    fastrand::Rng::with_seed(seed).fill(&mut bytes);
+    bytes
+}
+
+#[track_caller]
+fn put_content(server: &Server, (bucket_type, bucket, key): (&str, &str, &str), content: RpbContent) {
+    let [r#type, bucket, key] = [bucket_type, bucket, key].map(|name| Some(name.to_owned().into()));
+    let put = RpbPutReq { r#type, bucket, key, content: Some(content), ..RpbPutReq::default() };
+    let reply = server.connect().ask(&Request::Put(put.into()));
+    assert!(matches!(reply, Reply::Put(_)), "{reply:?}");
+}
+
+#[track_caller]
+fn put_bytes(server: &Server, name: (&str, &str, &str), value: Vec<u8>) {
+    put_content(server, name, RpbContent { value: value.into(), ..RpbContent::default() });
+}
+
+fn bytes_of(json: &Json) -> Vec<u8> {
+    json.as_str().map_or_else(|| BASE64.decode(json["base64"].as_str().unwrap()).unwrap(), Vec::from)
+}
+
+/// Stops a server, and starts it with nothing in memory.
+fn restart(server: &mut Server, env: Env) -> Server {
+    server.signal("TERM");
+    assert!(server.wait().success());
+    Server::start_on(&server.data_dir, &[env, &QUIET].concat())
+}
+
+/// The bytes that a server reads from files during some work. Only Linux counts them.
+#[cfg(target_os = "linux")]
+fn bytes_read(server: &Server, work: impl FnOnce()) -> usize {
+    let read = || {
+        let counts = std::fs::read_to_string(format!("/proc/{}/io", server.pid())).unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse::<usize>().ok()).unwrap()
+    };
+    let before = read();
+    work();
+    read() - before
+}
+
+/// A command whose output has begun, and is not read on.
+struct Paused(Child, Vec<u8>);
+
+impl Paused {
+    fn start(server: &Server, arguments: &[&str]) -> Self {
+        let mut command = ombak();
+        let mut child =
+            command.arg("--data-dir").arg(&server.data_dir).args(arguments).stdout(Stdio::piped()).spawn().unwrap();
+        let mut begun = vec![0; 1000];
+        child.stdout.as_mut().unwrap().read_exact(&mut begun).unwrap();
+        Self(child, begun)
+    }
+
+    fn finish(self) -> Vec<u8> {
+        let output = self.0.wait_with_output().unwrap();
+        assert!(output.status.success());
+        [self.1, output.stdout].concat()
+    }
+
+    fn lines(self) -> Vec<Json> {
+        serde_json::Deserializer::from_slice(&self.finish()).into_iter().map(Result::unwrap).collect()
+    }
+}
