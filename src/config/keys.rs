@@ -242,7 +242,7 @@ config_keys! {
     mapreduce_inputs_max: usize = 10_000_000,
         "Inputs that a MapReduce job may have, listed ones included.";
     mapreduce_memory_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory that the results between the phases of one MapReduce job may take, in bytes. The inputs and arguments of all large jobs share as much.";
+        "Memory that the results between the phases of one MapReduce job may take, in bytes. Large jobs that run at once share it, and as much again for their inputs and arguments.";
     mapreduce_terms_max: usize = 2_000_000,
         "Values that one MapReduce job may consist of, and one batch of results of a JavaScript function.";
     mapreduce_depth_max: usize = 64,

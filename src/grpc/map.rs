@@ -1,6 +1,7 @@
 //! `MapService`, with one function for each call.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -15,11 +16,12 @@ use super::generated::atomix::pb::map::{
     BackupRequest, BackupResponse, GetRequest, GetResponse, PutRequest, PutResponse, RemoveRequest, RemoveResponse,
 };
 use super::group::GroupServer;
-use super::header;
 use super::login::{permit, sender};
 use super::options::GrpcOptions;
 use super::streams::Streams;
-use crate::domain::atomix::{Condition, MapKey, Partition};
+use super::{header, large_answers};
+use crate::budget::{Allowance, NoMemory, Pool};
+use crate::domain::atomix::{Condition, MapKey, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
 use crate::receipt::{Receipt, StoreError};
 use crate::security::{Access, Permission};
@@ -30,6 +32,7 @@ pub(super) struct MapServer {
     pub(super) streams: Streams,
     pub(super) health: HealthReporter,
     pub(super) group: Option<GroupServer>,
+    pub(super) answers: Pool,
 }
 
 impl MapServer {
@@ -71,6 +74,18 @@ impl MapServer {
         response
     }
 
+    /// The same with a value, for which `memory` was taken.
+    fn answer_within<T>(&self, term: Option<u64>, message: T, mut memory: Allowance) -> Response<T> {
+        let mut response = self.answer(term, message);
+        large_answers::hold(response.extensions_mut(), memory.hand_over());
+        response
+    }
+
+    /// The memory for one answer. The deadline of the request ends its waits.
+    fn allowance(&self) -> Allowance {
+        Allowance::new(&self.answers, Duration::MAX)
+    }
+
     /// The status for a failed mutation. If the store takes no more writes, this also reports it to the health service.
     async fn refuse(&self, error: MapError) -> Status {
         use StoreError::{Closed, Failed, ReadOnly};
@@ -81,6 +96,14 @@ impl MapServer {
         }
         self.refusal(&error).unwrap_or_else(|| status(&error))
     }
+}
+
+fn value_bytes(found: Option<&Versioned>) -> usize {
+    found.map_or(0, |found| found.value.len())
+}
+
+fn no_memory(error: NoMemory) -> Status {
+    Status::resource_exhausted(StoreError::from(error).to_string())
 }
 
 #[tonic::async_trait]
@@ -106,12 +129,22 @@ impl MapService for MapServer {
         let sender = sender(request.extensions())?;
         let GetRequest { header, key } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_GET, header, key)?;
-        let term = self.admit()?;
-        let mut receipt = Receipt::default();
-        let found = self.maps.get(partition, &key, &mut receipt).await;
-        let found = settled(found, receipt).await;
-        let found = found.map_err(|error| self.refusal(&error).unwrap_or_else(|| read_status(&error)))?;
-        Ok(self.answer(term, GetResponse { header: header::ok(), value: found.map(header::value) }))
+        let mut memory = self.allowance();
+        loop {
+            let term = self.admit()?;
+            let mut receipt = Receipt::default();
+            let found = self.maps.get(partition, &key, &mut receipt).await;
+            // The size is known only now. The value is not held while its memory is waited for.
+            let size_bytes = value_bytes(found.as_ref().ok().and_then(Option::as_ref));
+            if memory.try_take(size_bytes) {
+                let found = settled(found, receipt).await;
+                let found = found.map_err(|error| self.refusal(&error).unwrap_or_else(|| read_status(&error)))?;
+                let answer = GetResponse { header: header::ok(), value: found.map(header::value) };
+                return Ok(self.answer_within(term, answer, memory));
+            }
+            drop(found);
+            memory.make_room(size_bytes).await.map_err(no_memory)?;
+        }
     }
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
@@ -126,7 +159,9 @@ impl MapService for MapServer {
             Ok(removed) => removed,
             Err(error) => return Err(self.refuse(error).await),
         };
-        Ok(self.answer(term, RemoveResponse { header: header::ok(), value: removed.map(header::value) }))
+        let mut memory = self.allowance();
+        memory.take(value_bytes(removed.as_ref())).await.map_err(no_memory)?;
+        Ok(self.answer_within(term, RemoveResponse { header: header::ok(), value: removed.map(header::value) }, memory))
     }
 
     type BackupStream = ReceiverStream<Result<BackupResponse, Status>>;

@@ -13,6 +13,7 @@ pub mod generated;
 mod group;
 mod header;
 mod keepalive;
+mod large_answers;
 mod login;
 mod login_timeout;
 mod map;

@@ -30,6 +30,7 @@ use super::generated::ombak::group::group_service_server::GroupServiceServer;
 use super::generated::ombak::standby::standby_service_server::StandbyServiceServer;
 use super::group::GroupServer;
 use super::keepalive::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use super::large_answers::in_pieces;
 use super::login::Guarded;
 use super::map::MapServer;
 use super::member::{Member, Members};
@@ -38,6 +39,7 @@ use super::partition::PartitionServer;
 use super::standby::StandbyServer;
 use super::streams::Streams;
 use super::trace::Traced;
+use crate::budget::{MemoryBudget, Pool};
 use crate::door::{Accepting, Listener};
 use crate::engine::atomix::Maps;
 use crate::group::Group;
@@ -64,13 +66,15 @@ pub struct GrpcServer {
     options: Arc<GrpcOptions>,
     health: Health,
     group: Option<Group>,
+    answers: Pool,
 }
 
 impl GrpcServer {
     /// A server on a bound address, without TLS and logins.
     pub fn new(listener: Listener, maps: Maps, options: GrpcOptions) -> Self {
         let (entrance, health) = (Entrance::default(), Health::default());
-        Self { listener, entrance, logins: None, maps, options: Arc::new(options), health, group: None }
+        let answers = MemoryBudget::default().answers;
+        Self { listener, entrance, logins: None, maps, options: Arc::new(options), health, group: None, answers }
     }
 
     /// The same server, with TLS and logins.
@@ -88,6 +92,11 @@ impl GrpcServer {
         Self { group, ..self }
     }
 
+    /// The same server, with the memory that the other front ends use too.
+    pub(crate) fn within(self, budget: &MemoryBudget) -> Self {
+        Self { answers: budget.answers.clone(), ..self }
+    }
+
     /// The address that was bound.
     pub fn address(&self) -> SocketAddr {
         self.listener.address()
@@ -95,7 +104,7 @@ impl GrpcServer {
 
     /// Serves until `stopping` is cancelled. After that, requests in work may go on until the drain timeout.
     pub async fn serve(self, stopping: CancellationToken) {
-        let Self { listener, entrance, logins, maps, options, health: server_health, group } = self;
+        let Self { listener, entrance, logins, maps, options, health: server_health, group, answers } = self;
         let address = listener.address();
         let members = Members { own: Member::new(&options, address), group: group.as_ref().map(Group::roster) };
         let group = group.map(|group| GroupServer {
@@ -113,6 +122,7 @@ impl GrpcServer {
             streams: streams.clone(),
             health: health.clone(),
             group: group.clone(),
+            answers,
         };
         let map = MapServiceServer::new(map).max_decoding_message_size(size_max);
         let partition = PartitionServer {
@@ -147,6 +157,7 @@ impl GrpcServer {
             .layer(layer_fn(move |inner| Deadline { inner, time_max }))
             .layer(layer_fn(move |inner| Guarded { inner, logins: guarding.clone(), is_member }))
             .layer(GlobalConcurrencyLimitLayer::new(options.requests_in_flight_max))
+            .layer(MapResponseLayer::new(move |response| in_pieces(response, time_max)))
             .add_service(map)
             .add_service(partition)
             .add_service(cluster)

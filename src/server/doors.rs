@@ -88,6 +88,7 @@ impl Doors {
                 .guarded_by(guard.entrance.clone(), guard.logins.clone())
                 .with_health(report.health.clone())
                 .in_group(group.clone())
+                .within(engine.budget())
         });
         let riak = RiakDoor::open(settings, sockets, limits.riak, &engine, &guard, budget, &report)?;
         let ca_file = named(&config.tls_ca_file);

@@ -50,7 +50,7 @@ use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::domain::selection::Selection;
+use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
 use crate::store::maps::MapDelta;
@@ -130,12 +130,12 @@ impl Bench {
 
     /// The time of the last update in the object's header.
     fn last_update(&self, name: &ObjectName) -> Option<Time> {
-        let values = read::read(&self.tree.view(), name, &Selection::values()).unwrap().1;
+        let values = read_cells(&self.tree.view(), name, &Selection::values()).unwrap();
         values.data_type_clock().time_of(ACTOR)
     }
 
     fn members(&self, name: &ObjectName, path: &Path) -> Vec<u8> {
-        let cells = read::read(&self.tree.view(), name, &[Selection::Subtree(path.clone())]).unwrap().1;
+        let cells = read_cells(&self.tree.view(), name, &[Selection::Subtree(path.clone())]).unwrap();
         let member = |cell: &Cell| match &cell.key.element {
             Element::Member(member) => Some(member[0]),
             _ => None,
@@ -377,7 +377,7 @@ fn a_sweep_that_is_done_leaves_the_floors_of_others() {
     for _ in 0..60 {
         assert_eq!((bench.members(&name, &a), bench.members(&name, &b)), (vec![1], vec![2]));
         let member = CellKey { path: b.clone(), element: Element::Member(vec![59].into()) };
-        assert_eq!(read::read(&bench.tree.view(), &name, &[Selection::Key(member)]).unwrap().1.all(), []);
+        assert_eq!(read_cells(&bench.tree.view(), &name, &[Selection::Key(member)]).unwrap().all(), []);
         bench.sweep();
     }
     assert_eq!(row_count(&bench.tree.view()).unwrap(), 3);
@@ -407,7 +407,7 @@ fn a_damaged_row_harms_its_own_object_only() {
     bench.damage(row, b"\x07");
 
     let whole = Selection::whole_object();
-    assert!(matches!(read::read(&bench.tree.view(), &damaged, &whole), Err(StoreError::Damaged { .. })));
+    assert!(matches!(read_cells(&bench.tree.view(), &damaged, &whole), Err(StoreError::Damaged { .. })));
     assert!(matches!(bench.update(&damaged, None, &path, &[2]), Err(StoreError::Damaged { .. })));
     assert!(bench.update(&sound, None, &path, &[3]).is_ok());
     assert!(matches!(bench.update(&damaged, floor(&path, first), &path, &[2]), Err(StoreError::Damaged { .. })));
@@ -449,7 +449,7 @@ fn a_damaged_row_stops_its_own_sweep_only() {
     assert!(bench.update(&sound, None, &path, &[6]).is_ok());
     assert_eq!(bench.members(&sound, &path), [5, 6]);
     let key = CellKey { path: path.clone(), element: Element::Member(vec![5].into()) };
-    assert_eq!(read::read(&bench.tree.view(), &damaged, &[Selection::Key(key)]).unwrap().1.all().len(), 1);
+    assert_eq!(read_cells(&bench.tree.view(), &damaged, &[Selection::Key(key)]).unwrap().all().len(), 1);
 }
 
 #[test]
@@ -681,7 +681,7 @@ fn a_damaged_row_does_not_stop_a_replay_and_its_object_tells_of_it() {
         assert_eq!(bench.members(&sound, &path), [2, 4]);
         // Reads of members whose rows are not damaged fail too, since the missing write may have changed any member.
         for selection in [Selection::Key(member(9)), Selection::Subtree(Path::root())] {
-            let read = read::read(&bench.tree.view(), &damaged, &[selection]);
+            let read = read_cells(&bench.tree.view(), &damaged, &[selection]);
             assert!(matches!(read, Err(StoreError::Damaged { .. })), "{read:?}");
         }
         assert!(matches!(bench.update(&damaged, None, &path, &[7]), Err(StoreError::Damaged { .. })));
@@ -742,4 +742,8 @@ fn the_files_of_merged_tables_go_while_there_is_more_to_merge() {
         assert!(tables < NEW_RUNS_MERGED as u64, "{tables} tables: they were not merged");
         assert_eq!(std::fs::read_dir(&files).unwrap().count() as u64, tables);
     }
+}
+
+fn read_cells(view: &TreeView, name: &ObjectName, selections: &[Selection]) -> Result<LiveCells, StoreError> {
+    Ok(read::read(view, name, selections, usize::MAX)?.1.unwrap())
 }

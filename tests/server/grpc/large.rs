@@ -50,3 +50,15 @@ fn commands_take_values_up_to_the_limit_of_maps() {
         assert!(server.printed(&["map", command, "m", "k"]).contains(&largest), "{command}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_gets_of_a_large_value_wait_for_their_memory() {
+    let server = Server::start_with(&[("OMBAK_BUFFERED_BYTES_MAX", "16777216"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
+    let (mut client, large) = (connect(server.grpc.unwrap()).await, vec![7; 3_000_000]);
+    put(&mut client, "k", &large, 0).await.unwrap();
+    let before = server.memory("VmHWM");
+    let gets = (0..100).map(async |_| get(&mut client.clone(), "k").await.unwrap().unwrap().0 == large);
+    assert!(futures_util::future::join_all(gets).await.into_iter().all(|is_same| is_same));
+    assert!(server.memory("VmHWM").zip(before).is_none_or(|(after, before)| after - before < 100_000_000));
+    assert!(remove(&mut client, "k", 0).await.unwrap().unwrap().0 == large);
+}

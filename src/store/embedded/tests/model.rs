@@ -271,9 +271,7 @@ impl Model {
                 .and_then(|entry| entry.value)
                 .into_iter()
                 .collect(),
-            _ => {
-                read::read(&view, &item.name(), &Selection::whole_object())?.1.all().iter().filter_map(value).collect()
-            }
+            _ => read_cells(&view, &item.name(), &Selection::whole_object())?.all().iter().filter_map(value).collect(),
         })
     }
 
