@@ -1,10 +1,8 @@
-//! The causes of failures that [`StoreError`] has no variant for.
+//! The causes of failures that [`StoreError`](super::StoreError) has no variant for.
 //!
-//! Programs may match all its variants, so it gets no new ones. A cause travels as a [`StoreError::Failed`] whose reason
+//! Programs may match all its variants, so it gets no new ones. A cause travels as a `StoreError::Failed` whose reason
 //! has a fixed form. Only this file knows these forms.
 
-use super::error::StoreError;
-use crate::budget::NoMemory;
 use crate::telemetry::request::Severity;
 
 /// Why a request has failed, although nothing is wrong with the store.
@@ -50,12 +48,6 @@ const LONG_NAMES: [&str; 2] = [
 const NO_MEMORY: &str = "other large answers hold all memory for answers: try again, or raise buffered_bytes_max";
 
 impl Cause {
-    /// The cause that an error stands for, if any.
-    pub(crate) fn of(error: &StoreError) -> Option<Self> {
-        let StoreError::Failed { reason, .. } = error else { return None };
-        Self::decode(reason)
-    }
-
     pub(super) fn decode(reason: &str) -> Option<Self> {
         if reason == NO_MEMORY {
             return Some(Self::NoMemory);
@@ -69,15 +61,14 @@ impl Cause {
         Some(Self::Shortfall { quorum, wanted: wanted.parse().ok()?, had: had.parse().ok()? })
     }
 
-    /// The error that stands for it.
-    pub(crate) fn error(self) -> StoreError {
-        StoreError::failed(match self {
+    pub(super) fn encode(self) -> String {
+        match self {
             Self::Shortfall { quorum, wanted, had } => {
                 format!("{}{}{had}{}{wanted}", quorum.text(), SHORTFALL[0], SHORTFALL[1])
             }
             Self::LongNames { bytes_max } => format!("{}{bytes_max}{}", LONG_NAMES[0], LONG_NAMES[1]),
             Self::NoMemory => NO_MEMORY.to_owned(),
-        })
+        }
     }
 
     /// Whether it is certain that nothing was written because of it.
@@ -89,28 +80,6 @@ impl Cause {
         match self {
             Self::Shortfall { .. } => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory => Severity::Limit,
-        }
-    }
-}
-
-impl From<NoMemory> for StoreError {
-    fn from(NoMemory: NoMemory) -> Self {
-        Cause::NoMemory.error()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_cause_comes_back_and_no_failure_passes_for_one() {
-        let shortfalls = QuorumName::ALL.map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
-        for cause in shortfalls.into_iter().chain([Cause::LongNames { bytes_max: 1024 }, Cause::NoMemory]) {
-            let error = cause.error();
-            assert_eq!(Cause::of(&error), Some(cause));
-            assert!(!error.to_string().contains("failed"), "{error}");
-            assert_eq!(Cause::of(&StoreError::failed(format!("the tables: {error}"))), None);
         }
     }
 }

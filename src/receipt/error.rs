@@ -5,6 +5,7 @@ use std::io;
 use thiserror::Error;
 
 use super::cause::Cause;
+use crate::budget::NoMemory;
 use crate::telemetry::request::Severity;
 
 /// The failure of a store. After a failed write, [`is_certain`](StoreError::is_certain) tells whether the write can
@@ -145,4 +146,40 @@ impl StoreError {
 /// The text of a failure. One with a [`Cause`] is no fault of the store.
 fn failure_text(reason: &str) -> String {
     if Cause::decode(reason).is_some() { reason.to_owned() } else { format!("the storage engine failed: {reason}") }
+}
+
+impl Cause {
+    /// The cause that an error stands for, if any.
+    pub(crate) fn of(error: &StoreError) -> Option<Self> {
+        let StoreError::Failed { reason, .. } = error else { return None };
+        Self::decode(reason)
+    }
+
+    /// The error that stands for it.
+    pub(crate) fn error(self) -> StoreError {
+        StoreError::failed(self.encode())
+    }
+}
+
+impl From<NoMemory> for StoreError {
+    fn from(NoMemory: NoMemory) -> Self {
+        Cause::NoMemory.error()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::receipt::QuorumName;
+
+    #[test]
+    fn every_cause_comes_back_and_no_failure_passes_for_one() {
+        let shortfalls = QuorumName::ALL.map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
+        for cause in shortfalls.into_iter().chain([Cause::LongNames { bytes_max: 1024 }, Cause::NoMemory]) {
+            let error = cause.error();
+            assert_eq!(Cause::of(&error), Some(cause));
+            assert!(!error.to_string().contains("failed"), "{error}");
+            assert_eq!(Cause::of(&StoreError::failed(format!("the tables: {error}"))), None);
+        }
+    }
 }

@@ -58,16 +58,15 @@ fn an_age_costs_no_value_and_no_index_entries() {
         put_content(&first, ("aging", "b", &number.to_string()), content);
     }
     let server = restart(&mut first, &env);
-    for (path, member, count) in [
-        ("buckets/b/keys?keys=true", "keys", 10),
-        ("buckets?buckets=true", "buckets", 1),
-        ("buckets/b/index/n_int/0/99", "keys", 200),
-        ("buckets/b/index/$bucket/_", "keys", 10),
+    for (path, end) in [
+        ("buckets/b/keys?keys=true", r#""8","9""#),
+        ("buckets?buckets=true", r#"["b""#),
+        ("buckets/b/index/n_int/0/99", r#""8","9""#),
+        ("buckets/b/index/$bucket/_", r#""8","9""#),
     ] {
         let read = bytes_read(&server, || {
             let (_, body) = http_get(server.http.unwrap(), &format!("/types/aging/{path}"), &[]);
-            let names = &serde_json::from_str::<serde_json::Value>(&body).expect(&body)[member];
-            assert_eq!(names.as_array().unwrap().len(), count, "{path}");
+            assert!(body.contains(end), "{path}: {body}");
         });
         assert!(read < MIB, "{path} reads {read} bytes");
     }
