@@ -15,7 +15,7 @@ use lsm_tree::{
 };
 
 #[path = "../src/store/embedded/tree/writeback.rs"]
-#[allow(unused_imports, reason = "the file's tests are not built here")]
+#[allow(unused_imports, dead_code, reason = "the file's tests and the store are not built here")]
 mod writeback;
 
 const ROUNDS: usize = 7;
@@ -59,8 +59,8 @@ fn reads(read: impl Fn([u8; 8]) -> bool + Sync) -> f64 {
 fn longest_sync(in_pieces: bool) -> f64 {
     let dir = tempfile::tempdir().unwrap();
     let (tree, log) = (open(dir.path()), File::create(dir.path().join("log")).unwrap());
-    let mut writeback = writeback::Writeback::new(&dir.path().join("tables"));
-    let keys = (0..60_000).inspect(move |_| _ = in_pieces && writeback.note(1000));
+    let mut writeback = writeback::Writeback::new(&writeback::Syncs::new(&dir.path().join("tables")));
+    let keys = (0..60_000).inspect(move |_| _ = in_pieces && writeback.note(1000).unwrap());
     thread::scope(|scope| {
         let (flusher, mut longest) = (scope.spawn(|| flush(&tree, keys, &[7; 1000])), 0.0);
         while !flusher.is_finished() {

@@ -106,8 +106,7 @@ pub enum AskCommand {
     /// Say who may log in and what they may do, in the words of `riak admin security`
     #[command(subcommand)]
     Security(security::SecurityCommand),
-    /// Say whether a server is running on the data directory: exit code 0 if so, 1 if not, 3 if its store has failed and takes
-    /// no writes until it is restarted
+    /// Say whether a server is running on the data directory: exit code 0 if so, 1 if not, 3 if its store takes no writes
     Status(status::StatusArgs),
     /// Read an object and print its siblings
     Get(get::GetArgs),

@@ -51,13 +51,17 @@ pub(super) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
     for file in damaged {
         counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
     }
+    let until = match &failure {
+        Some(failure) if failure.ends_with("resumes by itself") => "until then",
+        _ => "until it is restarted",
+    };
     let text = match failure {
         None => format!(
             "Ombak {version} is running on data directory {data_dir} as process {process_id} for {uptime_s} s\n{counts}"
         ),
         Some(failure) => format!(
             "The store of data directory {data_dir} has failed; Ombak {version}, process {process_id}, started \
-             {uptime_s} s ago, answers reads\n{counts}{failure}\nNothing can be written until it is restarted\n"
+             {uptime_s} s ago, answers reads\n{counts}{failure}\nNothing can be written {until}\n"
         ),
     };
     Ok(Outcome { text, exit_code, ..Outcome::default() })

@@ -93,6 +93,6 @@ fn server_status(admin: &Admin) -> ControlReply {
         syncs,
         measures: measures.filter_map(in_words).collect(),
         metrics: exposition::json(&admin.report.measures()),
-        failure: admin.engine.failure().map(|failure| failure.to_string()),
+        failure: admin.engine.write_problem(),
     }
 }

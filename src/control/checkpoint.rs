@@ -56,9 +56,7 @@ pub(super) async fn serve(
     let reply = match &pinned {
         Ok(Some(_)) => PinReply::Pinned { is_flushed: true },
         Ok(None) => PinReply::Failed { reason: "the server does not use the embedded store".to_owned() },
-        Err(error) if engine.failure().is_some() && !matches!(error, StoreError::Damaged { .. }) => {
-            PinReply::Pinned { is_flushed: false }
-        }
+        Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => PinReply::Pinned { is_flushed: false },
         Err(error) => PinReply::Failed { reason: error.to_string() },
     };
     write_reply(writer, &reply).await?;

@@ -8,13 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ages::AGES_TOGETHER;
 use super::{DeleteMode, EngineError, Inner};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::{FailureKind, Receipt, StoreError};
+use crate::store::pacing::RemovalPacer;
 use crate::telemetry::task;
 
 /// An object stays this long after it has expired. Another server may have begun to renew it in its last moment, and
@@ -25,8 +26,6 @@ const MARGIN: Duration = Duration::from_secs(120);
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 
-/// The factor between the rests and the work that is spent on objects that stay.
-const REST_TIMES: u32 = 4;
 /// The number of names in a page of a listing.
 const PAGE_NAMES: usize = 512;
 
@@ -47,8 +46,10 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         let now = Instant::now();
         due_at = ages.into_iter().map(|age| (age, due_at.get(&age).copied().unwrap_or(now + PAUSE_MIN))).collect();
         let due: BTreeSet<_> = due_at.iter().filter(|(_, at)| **at <= now).map(|(age, _)| *age).collect();
-        if !due.is_empty() && inner.store.failure().is_none() {
-            let mut search = Search { inner: &inner, due: &due, failure: None };
+        if !due.is_empty()
+            && let Some(pacer) = inner.removers.begin().await
+        {
+            let mut search = Search { inner: &inner, due: &due, pacer, failure: None };
             search.all().await;
             if let Some(error) = search.failure.filter(|error| !is_final(error)) {
                 tracing::warn!(%error, "some expired objects could not be removed");
@@ -66,7 +67,7 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
 
 /// Whether the store takes no more writes.
 fn is_final(error: &EngineError) -> bool {
-    matches!(error, EngineError::Store(StoreError::Closed | StoreError::ReadOnly { .. }))
+    matches!(error, EngineError::Store(StoreError::Closed | StoreError::ReadOnly { kind: FailureKind::Other, .. }))
 }
 
 /// One search. It goes on behind an object or a bucket that fails, since that may be damaged for good.
@@ -74,6 +75,7 @@ struct Search<'a> {
     inner: &'a Inner,
     /// The greatest ages of the buckets that are searched.
     due: &'a BTreeSet<Duration>,
+    pacer: RemovalPacer,
     failure: Option<EngineError>,
 }
 
@@ -104,17 +106,16 @@ impl Search<'_> {
                 self.note(searched);
             }
             after = Some(last);
-            tokio::task::yield_now().await;
+            self.inner.removers.rest(&mut self.pacer, 0, 0).await;
         }
     }
 
     async fn bucket(&mut self, bucket: BucketName) -> Result<(), EngineError> {
         let mut after = None;
         while self.is_due(&bucket) {
-            let began = Instant::now();
             let keys = self.inner.store.keys(&bucket, after.as_ref(), PAGE_NAMES, &mut Receipt::default()).await?;
             let Some(last) = keys.last().cloned() else { break };
-            self.page(keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect(), began).await;
+            self.page(keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect()).await;
             after = Some(last);
         }
         Ok(())
@@ -124,10 +125,9 @@ impl Search<'_> {
     async fn tombstones(&mut self) -> Result<(), EngineError> {
         let mut after = None;
         loop {
-            let began = Instant::now();
             let (found, next) = self.inner.store.tombstones(after).await?;
             let names = found.into_iter().map(|(name, _)| name).filter(|name| self.is_due(&name.bucket));
-            self.page(names.collect(), began).await;
+            self.page(names.collect()).await;
             if next.is_none() {
                 return Ok(());
             }
@@ -135,18 +135,18 @@ impl Search<'_> {
         }
     }
 
-    /// Removes the expired ones of these objects, and rests. Removals cause no rest, so that they keep up with writers.
-    async fn page(&mut self, names: Vec<ObjectName>, began: Instant) {
-        let mut removed = 0;
+    /// Removes the expired ones of these objects.
+    async fn page(&mut self, names: Vec<ObjectName>) {
+        let inner = self.inner;
+        inner.removers.rest(&mut self.pacer, 0, 0).await;
         for together in names.chunks(AGES_TOGETHER) {
-            for outcome in join_all(together.iter().map(|name| sweep(self.inner, name))).await {
+            let mut removed = 0;
+            for outcome in join_all(together.iter().map(|name| sweep(inner, name))).await {
                 removed += usize::from(matches!(outcome, Ok(true)));
                 self.note(outcome.map(drop));
             }
-            tokio::task::yield_now().await;
+            inner.removers.rest(&mut self.pacer, removed, together.len() - removed).await;
         }
-        let share_left = 1.0 - removed as f64 / names.len().max(1) as f64;
-        sleep(began.elapsed().mul_f64(share_left) * REST_TIMES).await;
     }
 
     fn is_due(&self, bucket: &BucketName) -> bool {
@@ -169,7 +169,7 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
         return Ok(false);
     }
     let demand = inner.majority_in(&name.bucket);
-    let _permit = inner.bare_permit(name, 0, demand.timeout).await?;
+    let _permit = inner.uncounted_permit(name, 0, demand.timeout).await?;
     // The property may have changed meanwhile.
     let Some(age_max) = age_max() else { return Ok(false) };
     inner.remove_expired(name, age_max, demand).await.map(|()| true)

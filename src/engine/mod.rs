@@ -28,6 +28,7 @@ mod options;
 mod parts;
 mod reads;
 mod reaper;
+mod removers;
 mod replace;
 mod replicas;
 mod scan;
@@ -46,6 +47,7 @@ use self::clock::HybridClock;
 use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
+use self::removers::Removers;
 use self::watched::Watched;
 use crate::budget::MemoryBudget;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
@@ -122,11 +124,12 @@ struct Inner {
     expire_after_default: Duration,
     /// The number of expired objects that were removed.
     objects_expired: AtomicU64,
+    removers: Arc<Removers>,
     watched: Watched,
 }
 
 impl Engine {
-    /// Why nothing can be written until the server is restarted, if so.
+    /// Why nothing can be written, if so: until [a full disk](StoreError::is_disk_full) has room, or else until a restart.
     pub fn failure(&self) -> Option<StoreError> {
         self.inner.store.failure()
     }
@@ -134,6 +137,11 @@ impl Engine {
     /// The reason why the store cannot be used now. `None` if it can be used.
     pub fn problem(&self) -> Option<String> {
         self.inner.store.problem()
+    }
+
+    /// Why writes are refused or stalled, if they are.
+    pub(crate) fn write_problem(&self) -> Option<String> {
+        self.failure().map(|failure| failure.to_string()).or_else(|| self.inner.store.write_budget()?.stall())
     }
 
     /// How many writes were made durable since the store was opened.
@@ -241,6 +249,17 @@ impl Inner {
     /// # Errors
     /// [`EngineError::Timeout`] when that takes longer than `patience`.
     async fn bare_permit(
+        &self,
+        name: &ObjectName,
+        brought_bytes: usize,
+        patience: Duration,
+    ) -> Result<ObjectPermit<'_>, EngineError> {
+        self.removers.note_client_write();
+        self.uncounted_permit(name, brought_bytes, patience).await
+    }
+
+    /// The same for a write that no client has asked for.
+    async fn uncounted_permit(
         &self,
         name: &ObjectName,
         brought_bytes: usize,
@@ -366,7 +385,7 @@ impl Inner {
 
     /// Removes the tombstones of an object, if they are still those that the context names.
     async fn reap(self: Arc<Self>, name: ObjectName, context: CausalContext) -> Result<(), EngineError> {
-        let _permit = self.bare_permit(&name, 0, self.options.request_timeout_default).await?;
+        let _permit = self.uncounted_permit(&name, 0, self.options.request_timeout_default).await?;
         let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
         let demand = self.majority_of(&props);
         let resolve = |seen: LiveCells| {

@@ -4,18 +4,21 @@
 //! a search of the store.
 
 use std::collections::{BTreeMap, HashMap};
+use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, Semaphore, mpsc};
+use futures_util::future::join_all;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::clock::wall_clock;
 use super::error::EngineError;
+use super::removers::Removers;
 use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
-use crate::store::Store;
+use crate::store::pacing::RemovalPacer;
 use crate::telemetry::task;
 
 /// The number of objects whose tombstones are removed at the same time.
@@ -24,8 +27,6 @@ const REMOVALS_MAX: usize = 64;
 /// and the overhead of allocations.
 const WAITING_BYTES: usize = 512;
 
-/// The factor between the pauses and the work of a search.
-const SEARCH_REST_TIMES: u32 = 4;
 /// The shortest pause between two searches.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -40,19 +41,19 @@ pub(super) struct Reaper {
 impl Reaper {
     /// Starts the task. `remove` removes the tombstones of an object, if they are still those that the context names.
     /// Up to `size_bytes_max` are used for objects that wait.
-    pub(super) fn start<R, F>(store: Arc<dyn Store>, delay: Duration, size_bytes_max: usize, remove: R) -> Self
+    pub(super) fn start<R, F>(removers: Arc<Removers>, delay: Duration, size_bytes_max: usize, remove: R) -> Self
     where
         R: Fn(ObjectName, CausalContext) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), EngineError>> + Send + 'static,
     {
         let waiting = Arc::new(Waiting::new(delay, size_bytes_max));
         let (wake, woken) = mpsc::channel(1);
-        let removals = Removals { remove, permits: Arc::new(Semaphore::new(REMOVALS_MAX)), waiting: waiting.clone() };
+        let removals = Removals { remove, removers, waiting: waiting.clone() };
         let waker = wake.downgrade();
         task::spawn("the reaper", async move {
             tokio::select! {
                 () = removals.of_queue(woken) => {}
-                () = removals.of_store(&*store, &waker) => {}
+                () = removals.of_store(&waker) => {}
             }
         });
         Self { waiting, wake }
@@ -181,7 +182,7 @@ impl Queue {
 /// The work of the task.
 struct Removals<R> {
     remove: R,
-    permits: Arc<Semaphore>,
+    removers: Arc<Removers>,
     waiting: Arc<Waiting>,
 }
 
@@ -200,16 +201,25 @@ where
                 }
             };
             sleep_until(at).await;
-            // The object may have changed meanwhile, and wait anew.
-            let Some(due) = self.waiting.take() else { continue };
-            self.begin(due.name, due.context).await;
+            // Without a pacer the store has failed, and the next start finds the tombstones.
+            let mut pacer = self.removers.begin().await;
+            loop {
+                // An object may have changed meanwhile, and wait anew.
+                let due = iter::from_fn(|| self.waiting.take()).take(REMOVALS_MAX);
+                let due: Vec<_> = due.map(|due| (due.name, due.context)).collect();
+                match &mut pacer {
+                    _ if due.is_empty() => break,
+                    Some(pacer) => self.remove_together(&due, pacer).await,
+                    None => {}
+                }
+            }
         }
     }
 
     /// Searches the store now, and again whenever tombstones were missed. It never ends.
-    async fn of_store(&self, store: &dyn Store, wake: &mpsc::WeakSender<()>) {
+    async fn of_store(&self, wake: &mpsc::WeakSender<()>) {
         loop {
-            match self.search(store, wake).await {
+            match self.search(wake).await {
                 Ok(()) | Err(StoreError::Closed) => {}
                 Err(error) => tracing::warn!(%error, "the search for tombstones has failed"),
             }
@@ -218,17 +228,18 @@ where
         }
     }
 
-    async fn search(&self, store: &dyn Store, wake: &mpsc::WeakSender<()>) -> Result<(), StoreError> {
-        let mut after = None;
-        while store.failure().is_none() {
-            let began = Instant::now();
+    async fn search(&self, wake: &mpsc::WeakSender<()>) -> Result<(), StoreError> {
+        let Some(mut pacer) = self.removers.begin().await else { return Ok(()) };
+        let (store, mut after) = (&self.removers.store, None);
+        while store.failure().is_none_or(|failure| failure.is_disk_full()) {
             let (found, next) = store.tombstones(after).await?;
-            let rest_until = Instant::now() + began.elapsed() * SEARCH_REST_TIMES;
+            self.removers.rest(&mut pacer, 0, 0).await;
+            let mut due = Vec::new();
             for (name, context) in found {
                 // The time of a write is never before the wall clock. So no tombstone goes early.
                 let written_us = context.entries().iter().map(|(_, time)| time.0).max().unwrap_or_default();
                 if wall_clock().saturating_sub(Duration::from_micros(written_us)) >= self.waiting.delay {
-                    self.begin(name, context).await;
+                    due.push((name, context));
                 } else if !self.waiting.has(&name)
                     && self.waiting.add(&name, context)
                     && let Some(wake) = wake.upgrade()
@@ -236,28 +247,31 @@ where
                     let _ = wake.try_send(());
                 }
             }
+            for together in due.chunks(REMOVALS_MAX) {
+                self.remove_together(together, &mut pacer).await;
+            }
             if next.is_none() {
                 break;
             }
             after = next;
-            sleep_until(rest_until).await;
         }
         Ok(())
     }
 
-    /// Begins a removal, once few enough are running.
-    async fn begin(&self, name: ObjectName, context: CausalContext) {
-        let Ok(permit) = self.permits.clone().acquire_owned().await else { return };
-        let (removal, waiting) = ((self.remove)(name, context), self.waiting.clone());
-        task::spawn("the removal of a tombstone", async move {
-            match removal.await {
+    /// Removes some tombstones at the same time, and rests.
+    async fn remove_together(&self, due: &[(ObjectName, CausalContext)], pacer: &mut RemovalPacer) {
+        let removals = due.iter().cloned().map(|(name, context)| (self.remove)(name, context));
+        let removals: Vec<_> = removals.map(|removal| task::spawn("the removal of a tombstone", removal)).collect();
+        for error in join_all(removals).await.into_iter().flatten().filter_map(Result::err) {
+            match error {
+                EngineError::Timeout => self.waiting.missed.notify_one(),
+                EngineError::Store(error) if error.is_disk_full() => self.waiting.missed.notify_one(),
                 // The next start finds the tombstone.
-                Ok(()) | Err(EngineError::Store(StoreError::Closed | StoreError::ReadOnly { .. })) => {}
-                Err(EngineError::Timeout) => waiting.missed.notify_one(),
-                Err(error) => tracing::warn!(%error, "a tombstone could not be removed"),
+                EngineError::Store(StoreError::Closed | StoreError::ReadOnly { .. }) => {}
+                error => tracing::warn!(%error, "a tombstone could not be removed"),
             }
-            drop(permit);
-        });
+        }
+        self.removers.rest(pacer, due.len(), 0).await;
     }
 }
 

@@ -7,6 +7,7 @@ use super::clock::HybridClock;
 use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
+use super::removers::Removers;
 use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer};
 use crate::budget::MemoryBudget;
 use crate::store::Store;
@@ -48,6 +49,7 @@ impl Engine {
             buckets.create_default_types(&[]).await?;
         }
         let inner = Arc::new(Inner {
+            removers: Arc::new(Removers::new(store.clone())),
             store,
             clock,
             locks: ObjectLocks::new(),
@@ -64,7 +66,7 @@ impl Engine {
             DeleteMode::After(delay) => {
                 let reaping = inner.clone();
                 let remove = move |name, context| reaping.clone().reap(name, context);
-                Some(Reaper::start(inner.store.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
+                Some(Reaper::start(inner.removers.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
             }
         };
         let _expirer = expiry.sweeps.then(|| Arc::new(expirer::start(&inner)));

@@ -173,8 +173,9 @@ impl Feed {
                 }
                 () = &mut interval => interval.set(sleep(self.interval)),
             }
-            // Other servers write without telling, and objects expire without a write.
-            if inner.store.record_changes().is_some() || inner.age_max_in(&self.name.bucket).is_some() {
+            // Other servers write without telling, and objects expire without a write. A store with a budget has no others.
+            let is_shared = inner.store.record_changes().is_some() && inner.store.write_budget().is_none();
+            if is_shared || inner.age_max_in(&self.name.bucket).is_some() {
                 return true;
             }
         }

@@ -59,6 +59,8 @@ impl Group {
         // Such a member stays outside, and can still be read and backed up.
         if maps.failure().is_none() {
             record::save(&maps, &name, membership.clone()).await.map_err(|error| error.to_string())?;
+        } else {
+            maps.seal();
         }
         let has_maps = maps.positions().iter().any(|position| *position > 0);
         let stored_term = maps.terms().borrow().iter().copied().max().filter(|_| has_maps).unwrap_or_default();

@@ -73,9 +73,10 @@ pub(crate) async fn note_start_alone(maps: &Maps) -> Result<(), StoreError> {
             "these maps belong to a group that is not configured: after a write, they cannot join it again"
         );
     }
-    // A store that takes no writes cannot change the maps either.
-    if record.left_at.is_none() && maps.failure().is_none() {
-        write(maps, &Record { left_at: Some(positions), ..record }).await?;
+    match (&record.left_at, maps.failure()) {
+        (Some(_), _) => {}
+        (None, Some(_)) => maps.seal(),
+        (None, None) => write(maps, &Record { left_at: Some(positions), ..record }).await?,
     }
     Ok(())
 }

@@ -89,7 +89,9 @@ impl MapServer {
     /// The status for a failed mutation. If the store takes no more writes, this also reports it to the health service.
     async fn refuse(&self, error: MapError) -> Status {
         use StoreError::{Closed, Failed, ReadOnly};
-        if matches!(error, MapError::Store(Closed | Failed { .. } | ReadOnly { .. })) {
+        // A full disk may pass, so it is left to the regular look at the health.
+        if matches!(&error, MapError::Store(error @ (Closed | Failed { .. } | ReadOnly { .. })) if !error.is_disk_full())
+        {
             for service in ["", MAP_SERVICE] {
                 self.health.set_service_status(service, ServingStatus::NotServing).await;
             }

@@ -120,7 +120,7 @@ async fn compact(config: &Config) -> Result<Outcome, CliError> {
         Ok(CompactReply::Failed { reason }) => return Err(failed(reason)),
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            EmbeddedStore::open(store).map_err(failed)?.compact().await.map_err(failed)?
+            EmbeddedStore::open(store).map_err(failed)?.without_clients().compact().await.map_err(failed)?
         }
         Err(error) => return Err(error.into()),
     };

@@ -11,7 +11,7 @@ use crate::telemetry::request::Severity;
 /// still exist.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StoreError {
-    /// An earlier write failed, so no more are taken until the server is restarted.
+    /// An earlier write failed, so no more are taken: until a full disk has room, or else until a restart.
     #[error("the store is read-only since a write failed: {reason}")]
     ReadOnly {
         /// The kind of the failure.

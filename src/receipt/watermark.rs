@@ -39,9 +39,11 @@ impl Watermarks {
 
     /// Ends the marks. Everybody who waits gets the error `now`, and later callers get `later`.
     pub(crate) fn close(&self, now: &StoreError, later: &StoreError) {
-        for mark in [Some(&self.durable), self.synced.as_ref()].into_iter().flatten() {
-            mark.close(now, later.clone());
-        }
+        self.all().for_each(|mark| mark.close(now, later.clone()));
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Watermark> {
+        [&self.durable].into_iter().chain(&self.synced)
     }
 }
 
@@ -60,6 +62,8 @@ struct Waiting {
     waiters: Vec<(LogPosition, Waiter)>,
     /// The error for those who ask after the end of the mark.
     ended: Option<StoreError>,
+    /// The error for those who ask while the mark cannot rise.
+    suspended: Option<StoreError>,
 }
 
 impl Watermark {
@@ -87,20 +91,33 @@ impl Watermark {
 
     /// Ends the mark. All who wait get the error `now`, and all who ask later get `later`.
     pub(crate) fn close(&self, now: &StoreError, later: StoreError) {
+        self.fail_waiters(now, |waiting| _ = waiting.ended.get_or_insert(later));
+    }
+
+    /// Gives the error to all who wait, and to all who ask before [`resume`](Self::resume).
+    pub(crate) fn suspend(&self, error: &StoreError) {
+        self.fail_waiters(error, |waiting| waiting.suspended = Some(error.clone()));
+    }
+
+    pub(crate) fn resume(&self) {
+        self.waiting().suspended = None;
+    }
+
+    fn fail_waiters(&self, now: &StoreError, change: impl FnOnce(&mut Waiting)) {
         let mut waiting = self.waiting();
-        waiting.ended.get_or_insert(later);
+        change(&mut waiting);
         let woken = std::mem::take(&mut waiting.waiters);
         drop(waiting);
         woken.into_iter().for_each(|(_, waiter)| tell(waiter, Err(now.clone())));
     }
 
-    /// Returns a channel that reports when the mark reaches a position, or that it never will.
+    /// Returns a channel that reports when the mark reaches a position, or that it cannot.
     pub(crate) fn wait(&self, position: LogPosition) -> oneshot::Receiver<Result<(), StoreError>> {
         let (waiter, told) = oneshot::channel();
         let mut waiting = self.waiting();
-        match &waiting.ended {
+        match waiting.ended.as_ref().or(waiting.suspended.as_ref()) {
             _ if self.is_reached(position) => tell(waiter, Ok(())),
-            Some(ended) => tell(waiter, Err(ended.clone())),
+            Some(error) => tell(waiter, Err(error.clone())),
             None => waiting.waiters.push((position, waiter)),
         }
         told

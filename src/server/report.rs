@@ -29,8 +29,9 @@ pub(super) struct Parts {
 impl Parts {
     /// The report on these parts.
     pub(super) fn into_report(self, config: &Config, limits: ConnectionLimits) -> Report {
-        let engine = self.engine.clone();
-        let mut checks: Vec<(_, Look)> = vec![("store", Box::new(move || engine.problem()))];
+        let (engine, maps) = (self.engine.clone(), self.maps.clone());
+        let store = move || engine.problem().or_else(|| Some(maps.as_ref()?.failure()?.to_string()));
+        let mut checks: Vec<(_, Look)> = vec![("store", Box::new(store))];
         if let Some(group) = self.group.clone() {
             checks.push(("group", Box::new(move || group.status().problem)));
         }

@@ -36,7 +36,8 @@
 //! - The store deletes a floor once everything that it covers is deleted. It has received all writes in its context by
 //!   then, and none of them arrives again.
 //! - After a write that failed, or may have failed, the store takes no more writes. All later ones get
-//!   [`StoreError::ReadOnly`].
+//!   [`StoreError::ReadOnly`]. If the error says that [the disk is full](StoreError::is_disk_full), that ends once
+//!   there is room. The writes whose outcome was unknown then become durable, before any later one.
 //!
 //! # With several servers that write
 //!
@@ -55,6 +56,7 @@ mod grant;
 pub(crate) mod map_copies;
 pub mod maps;
 pub mod memory;
+pub(crate) mod pacing;
 mod partition;
 pub(crate) mod records;
 pub mod write_budget;
@@ -133,12 +135,13 @@ pub trait StoreBase: Send + Sync + 'static {
     /// Makes the store sync all previous writes at once.
     fn hasten_sync(&self) {}
 
-    /// The reason why the store takes no more writes until it is restarted. `None` if it takes writes.
+    /// The reason why the store takes no writes. `None` if it takes them. [A full disk](StoreError::is_disk_full) may
+    /// pass, and any other reason lasts until a restart.
     fn failure(&self) -> Option<StoreError>;
 
     /// The reason why the store cannot be used now. It may pass. `None` if the store can be used.
     fn problem(&self) -> Option<String> {
-        self.failure().map(|failure| failure.to_string())
+        self.failure().map(|failure| failure.to_string()).or_else(|| self.write_budget()?.stall())
     }
 
     /// The number of durable writes and of syncs since the store was opened.
@@ -165,7 +168,8 @@ pub trait StoreBase: Send + Sync + 'static {
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, u64>;
 
-    /// Receives the version of the records whenever it rises. `None` if no other server changes records.
+    /// Receives the version of the records whenever they may have a change that its writer does not know of: one of
+    /// another server, or one whose outcome was unknown. `None` if there are no such changes.
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {
         None
     }

@@ -15,6 +15,9 @@ use tokio::time::{self, Duration, Instant, sleep_until};
 
 use crate::telemetry::tally;
 
+/// Writes are stalled if a writer had to wait, and for this long nobody has got a permit and nothing has come free.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+
 /// A budget in bytes. Clones share it.
 #[derive(Clone)]
 pub struct WriteBudget(Arc<Inner>);
@@ -25,9 +28,12 @@ struct Inner {
     held: AtomicUsize,
     /// The bytes that the holders of permits may still write.
     reserved: AtomicUsize,
-    /// Whether the store takes no more writes. Then everybody gets a permit at once, and the write itself returns the
-    /// error.
+    /// Whether the store takes no writes. Then everybody gets a permit at once, and the write itself returns the error.
     is_closed: AtomicBool,
+    /// Whether compactions are behind.
+    is_behind: AtomicBool,
+    /// When a writer began to wait, in microseconds after `begun`. It is zero after any progress.
+    stuck_since_us: AtomicU64,
     /// The number of writers that wait for a permit.
     waiting: AtomicUsize,
     changed: Notify,
@@ -56,6 +62,8 @@ impl WriteBudget {
             held: AtomicUsize::new(0),
             reserved: AtomicUsize::new(0),
             is_closed: AtomicBool::new(false),
+            is_behind: AtomicBool::new(false),
+            stuck_since_us: AtomicU64::new(0),
             waiting: AtomicUsize::new(0),
             changed: Notify::new(),
             admitted: AtomicU64::new(0),
@@ -86,6 +94,7 @@ impl WriteBudget {
             (fits || is_closed).then(|| reserved.saturating_add(bytes))
         });
         taken.ok()?;
+        self.note_progress();
         self.0.admitted.fetch_add(bytes as u64, Ordering::Relaxed);
         Some(WritePermit { budget: self.clone(), bytes })
     }
@@ -107,6 +116,8 @@ impl WriteBudget {
             if let Some(permit) = self.take(bytes) {
                 return permit;
             }
+            let (since_us, now_us) = (&self.0.stuck_since_us, self.now_us().max(1));
+            let _ = since_us.compare_exchange(0, now_us, Ordering::Relaxed, Ordering::Relaxed);
             changed.await;
         }
     }
@@ -134,10 +145,46 @@ impl WriteBudget {
             return None;
         }
         let lasts_us = (bytes as u64).saturating_mul(1_000_000) / rate;
-        let now_us = u64::try_from(self.0.begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let now_us = self.now_us();
         let next = |at_us: u64| Some(at_us.max(now_us).saturating_add(lasts_us));
         let at_us = self.0.next_at_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or_default();
         Some(self.0.begun + Duration::from_micros(at_us.max(now_us)))
+    }
+
+    fn now_us(&self) -> u64 {
+        u64::try_from(self.0.begun.elapsed().as_micros()).unwrap_or(u64::MAX)
+    }
+
+    fn note_progress(&self) {
+        // All writers pass here, and mostly there is nothing to change.
+        if self.0.stuck_since_us.load(Ordering::Relaxed) != 0 {
+            self.0.stuck_since_us.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Says so if writes are stalled. It stays so when the writers give up.
+    pub(crate) fn stall(&self) -> Option<String> {
+        let since_us = self.0.stuck_since_us.load(Ordering::Relaxed);
+        let stuck = Duration::from_micros(self.now_us().saturating_sub(since_us));
+        (since_us != 0 && stuck >= STALLED_AFTER && self.is_half_used()).then(|| {
+            "writes are stalled: their memory is full; after the next flush, the server resumes by itself".to_owned()
+        })
+    }
+
+    /// Whether clients are short of room, or soon may be. Background work then [holds back](super::pacing).
+    pub(crate) fn is_pressed(&self) -> bool {
+        let is_short = self.0.is_behind.load(Ordering::Relaxed) || self.waiting() > 0 || self.is_half_used();
+        is_short && !self.0.is_closed.load(Ordering::Relaxed)
+    }
+
+    /// Whether the largest writes have to wait.
+    pub(crate) fn is_half_used(&self) -> bool {
+        self.held() > self.0.bytes_max / 2
+    }
+
+    /// Sets whether compactions are behind.
+    pub(crate) fn set_behind(&self, is_behind: bool) {
+        self.0.is_behind.store(is_behind, Ordering::Relaxed);
     }
 
     /// Sets the limit on the bytes of permits per second. `None` removes the limit.
@@ -164,6 +211,7 @@ impl WriteBudget {
     pub fn set_held(&self, bytes: usize) {
         let before = self.0.held.swap(bytes, Ordering::AcqRel);
         if bytes < before {
+            self.note_progress();
             self.wake();
         }
     }
@@ -177,6 +225,11 @@ impl WriteBudget {
     pub fn close(&self) {
         self.0.is_closed.store(true, Ordering::Release);
         self.0.changed.notify_waiters();
+    }
+
+    /// Notes that the store takes writes again.
+    pub(crate) fn reopen(&self) {
+        self.0.is_closed.store(false, Ordering::Release);
     }
 
     fn wake(&self) {
@@ -279,6 +332,18 @@ mod tests {
         budget.limit_rate(None);
         assert!(budget.try_acquire(1).is_some());
         assert_eq!(budget.admitted(), 1001);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_are_stalled_from_a_long_wait_until_there_is_room() {
+        let budget = WriteBudget::new(100);
+        budget.set_held(100);
+        assert!(budget.acquire_within(1, STALLED_AFTER / 2).await.is_err());
+        assert_eq!(budget.stall(), None);
+        time::advance(STALLED_AFTER).await;
+        assert!(budget.stall().is_some());
+        budget.set_held(90);
+        assert_eq!(budget.stall(), None);
     }
 
     #[test]

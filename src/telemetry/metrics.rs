@@ -90,7 +90,7 @@ metrics! {
     LAST_BACKUP: Gauge, "ombak_last_backup_timestamp_seconds", [], "seconds from 1970 until the last backup was complete; absent before the first one";
     STORE_DAMAGED_FILES: Gauge, "ombak_store_damaged_files", [], "files in which the store has found damage since its start";
     STORE_DAMAGED: Gauge, "ombak_store_damaged", ["file"], "1 for each file in which the store has found damage since its start";
-    STORE_FAILED: Gauge, "ombak_store_failed", [], "1 if the store takes no writes until it is restarted, else 0";
+    STORE_FAILED: Gauge, "ombak_store_failed", [], "1 if the store takes no writes, else 0";
     STORE_WRITES: Counter, "ombak_store_writes_total", [], "writes made durable";
     STORE_SYNCS: Counter, "ombak_store_syncs_total", [], "syncs of the log to the disk; one sync makes all writes before it durable";
     STORE_SYNC_DURATION: Histogram, "ombak_store_sync_duration_seconds", [], "seconds that the disk took for a sync of the log";

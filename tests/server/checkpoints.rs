@@ -1,5 +1,7 @@
 //! Checkpoints, and the identity of data directories that are copied, moved and restarted.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -141,6 +143,73 @@ fn a_checkpoint_of_a_stopped_or_killed_server_is_linked_complete_and_independent
         assert_eq!(files(), before);
         assert_eq!(actor_of_start(&data), original);
     }
+}
+
+/// The content of each table, by its name.
+fn tables(data: &Path) -> BTreeMap<OsString, Vec<u8>> {
+    let files = fs::read_dir(data.join("rows/tables")).unwrap().map(Result::unwrap);
+    files.map(|file| (file.file_name(), fs::read(file.path()).unwrap())).collect()
+}
+
+#[test]
+fn a_mirror_that_skips_known_names_of_tables_has_every_write() {
+    let (dir, data, copy) = places();
+    let (mut server, mut mirrored) = (Server::start_on(&data, &[]), BTreeMap::new());
+    for round in 0..6 {
+        server.printed(&["put", "b", &round.to_string(), "v"]);
+        if round >= 3 {
+            server.kill();
+        }
+        if round == 4 {
+            fs::remove_file(data.join("rows/current")).unwrap();
+            succeeded(ombak().arg("--data-dir").arg(&data).arg("repair").output().unwrap());
+        }
+        checkpoint(&data, &copy);
+        for (name, content) in tables(&copy) {
+            assert!(*mirrored.entry(name.clone()).or_insert(content.clone()) == content, "{name:?} in round {round}");
+        }
+        shell(&dir, "mkdir -p mirror; cp -R copy/. mirror; rm -r copy");
+        if round >= 3 {
+            server = Server::start_on(&data, &[]);
+        }
+    }
+    let mirror = Server::start_on(&dir.path().join("mirror"), &[]);
+    assert!((0..6).all(|round| value(&mut mirror.connect(), &round.to_string()).is_some()));
+}
+
+#[test]
+fn a_start_refuses_a_table_of_another_copy_and_changes_nothing() {
+    let (dir, data, copy) = places();
+    stop(Server::start_on(&data, &[]));
+    shell(&dir, "cp -R data copy");
+    for (data, letter) in [(&data, "a"), (&copy, "b")] {
+        let server = Server::start_on(data, &[]);
+        (0..3).for_each(|key| {
+            drop(server.connect().ask(&put("default", "b", &key.to_string(), &letter.repeat(1 << 20))))
+        });
+        stop(server);
+    }
+    let (name, other) = tables(&copy).into_iter().max_by_key(|(_, content)| content.len()).unwrap();
+    let table = data.join("rows/tables").join(name);
+    let own = fs::read(&table).unwrap();
+    // With the fingerprints of this directory, of the other one, and with none, as in a directory of an earlier release.
+    for script in [":", "cp copy/rows/VERIFIED data/rows || :", "rm -f data/rows/VERIFIED"] {
+        fs::write(&table, &other).unwrap();
+        let files = format!("{script}; find data -type f | sort | xargs cksum");
+        let before = shell(&dir, &files);
+        let refusal = Server::try_spawn(serve(&data), &data, &dir.path().join("refusal")).err().unwrap();
+        assert!(refusal.contains(&format!("{} is not the table", table.display())), "{refusal}");
+        assert_eq!(shell(&dir, &files), before);
+        fs::remove_file(dir.path().join("refusal")).unwrap();
+    }
+    fs::write(&table, own).unwrap();
+    stop(Server::start_on(&data, &[]));
+    let server = Server::start_on(&data, &[]);
+    if let Ok(io) = fs::read_to_string(format!("/proc/{}/io", server.pid())) {
+        let read_bytes: usize = io.split_whitespace().nth(1).unwrap().parse().unwrap();
+        assert!(read_bytes < other.len(), "the start has read {read_bytes} bytes");
+    }
+    assert!(value(&mut server.connect(), "0").unwrap().starts_with('a'));
 }
 
 #[test]

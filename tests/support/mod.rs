@@ -83,7 +83,7 @@ impl Server {
     /// Does the same, but with another place for the log.
     pub fn start_on_small_disk_logging_to(data_dir: &Path, file_size_bytes_max: u64, log: Stdio) -> Server {
         // The limit is in units of 512 bytes. The signal is ignored, so that writes return an error.
-        let limit = format!("trap '' XFSZ; ulimit -f {}", file_size_bytes_max / 512);
+        let limit = format!("trap '' XFSZ; ulimit -S -f {}", file_size_bytes_max / 512);
         let command = after_shell(&limit, &serve(data_dir));
         let mut server = Server::spawn(command, data_dir, log);
         server.warns = true;

@@ -10,6 +10,8 @@ use super::partitions::Inner;
 use crate::domain::atomix::Partition;
 use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::Tombstone;
+use crate::store::pacing::RemovalPacer;
+use crate::store::write_budget::WriteBudget;
 use crate::telemetry::task;
 
 /// The number of removed keys that one commit forgets. Other changes of the partition wait for it.
@@ -31,6 +33,7 @@ async fn run(maps: Weak<Inner>, pause: Duration) {
         let Some(inner) = maps.upgrade() else { return };
         match forget_everywhere(&inner).await {
             Ok(()) => {}
+            Err(MapError::Store(error)) if error.is_disk_full() => {}
             Err(MapError::Store(StoreError::Closed | StoreError::ReadOnly { .. })) => return,
             Err(error) => tracing::warn!(%error, "removed keys of a map could not be forgotten"),
         }
@@ -56,18 +59,26 @@ async fn forget_everywhere(inner: &Inner) -> Result<(), MapError> {
 /// Forgets the old removals of a partition. Returns whether there are newer ones.
 async fn forget_old(inner: &Inner, partition: Partition) -> Result<bool, MapError> {
     let before_ms = inner.retention_clock.before_ms(inner.options.tombstone_retention);
+    let written = || *inner.cell(partition).synced.borrow();
+    let mut pacer = RemovalPacer::begin(written());
     loop {
         let old = inner.store.map_tombstones(partition, before_ms, FORGOTTEN_AT_ONCE_MAX).await?;
         if old.is_empty() {
             return Ok(!inner.store.map_tombstones(partition, u64::MAX, 1).await?.is_empty());
         }
-        let Ok(_forgetting) = inner.forgetting.try_write() else { return Ok(true) };
+        let Ok(forgetting) = inner.forgetting.try_write() else { return Ok(true) };
         let mut held = inner.hold(partition, 0).await?;
         // This note must be in the log before the commit that forgets.
         let last = old.iter().map(|tombstone| tombstone.position).max().unwrap_or(0);
         inner.note_forgotten(&mut held, partition, last).await?;
-        let numbers = held.numbers;
+        let (numbers, count) = (held.numbers, old.len());
         let forgotten = old.into_iter().map(|Tombstone { key, digest, .. }| (key, digest)).collect();
         inner.commit(held, partition, numbers, vec![], forgotten, &mut Receipt::default()).await?;
+        drop(forgetting);
+        pacer.end_piece(count, 0, written());
+        let is_pressed = || inner.store.write_budget().is_some_and(WriteBudget::is_pressed);
+        while let Some(wait) = pacer.wait(is_pressed(), written()) {
+            sleep(wait).await;
+        }
     }
 }

@@ -70,6 +70,8 @@ pub(super) struct Inner {
     pub(super) written: watch::Sender<Written>,
     /// Removals are forgotten only while nobody holds this.
     pub(super) forgetting: Arc<RwLock<()>>,
+    /// The error for all writes until a restart, if the membership in a group could not be stored.
+    pub(super) sealed: OnceLock<StoreError>,
 }
 
 /// The changes that reads see.
@@ -148,8 +150,8 @@ impl Inner {
         };
         let partitions = options.partitions.all().zip(numbers).map(cell).collect::<Result<_, StoreError>>()?;
         let retention_clock = RetentionClock::start(&records, wall_ms)?;
-        let (gate, forgetting) = Default::default();
-        Ok(Self { store, options, partitions, terms, retention_clock, copies, gate, written, forgetting })
+        let (gate, forgetting, sealed) = Default::default();
+        Ok(Self { store, options, partitions, terms, retention_clock, copies, gate, written, forgetting, sealed })
     }
 
     /// Waits for room in the store, and then for the partition. Waiters get it in the order in which they asked.
@@ -277,13 +279,13 @@ impl Inner {
         let mut durable = synced.clone();
         durable.wait_for_durable();
         receipt.absorb(durable.clone());
-        durable.await?;
+        let outcome = durable.await;
         if synced.is_durable() {
             self.publish(partition, numbers);
         } else {
             self.publish_later(partition, numbers, synced);
         }
-        Ok(())
+        Ok(outcome?)
     }
 
     /// Makes a change visible, and frees the partition. The receipt resolves when the disk has the change.
@@ -297,6 +299,7 @@ impl Inner {
         entries: Entries,
         forgotten: Vec<(MapKey, Digest)>,
     ) -> Result<Receipt, MapError> {
+        self.sealed.get().cloned().map_or(Ok(()), Err)?;
         let written_ms = self.retention_clock.now_ms();
         let (partition, partitions) = (held.partition, self.options.partitions);
         let delta = MapDelta { partition, partitions, numbers, written_ms, entries, forgotten };

@@ -8,12 +8,12 @@ use tokio::sync::{OwnedRwLockReadGuard, watch};
 
 use super::gate::{Gate, REFUSED};
 use super::partitions::{Entries, Held, Inner, brought_bytes};
-use super::{MapError, Maps, synced};
+use super::{MapError, Maps};
 use crate::domain::atomix::{
     ChangePage, KeyState, Numbers, PageLimits, Partition, Partitions, Refusal, Role, Standing,
 };
 use crate::fault;
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::{FailureKind, Receipt, StoreError};
 use crate::store::records::{self, MAP_GROUP};
 
 const PAGE: PageLimits = PageLimits { entries_max: 1024, size_bytes_max: 1024 * 1024 };
@@ -28,10 +28,7 @@ pub(crate) struct Replicated {
 impl Maps {
     /// Makes these the maps of a member. From now on, its [standing](Replicated::stand) decides what they serve.
     pub(crate) fn replicate(&self) -> Replicated {
-        let gate = self.inner.gate.get_or_init(|| {
-            synced::follow(&self.inner);
-            Arc::new(Gate::new())
-        });
+        let gate = self.inner.gate.get_or_init(|| Arc::new(Gate::new()));
         Replicated { inner: self.inner.clone(), gate: gate.clone() }
     }
 
@@ -63,14 +60,21 @@ impl Maps {
     /// Replaces that, and waits for the disk.
     pub(crate) async fn put_membership(&self, record: Bytes) -> Result<(), StoreError> {
         let mut receipt = Receipt::until_synced();
-        self.inner.store.put_record(MAP_GROUP.into(), Some(record), None, &mut receipt).await?;
+        let put = self.inner.store.put_record(MAP_GROUP.into(), Some(record), None, &mut receipt).await;
+        put.inspect_err(|_| self.seal())?;
         self.inner.hasten(&receipt);
-        receipt.await
+        receipt.await.inspect_err(|_| self.seal())
     }
 
-    /// Why the store takes no more writes, if so.
+    /// Refuses writes until a restart, even if the store takes them again. No write may come before the membership.
+    pub(crate) fn seal(&self) {
+        let reason = "the membership of the maps in their group could not be stored: restart the server".to_owned();
+        self.inner.sealed.get_or_init(|| StoreError::ReadOnly { kind: FailureKind::Other, reason });
+    }
+
+    /// Why the maps take no writes, if so.
     pub(crate) fn failure(&self) -> Option<StoreError> {
-        self.inner.store.failure()
+        self.inner.store.failure().or_else(|| self.inner.sealed.get().cloned())
     }
 }
 

@@ -4,6 +4,7 @@
 //! failure, this server would use its number again for another change.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -12,16 +13,12 @@ use crate::domain::atomix::{Numbers, Partition};
 use crate::receipt::Receipt;
 use crate::telemetry::task;
 
-/// Starts a task for each partition, if the store calls writes durable before the disk has them. They end with the
-/// maps.
-pub(super) fn start(inner: &Arc<Inner>) {
-    if inner.store.answers_before_sync() {
-        follow(inner);
-    }
-}
+/// The interval at which a task looks whether a full disk has taken a change.
+const FULL_DISK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Starts these tasks in any case, for writers that do not wait for the disk.
-pub(super) fn follow(inner: &Arc<Inner>) {
+/// Starts a task for each partition. It is for writers that do not wait for the disk, or that a full disk has turned
+/// away after their write. The tasks end with the maps.
+pub(super) fn start(inner: &Arc<Inner>) {
     for partition in inner.options.partitions.all() {
         let answered = inner.cell(partition).answered.subscribe();
         task::spawn("the feed of a partition", run(Arc::downgrade(inner), partition, answered));
@@ -31,8 +28,11 @@ pub(super) fn follow(inner: &Arc<Inner>) {
 async fn run(maps: Weak<Inner>, partition: Partition, mut answered: watch::Receiver<(Receipt, Numbers)>) {
     while answered.changed().await.is_ok() {
         let (synced, numbers) = answered.borrow_and_update().clone();
-        if synced.await.is_err() {
-            return;
+        while let Err(error) = synced.clone().await {
+            if !error.is_disk_full() {
+                return;
+            }
+            tokio::time::sleep(FULL_DISK_INTERVAL).await;
         }
         let Some(inner) = maps.upgrade() else { return };
         inner.publish(partition, numbers);

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use super::names::Names;
 use super::reads::Reader;
 use crate::domain::key::ObjectName;
+use crate::store::pacing::{self, Pacer};
 use crate::telemetry::task;
 
 /// The length of the queue, and of a name in it, in bytes. Together they take at most 64 MiB.
@@ -51,6 +52,7 @@ async fn run(reader: Weak<Reader>, names: Weak<Names>, mut due: mpsc::Receiver<(
         let last = together.last().map_or_else(Instant::now, |(at, _)| *at);
         sleep_until(last).await;
         let (Some(reader), Some(names)) = (reader.upgrade(), names.upgrade()) else { return };
+        let mut pacer = Pacer::begin();
         let effort = reader.requests.quorum_within(reader.bounds.write_deadline);
         let cleaning = together.drain(..).map(async |(_, name)| names.clean(&name, effort).await);
         for cleaned in join_all(cleaning).await {
@@ -58,5 +60,7 @@ async fn run(reader: Weak<Reader>, names: Weak<Names>, mut due: mpsc::Receiver<(
                 tracing::debug!(%error, "an old name stays");
             }
         }
+        drop((reader, names));
+        pacer.rest(pacing::slack(due.len(), WAITING_MAX / 2)).await;
     }
 }

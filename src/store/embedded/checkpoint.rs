@@ -1,7 +1,8 @@
 //! Makes a checkpoint: a data directory whose tables are hard links to those of another.
 //!
 //! Each list of tables has all writes up to one position of the log, and none after it. So any list is one moment. The
-//! checkpoint is built beside its place, and renamed once all of it is on disk. Its source is only read.
+//! checkpoint is built beside its place, and renamed once all of it is on disk. Its source is only read. It gets
+//! no table of its own, since the server may use the same number for another one.
 
 use std::fs::{self, DirBuilder, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -10,13 +11,13 @@ use std::path::{Path, PathBuf};
 
 use super::directory::{self, LOG_DIR, OpenError, TABLES_DIR, remove_dir};
 use super::examine::examine;
-use super::metadata::{self, NO_LOG, NewMetadata};
+use super::metadata::{self, NO_LOG};
 use super::offline::current_format;
 use super::options::EmbeddedOptions;
-use super::tree::Tree;
-use super::tree::links::{Linked, link_tables};
-use super::tree::tables::Tables;
-use super::{identity, own_files, unsecured};
+use super::tree::layers::TreeView;
+use super::tree::links::{Linked, has_same_list, link_tables};
+use super::tree::table_files::TableFiles;
+use super::{identity, log, own_files, unsecured};
 use crate::receipt::StoreError;
 
 /// An unfinished checkpoint has this after its name.
@@ -29,7 +30,7 @@ pub(crate) enum Source {
     Stopped,
     /// Its server has just flushed, so the log has only later writes.
     Flushed,
-    /// Its server cannot flush, and writes no more to the log.
+    /// Its server cannot flush. If the disk was full, it may go on at any time.
     ReadOnly,
 }
 
@@ -119,18 +120,27 @@ fn begin(to: &Path) -> Result<(PathBuf, File), CheckpointError> {
 
 fn fill(store: &EmbeddedOptions, source: Source, to: &Path) -> Result<Linked, CheckpointError> {
     let (from, tables) = (&store.dir, to.join(TABLES_DIR));
-    let lock = directory::lock(to)?;
+    let _lock = directory::lock(to)?;
     identity::mark_as_copy(to)?;
     let linked = link_tables(&from.join(TABLES_DIR), &tables)?;
     let linked = linked.map_err(|fault| CheckpointError::Changed(fault.to_string()))?;
-    if source == Source::Flushed {
-        let tree = Tree::new(Tables::open(&tables, store.cache_size_bytes)?, 0, lock);
-        metadata::name_log(&tree, NO_LOG, NewMetadata::default())?;
-    } else {
-        copy_log(&from.join(LOG_DIR), &to.join(LOG_DIR))?;
+    let logged = match source {
+        Source::Flushed => write_empty_log(store, to),
+        Source::Stopped | Source::ReadOnly => copy_log(&from.join(LOG_DIR), &to.join(LOG_DIR)).map_err(Into::into),
+    };
+    let copy = EmbeddedOptions { dir: to.to_owned(), ..store.clone() };
+    match logged.and_then(|()| Ok(examine(&copy, &tables, false).map(drop)?)) {
+        done if source != Source::ReadOnly => done?,
+        // The server uses the files of its log again only after a flush, which changes the list.
+        _ if !has_same_list(&from.join(TABLES_DIR), &tables)? => {
+            return Err(CheckpointError::Changed("the server has changed its tables".to_owned()));
+        }
+        Err(error @ CheckpointError::Open(OpenError::Log { .. })) => {
+            return Err(CheckpointError::Changed(error.to_string()));
+        }
+        done => done?,
     }
     unsecured::copy(from, to)?;
-    examine(&EmbeddedOptions { dir: to.to_owned(), ..store.clone() }, &tables, false)?;
     // Without its format, no server starts on the unfinished directory.
     for_each_file(to, &File::sync_all)?;
     directory::write_format(to, &*store.log_disk)?;
@@ -139,6 +149,16 @@ fn fill(store: &EmbeddedOptions, source: Source, to: &Path) -> Result<Linked, Ch
         for_each_file(to, &|file| hand_over(file, &owner))?;
     }
     Ok(linked)
+}
+
+/// Gives the checkpoint the log that its tables name, without entries.
+fn write_empty_log(store: &EmbeddedOptions, to: &Path) -> Result<(), CheckpointError> {
+    let files = TableFiles::open(&to.join(TABLES_DIR), store.cache_size_bytes);
+    let tables = TreeView::of_tables(files.set().ok_or_else(|| OpenError::incomplete(to, &files.faults))?);
+    match metadata::log_name(&tables)? {
+        None | Some(NO_LOG) => Ok(()),
+        Some(name) => Ok(log::write_empty(&to.join(LOG_DIR), name, &*store.log_disk)?),
+    }
 }
 
 /// The files of a log are written again, so links would not do.
@@ -151,7 +171,11 @@ fn copy_log(from: &Path, to: &Path) -> io::Result<()> {
     for file in files {
         let file = file?;
         if file.file_type()?.is_file() {
-            fs::copy(file.path(), to.join(file.file_name()))?;
+            match fs::copy(file.path(), to.join(file.file_name())) {
+                // A server removes a file that it could not finish. If one is needed, the examination tells.
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                copied => drop(copied?),
+            }
         }
     }
     Ok(())

@@ -15,8 +15,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Instant;
 
 use crossbeam_utils::CachePadded;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
+use super::disk_space::{DiskSpace, Shortages, Work, space_needed};
 use super::log::{FrameBuilder, FrameLimits};
 use super::log_entry::{self, LogEntry};
 use super::long_keys::LongKeys;
@@ -25,7 +26,7 @@ use super::objects::change;
 use super::objects::read::{Found, StoredObject};
 use super::objects::sweep::Sweeper;
 use super::options::RowLimits;
-use super::pace::{Inflow, Pace, RUNS_MAX};
+use super::throttle::{FREE_RUNS, Inflow, RUNS_BEHIND, RUNS_MAX, Throttle};
 use super::tree::batch::{Batch, Prepared, Queued};
 use super::tree::layers::TreeView;
 use super::tree::memtable::{Memtable, SequenceNumber};
@@ -33,6 +34,7 @@ use super::tree::{MemoryUse, Tree};
 use super::{prepare, row_key};
 use crate::receipt::watermark::{LogPosition, Watermark, Watermarks};
 use crate::receipt::{FailureKind, StoreError};
+use crate::store::pacing::{self, SLACK_IF_AWAITED};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::histogram::Histogram;
 use crate::telemetry::measure::{DurableCounts, Measure};
@@ -50,14 +52,8 @@ const COPIED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 /// Writers wait once the log has grown to this many times the size that causes a flush. It usually grows to twice that
 /// size, since writes go on during a flush.
 const LOG_UNFLUSHED_TIMES_MAX: u64 = 4;
-
-/// The disk space for a new log, and for the lists of a start, in bytes.
-const START_BYTES: usize = 20 * 1024 * 1024;
-
-/// Tells the operator how much of a full disk to free. Rows take less space in a table than in a memtable.
-pub(super) fn space_needed(unflushed_bytes: usize) -> String {
-    format!("to take writes, a start needs {} bytes of free disk space", unflushed_bytes + START_BYTES)
-}
+/// The sweep stops this many runs before writes are slowed down, even if it is behind.
+const RUNS_LEFT_TO_CLIENTS: usize = 12;
 
 /// The state that writers and the threads of the store share.
 pub(super) struct Commits {
@@ -74,7 +70,7 @@ pub(super) struct Commits {
     pub(super) wake_flusher: Condvar,
     /// Permits for writes, within the memory for rows that are not in the tables yet.
     pub(super) budget: WriteBudget,
-    pace: Mutex<(Pace, Inflow)>,
+    throttle: Mutex<(Throttle, Inflow)>,
     /// The sweeps that have begun. Only the flusher uses them. This lock must be taken before that of the queue.
     sweeper: Mutex<Sweeper>,
     /// The number of writers that have to prepare a write again because of a sweep. No sweep ends before they have
@@ -100,8 +96,10 @@ pub(super) struct Commits {
     pub(super) flushed: Watermark,
     /// The value of `logged_bytes` at that position.
     flushed_log_bytes: AtomicU64,
-    /// Whether there are so many runs of new tables that nothing is flushed.
-    merges_are_behind: AtomicBool,
+    /// The number of runs of new tables.
+    new_runs: AtomicUsize,
+    /// The version of the records. Receivers hear of it when writes resume.
+    pub(super) records_version: watch::Sender<u64>,
     pub(super) merge_signal: MergeSignal,
     /// The positions up to which the log is written. Receipts wait for them.
     pub(super) watermarks: Arc<Watermarks>,
@@ -124,8 +122,14 @@ pub(super) struct Queue {
     pub(super) swept_at: SequenceNumber,
     /// The sequence number at which the active memtable began.
     pub(super) frozen_at: SequenceNumber,
-    /// The reason why the store takes no more writes.
+    /// Whether a sweep has work. The flusher then wakes by itself for the next step.
+    pub(super) is_sweeping: bool,
+    /// The rows that sweeps have deleted in the active memtable since they were last idle.
+    pub(super) swept_rows: usize,
+    /// The reason why the store takes no more writes until a restart.
     pub(super) failure: Option<StoreError>,
+    /// The reasons why it takes none until the disk has room.
+    pub(super) shortages: Shortages,
     pub(super) is_closing: bool,
     /// Whether the log has all entries, and none will follow.
     pub(super) is_drained: bool,
@@ -136,12 +140,19 @@ pub(super) struct Queue {
     pub(super) flush_wanted: bool,
     /// Gets a message when the next memtable is flushed.
     pub(super) flush_waiter: Option<mpsc::Sender<()>>,
+    /// The same for the frozen memtable.
+    pub(super) frozen_waiter: Option<mpsc::Sender<()>>,
     /// Somebody waits until everything up to this position is synced. This sync takes place at once, even if none is
     /// due.
     pub(super) sync_wanted: LogPosition,
 }
 
 impl Queue {
+    /// The reason why the store takes no writes.
+    fn refusal(&self) -> Option<&StoreError> {
+        self.failure.as_ref().or(self.shortages.refusal())
+    }
+
     /// Whether a sweep has written the header of the object that an entry changes, after `seen`.
     fn is_overtaken(&self, entry: &LogEntry, seen: SequenceNumber) -> bool {
         let LogEntry::Delta(name, _) = entry else { return false };
@@ -172,13 +183,17 @@ impl Commits {
             sweeps,
             swept_at: SequenceNumber::default(),
             frozen_at: SequenceNumber::default(),
+            is_sweeping: false,
+            swept_rows: 0,
             failure: None,
+            shortages: Shortages::default(),
             is_closing: false,
             is_drained: false,
             entries_wanted: None,
             flusher_waits: false,
             flush_wanted: false,
             flush_waiter: None,
+            frozen_waiter: None,
             sync_wanted: LogPosition::default(),
         };
         let flushed = Watermark::default();
@@ -194,7 +209,7 @@ impl Commits {
             wake_committer: Condvar::new(),
             wake_flusher: Condvar::new(),
             budget,
-            pace: Mutex::new((Pace::default(), Inflow::new(Instant::now()))),
+            throttle: Mutex::new((Throttle::default(), Inflow::new(Instant::now()))),
             sweeper: Mutex::new(Sweeper::new(limits)),
             overtaken_writers: AtomicUsize::new(0),
             is_gathering: AtomicBool::new(false),
@@ -208,7 +223,8 @@ impl Commits {
             merge_times: Histogram::new(),
             flushed,
             flushed_log_bytes: AtomicU64::new(0),
-            merges_are_behind: AtomicBool::new(false),
+            new_runs: AtomicUsize::new(0),
+            records_version: watch::Sender::new(0),
             merge_signal: MergeSignal::default(),
             watermarks: Arc::new(Watermarks::new(position, false)),
             #[cfg(test)]
@@ -317,8 +333,8 @@ impl Commits {
             if queue.is_closing {
                 return Err(StoreError::Closed);
             }
-            if let Some(failure) = &queue.failure {
-                return Err(failure.clone());
+            if let Some(refusal) = queue.refusal() {
+                return Err(refusal.clone());
             }
             if !queue.is_overtaken(entry, prepared.seen) {
                 break queue;
@@ -341,7 +357,8 @@ impl Commits {
         self.update_budget(&queue, &memory_use);
         let count = queue.frame.count();
         let wake_committer = queue.entries_wanted.take_if(|wanted| count >= *wanted).is_some();
-        let wake_flusher = queue.flusher_waits && (self.has_sweeps(&queue) || self.is_flush_due(&memory_use));
+        let wake_flusher = queue.flusher_waits
+            && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&queue, &memory_use));
         queue.flusher_waits &= !wake_flusher;
         drop(queue);
         if wake_committer {
@@ -369,7 +386,6 @@ impl Commits {
 
     /// The metrics of the log, flushes and merges.
     pub(super) fn measures(&self) -> [Measure; 9] {
-        let merges_are_behind = self.merges_are_behind.load(Ordering::Relaxed);
         [
             Measure::new(&metrics::STORE_SYNC_DURATION, self.sync_times.read(0)),
             Measure::new(&metrics::STORE_SYNC_WRITES, self.sync_writes.read(0)),
@@ -377,20 +393,30 @@ impl Commits {
             Measure::new(&metrics::STORE_LOG_BYTES, self.unflushed_log_bytes()),
             Measure::new(&metrics::STORE_FLUSH_DURATION, self.flush_times.read(0)),
             Measure::new(&metrics::STORE_MERGE_DURATION, self.merge_times.read(0)),
-            Measure::new(&metrics::STORE_FLUSHES_STOPPED, merges_are_behind),
+            Measure::new(&metrics::STORE_FLUSHES_STOPPED, self.are_flushes_stopped()),
             Measure::new(&metrics::STORE_WRITE_LIMIT, self.budget.rate_limit().unwrap_or_default()),
             Measure::new(&metrics::STORE_WRITERS_WAITING, self.budget.waiting()),
         ]
     }
 
-    /// The reason why the store takes no more writes.
+    /// The reason why the store takes no writes.
     pub(super) fn failure(&self) -> Option<StoreError> {
-        self.queue().failure.clone()
+        self.queue().refusal().cloned()
+    }
+
+    pub(super) fn space(&self) -> &DiskSpace {
+        self.tree.tables().space()
+    }
+
+    /// Whether there are so many runs of new tables that nothing is flushed.
+    pub(super) fn are_flushes_stopped(&self) -> bool {
+        self.new_runs.load(Ordering::Relaxed) >= RUNS_MAX
     }
 
     /// Sets the memory in use in the budget.
     pub(super) fn update_budget(&self, queue: &Queue, memory_use: &MemoryUse) {
         let bytes = memory_use.size_bytes() + queue.frame.size_bytes();
+        self.space().note_pending(memory_use.active_bytes + memory_use.frozen_bytes + queue.frame.size_bytes());
         // Besides a large memtable, many bulks or a large log also need a flush. So writers wait in all three cases.
         let is_full = memory_use.has_many_bulks()
             || self.unflushed_log_bytes() >= self.log_unflushed_bytes_max.saturating_mul(LOG_UNFLUSHED_TIMES_MAX);
@@ -418,18 +444,20 @@ impl Commits {
     pub(super) fn flush_soon(&self) -> oneshot::Receiver<Result<(), StoreError>> {
         let mut queue = self.queue();
         let position = queue.position;
-        queue.flush_wanted |= !self.flushed.is_reached(position);
+        queue.flush_wanted |= queue.refusal().is_none() && !self.flushed.is_reached(position);
+        // Without the lock, writes could resume in between, and nobody would flush.
+        let flushed = self.flushed.wait(position);
         drop(queue);
         self.wake_flusher.notify_one();
-        self.flushed.wait(position)
+        flushed
     }
 
     /// Flushes the memtable, also if only the sweep has written to it, and waits for that. This is for the merger alone.
-    /// Returns false if the store closes or has failed.
+    /// Returns false if the store takes no writes.
     pub(super) fn flush_now(&self) -> bool {
         let (waiter, flushed) = mpsc::channel();
         let mut queue = self.queue();
-        if queue.is_closing || queue.failure.is_some() {
+        if queue.is_closing || queue.refusal().is_some() {
             return false;
         }
         (queue.flush_wanted, queue.flush_waiter) = (true, Some(waiter));
@@ -441,13 +469,14 @@ impl Commits {
     /// Whether the flusher flushes or sweeps.
     pub(super) fn is_flusher_busy(&self) -> bool {
         let queue = self.queue();
-        !queue.flusher_waits && !queue.is_closing && queue.failure.is_none()
+        (!queue.flusher_waits || queue.is_sweeping) && !queue.is_closing && queue.refusal().is_none()
     }
 
     /// Refuses all further writes. The previous ones still become durable.
     pub(super) fn close(&self) {
         self.queue().is_closing = true;
         self.budget.close();
+        self.space().close();
         self.wake_committer.notify_one();
     }
 
@@ -457,25 +486,90 @@ impl Commits {
         self.wake_flusher.notify_one();
     }
 
+    /// Does work for the log or a flush, and refuses writes for as long as it lacks [room](super::disk_space).
+    ///
+    /// # Errors
+    /// When the work has failed for good. The caller must then fail the store.
+    pub(super) fn with_room<T>(
+        &self,
+        work: Work,
+        attempt: impl FnMut() -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let done = self.space().claim_until_done(attempt, |error| {
+            self.note_shortage(work, error);
+            if work == Work::Log {
+                // Nobody waits for the writes that the log still lacks. They become durable later, or never.
+                self.watermarks.all().for_each(|mark| mark.suspend(error));
+            }
+        })?;
+        self.end_shortage(work);
+        Ok(done)
+    }
+
+    /// Refuses writes until [`end_shortage`](Self::end_shortage), and wakes everybody who waits for a flush.
+    pub(super) fn note_shortage(&self, work: Work, error: &StoreError) {
+        let merged_bytes = if work == Work::Compaction { self.tree.stored().size_bytes() } else { 0 };
+        let mut queue = self.queue();
+        let is_first = queue.refusal().is_none();
+        let unwritten_bytes = self.unflushed_bytes(&queue) + merged_bytes;
+        queue.shortages.add(work, error, unwritten_bytes);
+        let refusal = queue.refusal().unwrap_or(error).clone();
+        (queue.flush_waiter, queue.frozen_waiter) = (None, None);
+        // After a flush, the log can use its files again.
+        queue.flush_wanted |=
+            work == Work::Log && !self.flushed.is_reached(queue.position) && !self.are_flushes_stopped();
+        self.flushed.suspend(&refusal);
+        self.budget.close();
+        drop(queue);
+        self.wake_flusher.notify_one();
+        if is_first {
+            tracing::error!(error = %refusal, "the disk is full; the store is read-only until there is room");
+        }
+    }
+
+    /// Notes that work has room, if it had none. Writes resume unless there is another reason.
+    pub(super) fn end_shortage(&self, work: Work) {
+        let mut queue = self.queue();
+        if !queue.shortages.has(work) {
+            return;
+        }
+        queue.shortages.remove(work);
+        if work == Work::Log {
+            self.watermarks.all().for_each(Watermark::resume);
+        }
+        if queue.refusal().is_none() && !queue.is_closing {
+            self.flushed.resume();
+            self.budget.reopen();
+            drop(queue);
+            self.records_version.send_modify(|_| {});
+            tracing::info!("the disk has room again, and the store takes writes");
+        }
+    }
+
+    fn unflushed_bytes(&self, queue: &Queue) -> u64 {
+        let MemoryUse { active_bytes, frozen_bytes, .. } = self.tree.memory_use(&queue.active);
+        (active_bytes + frozen_bytes) as u64
+    }
+
     /// Refuses all further writes because of an error, and wakes everybody who waits. Only the first error is kept.
     pub(super) fn fail(&self, error: &StoreError) {
         let mut queue = self.queue();
         let is_first = queue.failure.is_none();
-        let kind = if error.is_disk_full() { FailureKind::DiskFull } else { FailureKind::Other };
-        let reason = match kind {
-            FailureKind::DiskFull => {
-                let MemoryUse { active_bytes, frozen_bytes, .. } = self.tree.memory_use(&queue.active);
-                format!("{error}; {}", space_needed(active_bytes + frozen_bytes))
+        // The store closes on a full disk. The errors must not have that kind, which says that they may pass.
+        let (error, reason) = match error {
+            StoreError::Failed { kind: FailureKind::DiskFull, reason } => {
+                (&StoreError::failed(reason), format!("{error}; {}", space_needed(self.unflushed_bytes(&queue))))
             }
-            FailureKind::Other => error.to_string(),
+            _ => (error, error.to_string()),
         };
-        queue.flush_waiter = None;
-        let later = || StoreError::ReadOnly { kind, reason: reason.clone() };
+        (queue.flush_waiter, queue.frozen_waiter) = (None, None);
+        let later = || StoreError::ReadOnly { kind: FailureKind::Other, reason: reason.clone() };
         let later = queue.failure.get_or_insert_with(later).clone();
         drop(queue);
         self.watermarks.close(error, &later);
         self.flushed.close(error, later);
         self.budget.close();
+        self.space().close();
         self.end_merging();
         self.wake_committer.notify_one();
         self.wake_flusher.notify_one();
@@ -494,17 +588,25 @@ impl Commits {
         }
     }
 
-    /// The factor between the work and the rest of a flush. It is 0 if writers may soon have to wait, or if the store
-    /// closes.
-    pub(super) fn flush_rest_times(&self) -> f64 {
-        let is_pressed =
-            self.budget.held() >= self.unflushed_size_bytes_max / 4 * 3 || self.tree.tables().is_stopping();
-        if is_pressed { 0.0 } else { 1.0 }
+    /// The [slack](pacing) of a flush. Its memory is always waited for.
+    pub(super) fn flush_slack(&self) -> f64 {
+        let slack = pacing::slack(self.budget.held(), self.unflushed_size_bytes_max / 4 * 3);
+        if self.tree.tables().is_hurried() { 0.0 } else { slack.min(SLACK_IF_AWAITED) }
+    }
+
+    /// Whether the sweep may write. It takes no permits, and leaves half of the budget and the last runs to clients.
+    pub(super) fn has_room_to_sweep(&self, queue: &Queue) -> bool {
+        queue.refusal().is_none()
+            && !self.budget.is_half_used()
+            && self.new_runs.load(Ordering::Relaxed) + RUNS_LEFT_TO_CLIENTS < FREE_RUNS
     }
 
     /// Whether the active memtable must be flushed now.
-    pub(super) fn is_flush_due(&self, memory_use: &MemoryUse) -> bool {
-        !self.merges_are_behind.load(Ordering::Relaxed) && self.is_full(memory_use)
+    pub(super) fn is_flush_due(&self, queue: &Queue, memory_use: &MemoryUse) -> bool {
+        // A flush for tombstones only speeds scans up. It waits for the end of a sweep, and for merges that are behind.
+        let has_many_marks = memory_use.active_delete_marks.saturating_sub(queue.swept_rows) >= DELETE_MARKS_MAX;
+        (has_many_marks && self.new_runs.load(Ordering::Relaxed) < RUNS_BEHIND)
+            || (!self.are_flushes_stopped() && self.is_full(memory_use))
     }
 
     /// Whether the active memtable is large enough for a flush.
@@ -513,7 +615,6 @@ impl Commits {
             || self.logged_bytes.load(Ordering::Relaxed) - self.frozen_log_bytes.load(Ordering::Relaxed);
         // Large tables need fewer merges. But during the flush, there must be memory for the next memtable.
         memory_use.active_bytes >= self.unflushed_size_bytes_max / 8 * 3
-            || memory_use.active_delete_marks >= DELETE_MARKS_MAX
             || memory_use.active_bulks >= FLUSHED_BULKS_MIN
             || new_log_bytes() >= self.log_unflushed_bytes_max
     }
@@ -522,29 +623,30 @@ impl Commits {
     pub(super) fn note_log_growth(&self, queue: &mut Queue) {
         let memory_use = self.tree.memory_use(&queue.active);
         self.update_budget(queue, &memory_use);
-        if queue.flusher_waits && self.is_flush_due(&memory_use) {
+        if queue.flusher_waits && self.is_flush_due(queue, &memory_use) {
             queue.flusher_waits = false;
             self.wake_flusher.notify_one();
         }
     }
 
-    /// Updates the pace and the budget after a flush or a merge.
+    /// Updates the throttle and the budget after a flush or a merge.
     pub(super) fn tables_changed(&self) {
         let runs = self.tree.new_runs();
-        self.update_pace(runs);
+        self.update_throttle(runs);
         self.long_keys.update(&self.tree);
         let queue = self.queue();
-        self.merges_are_behind.store(runs >= RUNS_MAX, Ordering::Relaxed);
+        self.new_runs.store(runs, Ordering::Relaxed);
+        self.budget.set_behind(runs >= RUNS_BEHIND);
         self.update_budget(&queue, &self.tree.memory_use(&queue.active));
         drop(queue);
         self.wake_flusher.notify_one();
     }
 
-    fn update_pace(&self, runs: usize) {
-        let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
-        let (pace, inflow) = &mut *pace;
+    fn update_throttle(&self, runs: usize) {
+        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        let (throttle, inflow) = &mut *throttle;
         let came_per_second = inflow.look(Instant::now(), self.budget.admitted());
-        self.budget.limit_rate(pace.look(runs, came_per_second));
+        self.budget.limit_rate(throttle.look(runs, came_per_second));
     }
 
     /// Stops the merger, even in the middle of a merge. The next start repeats that merge.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use super::commit::{Commits, Queue};
+use super::disk_space::Work;
 use super::gathering::{Gathered, Writers};
 use super::idleness::Idleness;
 use super::log::{FrameBuilder, KEPT_BUFFER_BYTES_MAX, Log};
@@ -44,6 +45,8 @@ enum Task {
     Sync,
     /// Seal the last frame.
     Seal,
+    /// Wait until the log has its next file.
+    WaitForRoom,
     /// End, since nothing more will come.
     End,
 }
@@ -65,12 +68,11 @@ impl<'a> Committer<'a> {
                 Task::Append(first) => self.append(&mut frame, first),
                 Task::Sync => self.sync(Instant::now()),
                 Task::Seal => self.seal(),
+                Task::WaitForRoom => self.with_room(Log::secure_next_file),
                 Task::End => break,
             };
-            let flushed = self.commits.flushed.reached();
-            if let Err(error) = done.and_then(|()| self.log.release(flushed)) {
-                let kind = FailureKind::of(&error);
-                self.commits.fail(&StoreError::Failed { kind, reason: format!("the commit log: {error}") });
+            if let Err(error) = done.and_then(|()| self.tend_files()) {
+                self.commits.fail(&error);
                 break;
             }
         }
@@ -78,10 +80,45 @@ impl<'a> Committer<'a> {
         self.log
     }
 
+    /// Frees the files that the tables have, and refuses writes if there is no room for the next file. The current one
+    /// then still has room for the writes that were taken, so that hardly any has an unknown outcome.
+    fn tend_files(&mut self) -> Result<(), StoreError> {
+        let commits = self.commits;
+        self.log.release(commits.flushed.reached()).map_err(log_error)?;
+        if !self.log.has_tried_next_file() {
+            return Ok(());
+        }
+        match commits.space().claim(|| self.log.secure_next_file().map_err(log_error)) {
+            Err(error) if error.is_disk_full() => commits.note_shortage(Work::Log, &error),
+            secured => secured?,
+        }
+        Ok(())
+    }
+
+    /// Writes to the log, and repeats that for as long as the disk is full.
+    fn with_room<T>(&mut self, mut write: impl FnMut(&mut Log) -> io::Result<T>) -> Result<T, StoreError> {
+        let commits = self.commits;
+        commits.with_room(Work::Log, || {
+            // Writes that were answered must not wait for room before they are synced.
+            if self.unsynced_since.is_some() {
+                self.sync(Instant::now())?;
+            }
+            self.log.release(commits.flushed.reached()).and_then(|()| write(&mut self.log)).map_err(log_error)
+        })
+    }
+
+    /// Does the same, but takes no lock unless the disk is full.
+    fn write<T>(&mut self, mut write: impl FnMut(&mut Log) -> io::Result<T>) -> Result<T, StoreError> {
+        match write(&mut self.log).map_err(log_error) {
+            Err(error) if error.is_disk_full() => self.with_room(write),
+            written => written,
+        }
+    }
+
     /// Appends a frame, and notifies everybody who waits for its entries.
-    fn append(&mut self, frame: &mut FrameBuilder, first: LogPosition) -> io::Result<()> {
+    fn append(&mut self, frame: &mut FrameBuilder, first: LogPosition) -> Result<(), StoreError> {
         let began = Instant::now();
-        let taken_bytes = self.log.append(frame, first)?;
+        let taken_bytes = self.write(|log| log.append(frame, first))?;
         self.appended = LogPosition(first.0 + u64::from(frame.count()) - 1);
         match self.durability {
             // The write itself may wait for the disk, so it is a part of the duration.
@@ -99,8 +136,8 @@ impl<'a> Committer<'a> {
     }
 
     /// Syncs the log, and tells the waiting writers. `began` is the start of the measured duration.
-    fn sync(&mut self, began: Instant) -> io::Result<()> {
-        self.log.sync()?;
+    fn sync(&mut self, began: Instant) -> Result<(), StoreError> {
+        self.log.sync().map_err(log_error)?;
         self.commits.sync_times.add_time(0, began.elapsed());
         self.commits.sync_writes.add(0, self.appended.0 - self.synced.0);
         self.unsynced_since = None;
@@ -113,8 +150,8 @@ impl<'a> Committer<'a> {
     }
 
     /// Notes in the log that its last frame is on disk. Nobody waits for this.
-    fn seal(&mut self) -> io::Result<()> {
-        let taken_bytes = self.log.seal()?;
+    fn seal(&mut self) -> Result<(), StoreError> {
+        let taken_bytes = self.write(Log::seal)?;
         self.commits.syncs.fetch_add(1, Ordering::Relaxed);
         self.commits.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);
         Ok(())
@@ -147,7 +184,12 @@ impl<'a> Committer<'a> {
                 return Task::Append(first);
             }
             if queue.is_closing {
+                // The log has all writes, so the store can close without the next file.
+                queue.shortages.remove(Work::Log);
                 return Task::End;
+            }
+            if queue.shortages.has(Work::Log) {
+                return Task::WaitForRoom;
             }
             let now = Instant::now();
             if sync_in.is_none() && seal_at.is_some_and(|seal_at| seal_at <= now) {
@@ -195,4 +237,8 @@ impl<'a> Committer<'a> {
         self.writers.learn(queue.frame.count(), gathered);
         queue
     }
+}
+
+pub(super) fn log_error(error: io::Error) -> StoreError {
+    StoreError::Failed { kind: FailureKind::of(&error), reason: format!("the commit log: {error}") }
 }

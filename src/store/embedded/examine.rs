@@ -46,10 +46,14 @@ impl Examined {
 /// Examines the tables in `tables_dir`, and the log of the data directory.
 ///
 /// # Errors
-/// When a file is missing or cut short, or when rows that every start reads are damaged.
+/// When a file is missing, cut short or from another copy, or when rows that every start reads are damaged.
 pub(super) fn examine(options: &EmbeddedOptions, tables_dir: &Path, is_migrated: bool) -> Result<Examined, OpenError> {
     let dir = &options.dir;
-    let files = TableFiles::open(tables_dir, options.cache_size_bytes);
+    let mut files = TableFiles::open(tables_dir, options.cache_size_bytes);
+    // A migration looks at its tables several times, and their releases made no checkpoints.
+    if !is_migrated {
+        files.identify(tables_dir);
+    }
     let Some(tables) = files.set().filter(|_| files.faults.is_empty()) else {
         return Err(OpenError::incomplete(dir, &files.faults));
     };

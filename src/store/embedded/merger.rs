@@ -5,17 +5,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::commit::Commits;
+use super::disk_space::{self, Retry, Work};
 use super::merge_signal::Order;
-use super::pace::RUNS_MAX;
 use super::reclaim::{self, Reclaim, Reclaimer};
+use super::throttle::RUNS_MAX;
 use super::tree::merge_control::Priority;
 use super::tree::merges::is_harmless;
 use crate::receipt::StoreError;
 
 /// The interval at which the merger checks whether readers still hold replaced tables.
 const LET_GO_INTERVAL: Duration = Duration::from_secs(1);
-// A merge that could not be finished is tried again after this many times its duration, but not before the given time.
-const RETRY_TIMES: u32 = 10;
+/// A merge that could not be finished is not tried again before this time, unless writes need it or there is more room.
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(60);
 // An ordered compaction waits for the sweep, which it polls, but not for longer than the given time.
 const SWEEP_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -27,26 +27,37 @@ pub(super) struct Merger<'a> {
     reclaimer: Reclaimer,
     /// The time of the next look at the garbage.
     reclaim_at: Instant,
-    /// Until this time, merges are tried only if writes cannot go on without them.
-    retry_at: Instant,
+    /// The last merge, if it has failed.
+    retry: Option<Retry>,
+    /// The same for a merge that drops deleted data.
+    reclaim_retry: Option<Retry>,
+    /// Whether writes are refused, because a merge lacks room.
+    lacks_room: bool,
     /// Whether readers still hold tables that were replaced.
     is_held: bool,
 }
 
 impl<'a> Merger<'a> {
     pub(super) fn new(commits: &'a Commits) -> Self {
-        let now = Instant::now();
-        let reclaim_at = now + reclaim::INTERVAL;
-        Self { commits, reclaimer: Reclaimer::default(), reclaim_at, retry_at: now, is_held: false }
+        let (reclaimer, reclaim_at) = (Reclaimer::default(), Instant::now() + reclaim::INTERVAL);
+        Self { commits, reclaimer, reclaim_at, retry: None, reclaim_retry: None, lacks_room: false, is_held: false }
     }
 
     /// Runs until the store closes or fails.
     pub(super) fn run(mut self) {
-        let signal = &self.commits.merge_signal;
-        while let Some(orders) = signal.wait(if self.is_held { LET_GO_INTERVAL } else { reclaim::INTERVAL }) {
+        while let Some(orders) = self.commits.merge_signal.wait(self.interval()) {
             if let Err(error) = self.merge().and_then(|()| self.carry_out(orders)).and_then(|()| self.reclaim()) {
                 return self.commits.fail(&error);
             }
+        }
+        self.commits.end_shortage(Work::Compaction);
+    }
+
+    fn interval(&self) -> Duration {
+        match () {
+            () if self.lacks_room => disk_space::POLL_INTERVAL,
+            () if self.is_held => LET_GO_INTERVAL,
+            () => reclaim::INTERVAL,
         }
     }
 
@@ -55,18 +66,28 @@ impl<'a> Merger<'a> {
     /// # Errors
     /// When a merge fails, and the store cannot go on without it. The caller must then fail the store.
     pub(super) fn merge(&mut self) -> Result<(), StoreError> {
-        let tree = &self.commits.tree;
-        let (began, can_wait) = (Instant::now(), tree.new_runs() < RUNS_MAX);
-        let merged = if can_wait && began < self.retry_at { Ok(false) } else { tree.tables().merge_some() };
+        let commits = self.commits;
+        let (began, can_wait) = (Instant::now(), commits.tree.new_runs() < RUNS_MAX);
+        let pause_min = if can_wait { RETRY_AFTER_MIN } else { Duration::ZERO };
+        // Writers must not wait for the next attempt without being told.
+        let is_due = !(can_wait || self.lacks_room)
+            || self.retry.as_ref().is_none_or(|retry| commits.space().is_due(retry, pause_min));
+        if !is_due {
+            self.finish(began, false);
+            return Ok(());
+        }
+        let merged = commits.tree.tables().merge_some();
+        self.retry = merged.as_ref().err().map(|error| commits.space().retry(began, Some(error)));
         self.finish(began, merged == Ok(true));
         match merged {
-            Err(error) if can_wait && is_harmless(&error) => {
-                tracing::warn!(%error, "tables cannot be merged now");
-                self.retry_at = retry_at(began);
-                Ok(())
+            Err(error) if can_wait && is_harmless(&error) => tracing::warn!(%error, "tables cannot be merged now"),
+            Err(error) if error.is_disk_full() => {
+                self.lacks_room = true;
+                commits.note_shortage(Work::Compaction, &error);
             }
-            merged => merged.map(drop),
+            merged => drop(merged?),
         }
+        Ok(())
     }
 
     /// Shows the result of a merge, and deletes the files of replaced tables that nobody reads. During many writes
@@ -80,13 +101,17 @@ impl<'a> Merger<'a> {
         }
         self.is_held = commits.tree.let_go();
         commits.tables_changed();
+        if self.lacks_room && !commits.are_flushes_stopped() {
+            self.lacks_room = false;
+            commits.end_shortage(Work::Compaction);
+        }
     }
 
     /// Flushes, and merges all tables. Returns false if that ended early.
     fn compact(&mut self, priority: Priority) -> Result<bool, StoreError> {
         let tree = &self.commits.tree;
         if !self.commits.flush_now() {
-            return Ok(false);
+            return self.commits.failure().filter(StoreError::is_disk_full).map_or(Ok(false), Err);
         }
         let (began, garbage_bytes) = (Instant::now(), tree.garbage().bytes());
         let is_merged = tree.tables().merge_all(priority)?;
@@ -103,6 +128,8 @@ impl<'a> Merger<'a> {
         }
         let began = Instant::now();
         while self.commits.is_flusher_busy() && began.elapsed() < SWEEP_WAIT_MAX {
+            // The sweep holds back while merges are behind.
+            self.merge()?;
             thread::sleep(SWEEP_POLL_INTERVAL);
         }
         let compacted = self.compact(Priority::Ordered);
@@ -116,7 +143,10 @@ impl<'a> Merger<'a> {
     /// Gives back what deleted data takes, if it is worth the work.
     fn reclaim(&mut self) -> Result<(), StoreError> {
         let began = Instant::now();
-        if began < self.reclaim_at {
+        let (commits, space) = (self.commits, self.commits.space());
+        let is_put_off = |retry: &Retry| !space.is_due(retry, RETRY_AFTER_MIN);
+        if began < self.reclaim_at || self.reclaim_retry.as_ref().is_some_and(is_put_off) || commits.failure().is_some()
+        {
             return Ok(());
         }
         let reclaimed = match self.reclaimer.decide(&self.commits.tree) {
@@ -124,7 +154,8 @@ impl<'a> Merger<'a> {
             Some(Reclaim::Flush) => Ok(self.commits.flush_now()),
             Some(Reclaim::Compact) => self.compact(Priority::Optional),
         };
-        self.reclaim_at = if reclaimed == Ok(true) { Instant::now() + reclaim::INTERVAL } else { retry_at(began) };
+        self.reclaim_at = Instant::now() + reclaim::INTERVAL;
+        self.reclaim_retry = (reclaimed != Ok(true)).then(|| space.retry(began, reclaimed.as_ref().err()));
         match reclaimed {
             Err(StoreError::Damaged { .. }) => self.reclaimer.note_damage(),
             Err(error) if is_harmless(&error) => tracing::warn!(%error, "deleted data cannot be dropped now"),
@@ -132,8 +163,4 @@ impl<'a> Merger<'a> {
         }
         Ok(())
     }
-}
-
-fn retry_at(began: Instant) -> Instant {
-    Instant::now() + (began.elapsed() * RETRY_TIMES).max(RETRY_AFTER_MIN)
 }

@@ -30,6 +30,17 @@ pub(super) struct NewMetadata {
     pub(super) is_copy: bool,
 }
 
+impl NewMetadata {
+    /// # Errors
+    /// When the rows that a copy needs cannot be read.
+    pub(super) fn rows(self, view: &dyn View) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
+        let actor = self.actor.map(|actor| row(row_key::own_actor(), actor.0));
+        let clock_bound = self.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
+        let copy = self.is_copy.then(|| row_of_new_copy(view)).transpose()?;
+        Ok(actor.into_iter().chain(copy).chain(clock_bound).collect())
+    }
+}
+
 /// The log position up to which the tables are complete. In a new directory, it is before the first write.
 ///
 /// # Errors
@@ -63,18 +74,13 @@ pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
     Ok(row_value::time_at(tables, &row_key::own_clock())?.unwrap_or_default())
 }
 
-/// Stores the name of the log, or [`NO_LOG`], and new metadata. When this returns, they are durable, and so are all
+/// Stores the name of the log, or [`NO_LOG`], and the rows of new metadata. When this returns, they are durable, and so are all
 /// rows in the tables.
 ///
 /// # Errors
 /// When they may not be durable.
-pub(super) fn name_log(tree: &Tree, name: u64, new: NewMetadata) -> Result<(), StoreError> {
-    let actor = new.actor.map(|actor| row(row_key::own_actor(), actor.0));
-    let clock_bound = new.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
-    let copy = new.is_copy.then(|| row_of_new_copy(&tree.view())).transpose()?;
-    tree.put_in_tables(
-        actor.into_iter().chain(copy).chain(clock_bound).chain([row(row_key::own_log(), name)]).collect(),
-    )
+pub(super) fn name_log(tree: &Tree, name: u64, new: &BTreeMap<Bytes, Bytes>) -> Result<(), StoreError> {
+    tree.put_in_tables(new.clone().into_iter().chain([row(row_key::own_log(), name)]).collect())
 }
 
 /// The metadata for a flush: the tables are complete up to `position`. The last flush also notes that there is no log.

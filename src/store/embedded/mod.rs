@@ -26,6 +26,7 @@ mod tree;
 // Writes, the commit log, and the threads.
 mod commit;
 mod committer;
+mod disk_space;
 mod flusher;
 mod gathering;
 mod idleness;
@@ -34,10 +35,10 @@ mod log_entry;
 mod long_keys;
 mod merge_signal;
 mod merger;
-mod pace;
 mod prepare;
 mod reclaim;
 mod threads;
+mod throttle;
 
 // The start of a store.
 mod directory;

@@ -1,16 +1,20 @@
 //! Opens a data directory. This replays the last log into the tables, makes a new log, and starts the threads.
 //! Nothing changes before the directory is known to be complete.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::commit::{Commits, space_needed};
-use super::committer::Committer;
+use bytes::Bytes;
+
+use super::commit::Commits;
+use super::committer::{Committer, log_error};
 use super::directory::{self, Format, LOG_DIR, OpenError, TABLES_DIR};
+use super::disk_space::{Work, space_needed};
 use super::examine::{Examined, examine};
-use super::flusher::Flusher;
+use super::flusher::{Flusher, Frozen};
 use super::log::{self, Log, LogOptions};
 use super::memory::MemoryShares;
 use super::merger::Merger;
@@ -19,6 +23,7 @@ use super::options::{Durability, EmbeddedOptions};
 use super::replay::{Replayed, merge_if_behind, replay};
 use super::store::{EmbeddedStore, GRANTED_US, Threads};
 use super::tree::Tree;
+use super::tree::changes::ChangedRows;
 use super::tree::tables::Tables;
 use super::{identity, migrate, threads, unsecured};
 use crate::domain::atomix::Partitions;
@@ -34,7 +39,8 @@ const INDEXES_PART: u64 = 8;
 
 impl EmbeddedStore {
     /// Opens a data directory, or makes a new one. This replays the commit log, and then makes a new log. If the
-    /// disk is too full for that, the store opens read-only. A copy of a directory keeps its actor until a server opens it.
+    /// disk is too full for that, the store is read-only until there is room. A copy of a directory keeps its actor
+    /// until a server opens it.
     ///
     /// # Errors
     /// When the directory cannot be used, is in use, or lacks acknowledged writes.
@@ -52,17 +58,21 @@ impl EmbeddedStore {
         let tables_dir = dir.join(TABLES_DIR);
         let Examined { actor: known_actor, held, recovered, .. } = examine(&options, &tables_dir, is_migrated)?;
         let damaged = |error| OpenError::Damaged { dir: dir.clone(), error };
-        let log_error = |error| OpenError::Log { dir: dir.clone(), error };
+        let unreadable = |error| OpenError::Log { dir: dir.clone(), error };
         let io = |error| OpenError::Io { dir: dir.clone(), error };
         directory::extend_format(&dir).map_err(io)?;
         let tables = Tables::open(&tables_dir, options.cache_size_bytes).map_err(|error| failed(&dir, &error))?;
-        let first_id = tables.next_id();
+        tables.space().set_limits(options.unflushed_size_bytes_max as u64, options.log_file_size_bytes);
         let tree = Tree::new(tables, options.recent_size_bytes_max, claim.lock);
+        // A clean stop ends with a flush, whose table has the highest number so far.
+        if metadata::log_name(&tree.view()).map_err(damaged)?.is_some_and(|name| name != NO_LOG) {
+            tree.tables().skip_ids(0);
+        }
         tree.garbage().add(metadata::garbage_bytes(&tree.view()));
         let is_copy = server.is_some() && known_actor.is_some() && identity::is_copy(&dir);
         let actor = known_actor.filter(|_| !is_copy).unwrap_or(options.new_actor);
         let replayed = replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max);
-        let Replayed { last: position, left_out, disk_full } = replayed.map_err(log_error)?;
+        let Replayed { last: position, left_out, disk_full, unflushed } = replayed.map_err(unreadable)?;
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);
         let new = NewMetadata {
@@ -70,35 +80,32 @@ impl EmbeddedStore {
             clock_bound: (granted_until > issued_before).then_some(granted_until),
             is_copy,
         };
-        let log = disk_full.map_or_else(|| begin_log(&options, &tree, position, position > held, new), Err);
+        let mut start = LogStart {
+            options: options.clone(),
+            behind: position,
+            is_last_log_needed: disk_full.is_some() || position == held,
+            new_rows: new.rows(&tree.view()).map_err(|error| failed(&dir, &error))?,
+            has_new_actor: known_actor != Some(actor),
+            is_copy,
+        };
+        let log = match disk_full.map_or_else(|| merge_if_behind(&tree).and_then(|()| start.begin_log(&tree)), Err) {
+            Err(error) if !error.is_disk_full() || known_actor.is_none() => return Err(failed(&dir, &error)),
+            log => log,
+        };
         if log.is_err() {
-            tree.tables().remove_unfinished(first_id);
+            // Readers will see writes that are only in the log. And the engine reads the new metadata only once.
+            log::sync(&dir.join(LOG_DIR)).map_err(io)?;
+            let rows: ChangedRows =
+                start.new_rows.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+            tree.write(&tree.active(), rows, position);
         }
         let commits = Arc::new(new_commits(tree, &options, position).map_err(damaged)?);
+        if let Err(error) = &log {
+            commits.flushed.reach(metadata::position_held(&commits.tree.view_of_tables()).map_err(damaged)?);
+            commits.note_shortage(Work::Log, error);
+        }
         let thread_error = |error: io::Error| OpenError::Failed { dir: dir.clone(), reason: error.to_string() };
-        let threads = match log {
-            Ok(log) => {
-                // As long as fjall's directory exists, a start assumes that the tables do not have the name of the log.
-                migrate::remove_engine(&dir).map_err(io)?;
-                if known_actor != Some(actor) {
-                    identity::adopt(&dir);
-                } else {
-                    identity::renew(&dir);
-                }
-                if is_copy {
-                    tracing::info!("the data directory is a copy, and has an identity of its own from now on");
-                }
-                unsecured::update(&dir, &commits.tree.view());
-                Some(start_threads(&commits, log, &options).map_err(thread_error)?)
-            }
-            Err(error) if error.is_disk_full() && known_actor.is_some() => {
-                // Readers will see writes that are only in the log.
-                log::sync(&dir.join(LOG_DIR)).map_err(io)?;
-                commits.fail(&error);
-                None
-            }
-            Err(error) => return Err(failed(&dir, &error)),
-        };
+        let threads = Some(start_threads(&commits, log, start, unflushed).map_err(thread_error)?);
         let shares = shares_of(&options);
         let readers = ThreadPool::new("reader", shares.readers()).map_err(thread_error)?;
         Ok(Self {
@@ -113,6 +120,12 @@ impl EmbeddedStore {
             readers,
             shares,
         })
+    }
+
+    /// The same store for a command that has it to itself. Its background work does not rest.
+    pub(crate) fn without_clients(self) -> Self {
+        self.commits.tree.tables().hurry();
+        self
     }
 }
 
@@ -171,12 +184,17 @@ fn new_commits(tree: Tree, options: &EmbeddedOptions, position: LogPosition) -> 
     })
 }
 
-/// Starts the three threads.
+/// Starts the three threads. If the disk was too full for a log, they finish the start once there is room.
 ///
 /// # Errors
 /// When the system cannot start a thread.
-fn start_threads(commits: &Arc<Commits>, log: Log, options: &EmbeddedOptions) -> io::Result<Threads> {
-    if let Some(idleness) = &options.idleness {
+fn start_threads(
+    commits: &Arc<Commits>,
+    log: Result<Log, StoreError>,
+    mut start: LogStart,
+    unflushed: Option<Frozen>,
+) -> io::Result<Threads> {
+    if let Some(idleness) = &start.options.idleness {
         let commits = Arc::downgrade(commits);
         idleness.when_complete(move || {
             if let Some(commits) = commits.upgrade() {
@@ -184,13 +202,15 @@ fn start_threads(commits: &Arc<Commits>, log: Log, options: &EmbeddedOptions) ->
             }
         });
     }
-    let (durability, idleness) = (options.durability, options.idleness.clone());
-    let commit = move |commits: &Commits| Committer::new(commits, log, durability, idleness).run();
-    let committer = threads::spawn("committer", commits, commit)?;
-    let flusher = threads::spawn("flusher", commits, |commits| Flusher::new(commits).run())?;
-    let merger = threads::spawn("merger", commits, |commits| Merger::new(commits).run())?;
     // The last process may have left tables to merge.
     commits.tables_changed();
+    let commit = move |commits: &Commits| {
+        let log = log.or_else(|full| start.begin_log_later(commits, &full)).inspect_err(|error| commits.fail(error));
+        Some(Committer::new(commits, log.ok()?, start.options.durability, start.options.idleness).run())
+    };
+    let committer = threads::spawn("committer", commits, commit)?;
+    let flusher = threads::spawn("flusher", commits, |commits| Flusher::new(commits).beginning_with(unflushed).run())?;
+    let merger = threads::spawn("merger", commits, |commits| Merger::new(commits).run())?;
     commits.merge_signal.want();
     Ok(Threads { committer, flusher, merger })
 }
@@ -214,42 +234,72 @@ pub(super) fn later_bound(bound: Time) -> Time {
     Time(bound.0.max(wall_us).saturating_add(GRANTED_US))
 }
 
-/// Makes a new log. The tables already have everything from the last one.
-///
-/// While the old log is removed and the new one is made, the tables note that there is no log. They get the name of the
-/// new one once it is completely on disk. So after a crash, there is either a complete log, or no log is needed. No
-/// write takes place before this returns.
-///
-/// # Errors
-/// When the system reports one.
-fn begin_log(
-    options: &EmbeddedOptions,
-    tree: &Tree,
+/// The last step of a start.
+struct LogStart {
+    options: EmbeddedOptions,
+    /// The position of the last write of the earlier process.
     behind: LogPosition,
-    was_replayed: bool,
-    new: NewMetadata,
-) -> Result<Log, StoreError> {
-    let io = |error| write_error("the commit log", &error);
-    let dir = options.dir.join(LOG_DIR);
-    merge_if_behind(tree)?;
-    // Without a replay, nothing was synced. The tables may not be on disk yet, and they must be before the log goes.
-    if !was_replayed && log::is_left(&dir).map_err(io)? {
-        metadata::name_log(tree, NO_LOG, NewMetadata::default())?;
+    /// Whether the tables on disk may still name the last log. Only the last flush of a replay has synced them.
+    is_last_log_needed: bool,
+    new_rows: BTreeMap<Bytes, Bytes>,
+    has_new_actor: bool,
+    is_copy: bool,
+}
+
+impl LogStart {
+    /// Makes a new log. The tables already have everything from the last one.
+    ///
+    /// While the old log is removed and the new one is made, the tables note that there is no log. They get the name of
+    /// the new one once it is completely on disk. So after a crash, there is either a complete log, or no log is needed.
+    /// No write takes place before this returns.
+    ///
+    /// # Errors
+    /// When the system reports one. If the disk is full, this can be repeated.
+    fn begin_log(&mut self, tree: &Tree) -> Result<Log, StoreError> {
+        let options = &self.options;
+        let dir = options.dir.join(LOG_DIR);
+        if self.is_last_log_needed && log::is_left(&dir).map_err(log_error)? {
+            metadata::name_log(tree, NO_LOG, &BTreeMap::new())?;
+        }
+        self.is_last_log_needed = false;
+        if dir.try_exists().map_err(log_error)? {
+            log::remove(&dir).map_err(log_error)?;
+        }
+        let log_options = LogOptions {
+            dir,
+            name: new_log_name().map_err(log_error)?,
+            size_bytes: options.log_file_size_bytes,
+            is_synced_at_once: matches!(options.durability, Durability::Fsync),
+            disk: options.log_disk.clone(),
+        };
+        let name = log_options.name;
+        let log = Log::create(log_options, self.behind).map_err(log_error)?;
+        metadata::name_log(tree, name, &self.new_rows)?;
+        // As long as fjall's directory exists, a start assumes that the tables do not have the name of the log.
+        migrate::remove_engine(&options.dir).map_err(|error| StoreError::failed(format!("the old format: {error}")))?;
+        if self.has_new_actor {
+            identity::adopt(&options.dir);
+        } else {
+            identity::renew(&options.dir);
+        }
+        if self.is_copy {
+            tracing::info!("the data directory is a copy, and has an identity of its own from now on");
+        }
+        unsecured::update(&options.dir, &tree.view());
+        Ok(log)
     }
-    if dir.try_exists().map_err(io)? {
-        log::remove(&dir).map_err(io)?;
+
+    /// Does the same beside the other threads, once they have flushed the replayed rows and the disk has room.
+    fn begin_log_later(&mut self, commits: &Commits, full: &StoreError) -> Result<Log, StoreError> {
+        while !commits.flushed.is_reached(self.behind) || commits.are_flushes_stopped() {
+            // This asks for the flush.
+            commits.note_shortage(Work::Log, full);
+            if !commits.space().pause() {
+                return Err(full.clone());
+            }
+        }
+        commits.with_room(Work::Log, || self.begin_log(&commits.tree))
     }
-    let log_options = LogOptions {
-        dir,
-        name: new_log_name().map_err(io)?,
-        size_bytes: options.log_file_size_bytes,
-        is_synced_at_once: matches!(options.durability, Durability::Fsync),
-        disk: options.log_disk.clone(),
-    };
-    let name = log_options.name;
-    let log = Log::create(log_options, behind).map_err(io)?;
-    metadata::name_log(tree, name, new)?;
-    Ok(log)
 }
 
 fn new_log_name() -> io::Result<u64> {

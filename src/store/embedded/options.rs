@@ -88,7 +88,7 @@ impl Default for RowLimits {
             packed_size_bytes_max: 4096,
             packed_cells_max: 128,
             rows_ended_at_once_max: 128,
-            rows_swept_per_step_max: 512,
+            rows_swept_per_step_max: 128,
         }
     }
 }

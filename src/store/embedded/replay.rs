@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::flusher::Frozen;
 use super::log::{LogError, Recovered};
 use super::log_entry::LogEntry;
 use super::options::RowLimits;
-use super::pace::RUNS_MAX;
+use super::throttle::RUNS_MAX;
 use super::tree::Tree;
 use super::tree::batch::Batch;
 use super::tree::changes::{ChangedRows, Changes};
@@ -27,7 +28,6 @@ use crate::receipt::watermark::LogPosition;
 use crate::store::maps::MapDelta;
 
 /// The result of a replay.
-#[derive(Debug)]
 pub(super) struct Replayed {
     /// The position of the last entry.
     pub(super) last: LogPosition,
@@ -35,6 +35,8 @@ pub(super) struct Replayed {
     pub(super) left_out: u64,
     /// The error of a flush that found the disk full. The rows are in memory then, and the log is still needed.
     pub(super) disk_full: Option<StoreError>,
+    /// The memtable of that flush.
+    pub(super) unflushed: Option<Frozen>,
 }
 
 /// Applies the entries after `held`, the position up to which the tables are complete. If there are any, the tables
@@ -49,7 +51,7 @@ pub(super) fn replay(
     limits: RowLimits,
     unflushed_size_bytes_max: usize,
 ) -> Result<Replayed, LogError> {
-    let mut replayed = Replayed { last: held, left_out: 0, disk_full: None };
+    let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None };
     let mut active = tree.active();
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
@@ -83,8 +85,13 @@ pub(super) fn replay(
 impl Replayed {
     fn flush(&mut self, tree: &Tree, active: &mut Arc<Memtable>, is_last: bool) -> Result<(), StoreError> {
         if self.disk_full.is_none() {
+            let memtable = active.clone();
             match flush(tree, active, self.last, is_last) {
-                Err(error) if error.is_disk_full() => self.disk_full = Some(error),
+                Err(error) if error.is_disk_full() => {
+                    let is_frozen = !Arc::ptr_eq(&memtable, active);
+                    self.unflushed = is_frozen.then_some(Frozen { memtable, position: self.last, is_last: false });
+                    self.disk_full = Some(error);
+                }
                 flushed => flushed?,
             }
         }

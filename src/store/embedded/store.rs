@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinError;
 
 use super::commit::Commits;
@@ -69,7 +69,7 @@ pub struct EmbeddedStore {
 
 /// The threads of the store.
 pub(super) struct Threads {
-    pub(super) committer: JoinHandle<Option<Log>>,
+    pub(super) committer: JoinHandle<Option<Option<Log>>>,
     /// Returns whether the tables have everything in the end.
     pub(super) flusher: JoinHandle<Option<bool>>,
     pub(super) merger: JoinHandle<Option<()>>,
@@ -292,8 +292,16 @@ impl StoreBase for EmbeddedStore {
             }
             self.write(LogEntry::Record(key, value), receipt)?;
             *version += u64::from(since.is_some());
+            self.commits.records_version.send_if_modified(|known| {
+                *known = *version;
+                false
+            });
             Ok(*version)
         })
+    }
+
+    fn record_changes(&self) -> Option<watch::Receiver<u64>> {
+        Some(self.commits.records_version.subscribe())
     }
 
     fn close(&self) {
@@ -304,7 +312,7 @@ impl StoreBase for EmbeddedStore {
         // If somebody still waits now, a thread has panicked.
         let ended = StoreError::failed("it ended before a write was durable");
         self.commits.watermarks.close(&ended, &ended);
-        match (log.ok().flatten(), held.ok().flatten(), threads.merger.join().ok().flatten()) {
+        match (log.ok().flatten().flatten(), held.ok().flatten(), threads.merger.join().ok().flatten()) {
             (Some(log), Some(true), Some(())) => {
                 // The tables already say that there is no log. So it does no harm if the files stay.
                 if let Err(error) = log.remove() {
@@ -360,8 +368,6 @@ impl Store for EmbeddedStore {
             if !self.tree().stored().damaged_files().is_empty() {
                 return Err(StoreError::Damaged { what: "a table cannot be read; see `ombak repair --help`" });
             }
-            // After a start on a full disk, the replayed writes count as flushed, but only the log has them.
-            self.failure().map_or(Ok(()), Err)?;
             self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed))?;
             Ok(Some(Box::new(self.tree().stored()) as Box<dyn Send>))
         })
@@ -411,10 +417,10 @@ impl Store for EmbeddedStore {
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async move {
             let flushed = self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed));
-            let view = match self.failure() {
-                None => flushed.map(|()| self.tree().view_of_tables())?,
-                // The memtables stay as they are now, so it costs nothing to hold them.
-                Some(_) => self.tree().view(),
+            let view = match flushed {
+                Ok(()) => self.tree().view_of_tables(),
+                Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => self.tree().view(),
+                Err(error) => return Err(error),
             };
             let snapshot = spawn_blocking("a snapshot", move || EmbeddedSnapshot::new(&view, None));
             Ok(Box::new(snapshot.await.map_err(|_| StoreError::Closed)?) as Box<dyn Snapshot>)

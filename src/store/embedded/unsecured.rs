@@ -41,7 +41,8 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// When the system reports one.
 pub(super) fn unmark(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(NAME)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| File::open(dir)?.sync_all()),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        // An earlier call may have removed it, and failed to sync.
+        _ => File::open(dir)?.sync_all(),
     }
 }

@@ -8,6 +8,7 @@ mod durability;
 mod expiry;
 mod faults;
 mod fixtures;
+mod full_disk;
 mod histories;
 mod maps;
 mod relaxed;

@@ -5,7 +5,7 @@ use ombak::message::Reply;
 use crate::requests::{counter, get, put, update};
 use crate::support::{Connection, Server, broken_pipe, http_get, text};
 
-const MIB: usize = 1024 * 1024;
+pub(super) const MIB: usize = 1024 * 1024;
 
 /// Each file of the log fits into this, but the first table does not.
 const DISK_BYTES: u64 = 32 * MIB as u64;
@@ -13,7 +13,7 @@ const DISK_BYTES: u64 = 32 * MIB as u64;
 const VALUES_MAX: usize = 1000;
 
 /// A value of one MiB that does not compress (xorshift). Each number has its own.
-fn value(number: usize) -> String {
+pub(super) fn value(number: usize) -> String {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64 ^ number as u64;
     let mut text = format!("{number} ");
     while text.len() < MIB {
@@ -42,7 +42,7 @@ fn fill(connection: &mut Connection) -> (usize, String) {
 
 /// `ombak status` has an exit code for a store that failed. It is neither that of a running server (0) nor that of no
 /// server (1).
-fn assert_status_of_failure(server: &Server, refusal: &str) {
+pub(super) fn assert_status_of_failure(server: &Server, refusal: &str) {
     let status = server.ombak(&["status"]);
     assert_eq!(status.status.code(), Some(3), "{status:?}");
     let printed = text(&status.stdout);

@@ -21,6 +21,8 @@ mod open_files;
 mod pressure;
 mod process;
 mod refusals;
+#[cfg(target_os = "linux")]
+mod room;
 mod security;
 mod stalls;
 mod streams;

@@ -48,6 +48,20 @@ pub trait Disk: Send + Sync {
     }
 }
 
+/// The error for a failed sync of a file or directory that stays in use. Its kind never says that the disk is full,
+/// because that would have the sync repeated, and the system may have dropped what it could not write.
+pub(super) fn lasting(error: io::Error) -> io::Error {
+    io::Error::other(LastingError(error))
+}
+
+pub(super) fn is_lasting(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<LastingError>())
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct LastingError(io::Error);
+
 /// Writes files with the functions of the operating system.
 #[derive(Debug)]
 pub struct SystemDisk;

@@ -11,7 +11,7 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use super::disk::Disk;
+use super::disk::{Disk, lasting};
 
 pub(super) const NAME: &str = "FILES";
 const NEW_NAME: &str = "FILES.new";
@@ -30,7 +30,7 @@ impl FileList {
     /// Puts the list on disk, and replaces the previous one.
     ///
     /// # Errors
-    /// When the system reports one. Either list may then be on disk.
+    /// When the system reports one. If it is [lasting], either list may be on disk, and otherwise the previous one.
     pub(crate) fn write(&self, dir: &Path, disk: &dyn Disk) -> io::Result<()> {
         let new = dir.join(NEW_NAME);
         match fs::remove_file(&new) {
@@ -41,7 +41,7 @@ impl FileList {
         disk.write_at(&file, self.to_text().as_bytes(), 0)?;
         disk.sync(&file)?;
         fs::rename(&new, dir.join(NAME))?;
-        disk.sync_dir(dir)
+        disk.sync_dir(dir).map_err(lasting)
     }
 
     /// Reads the list of a directory. `None` if it does not exist or is damaged.

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::{Buf, BufMut};
 
 use super::block;
-use super::disk::{Aligned, Disk};
+use super::disk::{Aligned, Disk, is_lasting, lasting};
 use super::file_list::FileList;
 use super::frame::{BLOCK_BYTES_MIN, FrameVersion};
 use crate::receipt::watermark::LogPosition;
@@ -52,7 +52,7 @@ pub(crate) struct LogFiles {
     pub(crate) block_bytes: usize,
     /// The number of files that were made so far.
     pub(crate) made: u64,
-    /// The files in the list. After an error, some of them may not be in it.
+    /// The files in the list.
     pub(crate) listed: Arc<Mutex<BTreeSet<u64>>>,
 }
 
@@ -75,13 +75,15 @@ impl LogFiles {
         let number = self.made;
         self.made += 1;
         let path = file_path(&self.options.dir, number);
-        let file = self.write_zeros(&path).inspect_err(|_| {
-            // An incomplete file would only use space.
-            let _ = fs::remove_file(&path);
-        })?;
-        // From now on the file may be in the list, even if this fails. So the file stays.
-        self.change_list(|numbers| {
-            numbers.insert(number);
+        let made = self.write_zeros(&path).and_then(|file| {
+            self.change_list(|numbers| _ = numbers.insert(number))?;
+            Ok(file)
+        });
+        // A file that is not in the list would only use space.
+        let file = made.inspect_err(|error| {
+            if !is_lasting(error) {
+                let _ = fs::remove_file(&path);
+            }
         })?;
         Ok(LogFile { file, number, end: self.block_bytes as u64, last: LogPosition::default() })
     }
@@ -98,9 +100,11 @@ impl LogFiles {
     fn change_list(&self, change: impl FnOnce(&mut BTreeSet<u64>)) -> io::Result<()> {
         // Two threads may change the list, because one of them makes the next file in advance.
         let mut listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut listed);
-        let list = FileList { log: self.options.name, numbers: listed.clone() };
-        list.write(&self.options.dir, &*self.options.disk)
+        let mut list = FileList { log: self.options.name, numbers: listed.clone() };
+        change(&mut list.numbers);
+        list.write(&self.options.dir, &*self.options.disk)?;
+        *listed = list.numbers;
+        Ok(())
     }
 
     /// Makes a file with a header and zeros.
@@ -121,7 +125,7 @@ impl LogFiles {
             piece.fill(0);
         }
         disk.sync(&file)?;
-        disk.sync_dir(dir)?;
+        disk.sync_dir(dir).map_err(lasting)?;
         Ok(file)
     }
 }
@@ -183,6 +187,15 @@ pub(crate) fn file_path(dir: &Path, number: u64) -> PathBuf {
 /// When the directory cannot be read.
 pub(crate) fn is_left(dir: &Path) -> io::Result<bool> {
     Ok(!entries(dir)?.is_empty())
+}
+
+/// Makes a log that has a name, and no files.
+///
+/// # Errors
+/// When the system reports one.
+pub(crate) fn write_empty(dir: &Path, name: u64, disk: &dyn Disk) -> io::Result<()> {
+    fs::create_dir(dir)?;
+    FileList { log: name, numbers: BTreeSet::new() }.write(dir, disk)
 }
 
 /// Puts the files of an earlier process on disk.

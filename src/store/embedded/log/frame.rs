@@ -84,6 +84,8 @@ pub(crate) struct FrameBuilder {
     /// Large entries, each with its offset in `bytes`.
     whole: Vec<(usize, Vec<u8>)>,
     whole_bytes: usize,
+    /// The end of the entries, once the frame is finished.
+    end: Option<usize>,
 }
 
 impl Default for FrameBuilder {
@@ -95,7 +97,7 @@ impl Default for FrameBuilder {
 impl FrameBuilder {
     /// An empty frame.
     pub(crate) fn new(limits: FrameLimits) -> Self {
-        Self { bytes: vec![0; HEADER_BYTES], count: 0, limits, whole: Vec::new(), whole_bytes: 0 }
+        Self { bytes: vec![0; HEADER_BYTES], count: 0, limits, whole: Vec::new(), whole_bytes: 0, end: None }
     }
 
     /// Adds an entry.
@@ -150,6 +152,7 @@ impl FrameBuilder {
         self.count = 0;
         self.whole.clear();
         self.whole_bytes = 0;
+        self.end = None;
     }
 
     /// Copies the large entries to their offsets.
@@ -169,15 +172,15 @@ impl FrameBuilder {
         (self.bytes, self.whole_bytes) = (bytes, 0);
     }
 
-    /// The finished frame. It fills complete blocks.
+    /// The finished frame. It fills complete blocks. This may be repeated, but no entry may be added in between.
     #[expect(clippy::indexing_slicing, reason = "the bytes begin with the header")]
     pub(crate) fn finish(&mut self, log: u64, first: LogPosition, synced: LogPosition, block_bytes: usize) -> &[u8] {
         self.put_whole_in_place(block_bytes);
-        let end = self.bytes.len();
+        let end = *self.end.get_or_insert(self.bytes.len());
         // A frame is not larger than `size_bytes_max`, so its size fits.
         let size = (end - HEADER_BYTES) as u32;
         let mut entries = hasher(log);
-        entries.update(&self.bytes[HEADER_BYTES..]);
+        entries.update(&self.bytes[HEADER_BYTES..end]);
         self.bytes.resize(end.next_multiple_of(block_bytes), 0);
         let mut header = &mut self.bytes[..HEADER_BYTES];
         header.put_u32(MAGIC);

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use super::block;
-use super::disk::Aligned;
+use super::disk::{Aligned, is_lasting, lasting};
 use super::files::{self, LogFile, LogFiles, LogOptions};
 use super::frame::FrameBuilder;
+use crate::receipt::FailureKind;
 use crate::receipt::watermark::LogPosition;
 use crate::store::embedded::open_files::LOG_FILES_KEPT_MAX;
 
@@ -17,7 +18,8 @@ use crate::store::embedded::open_files::LOG_FILES_KEPT_MAX;
 /// files from before the flush, and those that were written during it.
 const SPARE_FILES_MAX: usize = 20;
 
-/// The writer of the log.
+/// The writer of the log. A call that fails because the disk is full may be repeated. After any other error, all later
+/// calls fail too.
 pub(crate) struct Log {
     files: LogFiles,
     current: LogFile,
@@ -25,6 +27,8 @@ pub(crate) struct Log {
     full: VecDeque<FullFile>,
     /// Files for reuse.
     spare: Vec<LogFile>,
+    /// The numbers of files that are to be deleted.
+    unneeded: Vec<u64>,
     /// A file that another thread makes in advance, for the case that no spare file is left. A new file takes the disk
     /// a hundred times as long as a frame.
     ahead: Option<JoinHandle<io::Result<LogFile>>>,
@@ -32,7 +36,7 @@ pub(crate) struct Log {
     synced: LogPosition,
     /// A frame on disk confirms that everything up to this position is on disk.
     sealed: LogPosition,
-    /// Whether a write or a sync has failed. After that, it is unknown what is on disk, and nothing more is written.
+    /// Whether a write or a sync has failed for good. It is then unknown what is on disk, and nothing more is written.
     has_failed: bool,
     aligned: Aligned,
 }
@@ -58,13 +62,14 @@ impl Log {
         let current = files.make()?;
         // Without this, a power failure could take the directory itself.
         if let Some(parent) = files.options.dir.parent() {
-            files.options.disk.sync_dir(parent)?;
+            files.options.disk.sync_dir(parent).map_err(lasting)?;
         }
         Ok(Self {
             files,
             current,
             full: VecDeque::new(),
             spare: Vec::new(),
+            unneeded: Vec::new(),
             ahead: None,
             synced: behind,
             sealed: behind,
@@ -77,7 +82,7 @@ impl Log {
     /// of the frame, in bytes.
     ///
     /// # Errors
-    /// When the frame may not be in the log. All later calls fail too.
+    /// When the frame may not be in the log.
     pub(crate) fn append(&mut self, frame: &mut FrameBuilder, first: LogPosition) -> io::Result<u64> {
         self.unless_failed(|log| log.append_frame(frame, first))
     }
@@ -85,7 +90,7 @@ impl Log {
     /// Syncs all frames that were appended.
     ///
     /// # Errors
-    /// When they may not be on disk. All later calls fail too.
+    /// When they may not be on disk.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         self.unless_failed(Self::sync_current)
     }
@@ -99,7 +104,7 @@ impl Log {
     /// Writes and syncs a frame which confirms that all frames before it are on disk. Returns its size, in bytes.
     ///
     /// # Errors
-    /// When it may not be on disk. All later calls fail too.
+    /// When it may not be on disk.
     pub(crate) fn seal(&mut self) -> io::Result<u64> {
         self.unless_failed(|log| {
             let sealed = log.synced;
@@ -114,12 +119,32 @@ impl Log {
     /// complete.
     ///
     /// # Errors
-    /// When the system reports one. All later calls fail too.
+    /// When the system reports one.
     pub(crate) fn release(&mut self, held: LogPosition) -> io::Result<()> {
-        if self.full.front().is_none_or(|file| file.last > held) {
+        if self.unneeded.is_empty() && self.full.front().is_none_or(|file| file.last > held) {
             return Ok(());
         }
         self.unless_failed(|log| log.release_files(held))
+    }
+
+    /// Whether the thread that makes the next file has ended, so that [`secure_next_file`](Self::secure_next_file) is due.
+    pub(crate) fn has_tried_next_file(&self) -> bool {
+        self.ahead.as_ref().is_some_and(JoinHandle::is_finished)
+    }
+
+    /// Makes sure that there is a file for the time when the current one is full.
+    ///
+    /// # Errors
+    /// When none can be made.
+    pub(crate) fn secure_next_file(&mut self) -> io::Result<()> {
+        self.unless_failed(|log| {
+            let made = log.take_ahead()?;
+            log.spare.extend(made);
+            if log.spare.is_empty() {
+                log.spare.push(log.files.make()?);
+            }
+            Ok(())
+        })
     }
 
     /// Runs `work`, unless an earlier call has failed. After an error, the system may drop data that it could not
@@ -129,7 +154,7 @@ impl Log {
             return Err(io::Error::other("an earlier write to it failed"));
         }
         let done = work(self);
-        self.has_failed = done.is_err();
+        self.has_failed = done.as_ref().is_err_and(|error| FailureKind::of(error) != FailureKind::DiskFull);
         done
     }
 
@@ -143,7 +168,7 @@ impl Log {
         if self.current.end > block_bytes as u64 && self.current.end + taken_bytes > size_bytes {
             // Later syncs do not include this file.
             if self.current.last > self.synced {
-                options.disk.sync(&self.current.file)?;
+                options.disk.sync(&self.current.file).map_err(lasting)?;
             }
             let next = self.next_file()?;
             let full = std::mem::replace(&mut self.current, next);
@@ -165,7 +190,7 @@ impl Log {
     }
 
     fn sync_current(&mut self) -> io::Result<()> {
-        self.files.options.disk.sync(&self.current.file)?;
+        self.files.options.disk.sync(&self.current.file).map_err(lasting)?;
         self.synced = self.synced.max(self.current.last);
         Ok(())
     }
@@ -181,23 +206,32 @@ impl Log {
         if let Some(spare) = self.spare.pop() {
             return Ok(spare);
         }
-        let made = self.ahead.take().and_then(|making| making.join().ok());
-        match made {
-            Some(Ok(file)) => Ok(file),
-            // The disk may have space by now. The file that failed was removed.
-            Some(Err(_)) | None => self.files.make(),
+        self.take_ahead()?.map_or_else(|| self.files.make(), Ok)
+    }
+
+    /// Waits for the file that another thread makes. `None` if there is none, or if nothing is left of it.
+    fn take_ahead(&mut self) -> io::Result<Option<LogFile>> {
+        match self.ahead.take().and_then(|making| making.join().ok()) {
+            Some(Err(error)) if is_lasting(&error) => Err(error),
+            made => Ok(made.and_then(Result::ok)),
         }
     }
 
     fn release_files(&mut self, held: LogPosition) -> io::Result<()> {
-        let mut removed = Vec::new();
         while let Some(file) = self.full.pop_front_if(|file| file.last <= held) {
             match file.kept.filter(|_| self.spare.len() < SPARE_FILES_MAX) {
                 Some(kept) => self.spare.push(LogFile { end: self.files.block_bytes as u64, ..kept }),
-                None => removed.push(file.number),
+                None => self.unneeded.push(file.number),
             }
         }
-        if removed.is_empty() { Ok(()) } else { self.files.remove(&removed) }
+        if !self.unneeded.is_empty() {
+            match self.files.remove(&self.unneeded) {
+                // There is no room for the new list. The next call tries again.
+                Err(error) if FailureKind::of(&error) == FailureKind::DiskFull => {}
+                removed => removed.map(|()| self.unneeded.clear())?,
+            }
+        }
+        Ok(())
     }
 
     /// Removes the log. Before that, the tables must have all of it durably, and must note that there is no log.

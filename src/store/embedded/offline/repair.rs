@@ -130,6 +130,7 @@ fn rebuild(
             .for_each(|subjects| report.found(&format!("may be older, if {path} is from another copy: {subjects}")));
     }
     let tables = Tables::open(&store.dir.join(UNFINISHED_DIR).join(TABLES_DIR), store.cache_size_bytes)?;
+    tables.skip_ids(old.last_id());
     report.begin("copying rows", old.versions());
     let latest = copy_rows(&salvage, &tables, report)?;
     let is_certain = |row: &Bytes| latest.contains(row) || !salvage.may_lack(row);
@@ -180,7 +181,7 @@ fn rebuild(
     // Lost writes have used times, which clients may still have in their contexts.
     let clock_bound = Some(later_bound(metadata::clock_bound(&tree.view()).unwrap_or_default()));
     let actor = Some(metadata::actor(&tree.view()).ok().flatten().unwrap_or(store.new_actor));
-    Ok(metadata::name_log(&tree, NO_LOG, NewMetadata { actor, clock_bound, is_copy: false })?)
+    Ok(metadata::name_log(&tree, NO_LOG, &NewMetadata { actor, clock_bound, is_copy: false }.rows(&tree.view())?)?)
 }
 
 /// Copies the rows that can be read. Returns the keys of those metadata, records and numbers of partitions that are

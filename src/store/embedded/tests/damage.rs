@@ -345,5 +345,8 @@ fn a_wrong_byte_in_the_name_of_the_list_and_a_table_of_another_copy_are_named() 
     }
     fs::write(&current, sound).unwrap();
     fs::copy(other.options.dir.join("rows/tables/2"), model.options.dir.join("rows/tables/2")).unwrap();
+    let mixed = files(&model.options.dir);
+    assert!(model.start().unwrap_err().contains("rows/tables/2 is not the table that the list means"));
+    assert!(files(&model.options.dir) == mixed);
     assert!(model.repair().concat().contains("rows/tables/2 is from another copy: objects"));
 }

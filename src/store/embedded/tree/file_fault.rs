@@ -26,6 +26,8 @@ pub(crate) enum FaultKind {
     Mismatched,
     #[error("is older than the files next to it")]
     Outdated,
+    #[error("is not the table that the list means: it is from another copy or checkpoint")]
+    Exchanged,
     #[error("does not belong there")]
     Foreign,
     /// The file may be sound.

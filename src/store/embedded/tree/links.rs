@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::file_fault::FileFault;
 use super::table_list::{CURRENT, FILES_DIR, TableList};
+use super::verified;
 
 /// The size of the tables, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,6 +40,10 @@ pub(crate) fn link_tables(from: &Path, to: &Path) -> io::Result<Result<Linked, F
     if let Err(fault) = TableList::read(to) {
         return Ok(Err(fault));
     }
+    match fs::copy(from.join(verified::NAME), to.join(verified::NAME)) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
     let mut linked = Linked::default();
     for table in list.tables {
         let [table, link] = [from, to].map(|dir| dir.join(FILES_DIR).join(table.id.to_string()));
@@ -49,6 +54,11 @@ pub(crate) fn link_tables(from: &Path, to: &Path) -> io::Result<Result<Linked, F
         linked.size_bytes += link.metadata()?.len();
     }
     Ok(Ok(linked))
+}
+
+/// Whether the current list of `from` is still the one that `to` has got.
+pub(crate) fn has_same_list(from: &Path, to: &Path) -> io::Result<bool> {
+    Ok(fs::read(from.join(CURRENT))? == fs::read(to.join(CURRENT))?)
 }
 
 /// The copy keeps the time of the table, by which backup tools see that it has not changed.

@@ -1,5 +1,5 @@
-//! Controls a running merge. It syncs the output in pieces, pauses the merge, and ends it early when the store closes
-//! or the disk is nearly full. A merge that has ended early has changed nothing, and can be repeated.
+//! Controls a running merge. It syncs the output in pieces, paces the merge, and ends it early when the store closes
+//! or the disk has no room for it. A merge that has ended early has changed nothing, and can be repeated.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -9,16 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
 use super::pieces::{Collector, Owners};
-use super::rest::Stretch;
-use super::writeback::Writeback;
-use crate::store::embedded::pace::FREE_RUNS;
-
-/// From this number of new runs on, a merge does not pause.
-const NEW_RUNS_PRESSING: usize = 24;
-/// The factor between the pauses and the work of a merge if there are no new runs.
-const REST_TIMES_MAX: f64 = 3.0;
-/// A merge leaves this much of the disk to the commit log, in bytes.
-const DISK_RESERVE_BYTES: u64 = 32 * 1024 * 1024;
+use super::writeback::{Syncs, Writeback};
+use crate::store::embedded::disk_space::DiskSpace;
+use crate::store::embedded::throttle::{FREE_RUNS, RUNS_PRESSING};
+use crate::store::pacing::{self, Pacer, SLACK_IF_AWAITED};
 
 /// How a merge ranks against requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,16 +21,18 @@ pub(crate) enum Priority {
     Optional,
     #[default]
     Needed,
-    /// Somebody waits for it, so it does not pause.
+    /// Somebody waits for it, so it rests less.
     Ordered,
 }
 
 /// The state that a merge shares with other threads.
 #[derive(Default)]
 pub(super) struct MergeControl {
-    /// The directory with the files of the tables.
-    dir: PathBuf,
+    pub(super) space: DiskSpace,
+    pub(super) syncs: Arc<Syncs>,
     stopping: AtomicBool,
+    /// Whether there are no clients to give way to.
+    hurried: AtomicBool,
     /// The number of runs of new tables, as of the last change.
     new_runs: AtomicUsize,
     current: Mutex<Current>,
@@ -51,8 +47,9 @@ pub(super) struct Current {
 }
 
 impl MergeControl {
+    /// `dir` has the files of the tables.
     pub(super) fn new(dir: PathBuf) -> Self {
-        Self { dir, ..Self::default() }
+        Self { syncs: Syncs::new(&dir), space: DiskSpace::new(dir), ..Self::default() }
     }
 
     pub(super) fn current(&self) -> MutexGuard<'_, Current> {
@@ -65,19 +62,29 @@ impl MergeControl {
 
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
+        self.hurry();
+    }
+
+    pub(super) fn hurry(&self) {
+        self.hurried.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_hurried(&self) -> bool {
+        self.hurried.load(Ordering::Relaxed)
     }
 
     pub(super) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
     }
 
-    /// The factor between the pauses and the work of a merge. With more new runs, the pauses are shorter.
-    pub(super) fn rest_times(&self) -> f64 {
-        if self.current().priority == Priority::Ordered {
-            return 0.0;
+    /// The [slack](pacing) of a merge, and of the deletion of its old files.
+    pub(super) fn slack(&self) -> f64 {
+        let slack = pacing::slack(self.new_runs.load(Ordering::Relaxed), RUNS_PRESSING);
+        match self.current().priority {
+            _ if self.is_hurried() => 0.0,
+            Priority::Ordered => slack.min(SLACK_IF_AWAITED),
+            Priority::Optional | Priority::Needed => slack,
         }
-        let waiting = self.new_runs.load(Ordering::Relaxed).min(NEW_RUNS_PRESSING);
-        REST_TIMES_MAX * (NEW_RUNS_PRESSING - waiting) as f64 / NEW_RUNS_PRESSING as f64
     }
 
     /// Notes that a merge has written another piece, up to a key.
@@ -90,13 +97,7 @@ impl MergeControl {
         if current.priority == Priority::Optional && self.new_runs.load(Ordering::Relaxed) >= FREE_RUNS {
             return Err(ErrorKind::Interrupted.into());
         }
-        match rustix::fs::statvfs(&self.dir) {
-            // Some file systems tell no size.
-            Ok(disk) if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < DISK_RESERVE_BYTES => {
-                Err(io::Error::new(ErrorKind::StorageFull, "the disk is too full for a merge"))
-            }
-            _ => Ok(()),
-        }
+        self.space.admit_compaction(0)
     }
 }
 
@@ -108,7 +109,7 @@ struct MergeFilter {
     control: Arc<MergeControl>,
     collector: Collector,
     writeback: Writeback,
-    stretch: Stretch,
+    pacer: Pacer,
 }
 
 impl Factory for MergeFilters {
@@ -118,7 +119,7 @@ impl Factory for MergeFilters {
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
         let (control, collector) = (self.0.clone(), self.1.collector());
-        Box::new(MergeFilter { writeback: Writeback::new(&control.dir), control, collector, stretch: Stretch::begin() })
+        Box::new(MergeFilter { writeback: Writeback::new(&control.syncs), control, collector, pacer: Pacer::begin() })
     }
 }
 
@@ -128,10 +129,21 @@ impl CompactionFilter for MergeFilter {
             return Err(io::Error::from(ErrorKind::Interrupted).into());
         }
         let bytes = row.key().len() + row.value()?.len();
-        if self.writeback.note(bytes) {
+        let verdict = self.collector.verdict(&row)?;
+        let written_bytes = if matches!(verdict, Verdict::Keep) { bytes } else { 0 };
+        if self.writeback.note(written_bytes)? || self.control.space.is_claimed() {
             self.control.note_piece(row.key())?;
         }
-        self.stretch.note(bytes, || self.control.rest_times());
-        self.collector.verdict(&row)
+        self.pacer.note(bytes, || self.control.slack());
+        Ok(verdict)
+    }
+
+    fn finish(self: Box<Self>) {
+        // The crate is about to list the new tables, and takes no error any more. So from now on the flusher must not
+        // take one that is meant for the last sync. And only a panic, which fails the store, can still stop the crate.
+        self.control.syncs.set_paused(true);
+        if let Err(error) = self.writeback.check() {
+            panic!("{error}");
+        }
     }
 }

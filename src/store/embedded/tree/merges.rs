@@ -18,6 +18,7 @@ use super::table_files::verify_file;
 use super::table_set::{Run, TableSet};
 use super::tables::{ALL_OLD_VERSIONS, LEVEL_RUNS_MAX, Tables};
 use super::view::Range;
+use super::writeback::PIECE_BYTES;
 use crate::receipt::StoreError;
 
 /// The size at which a merge begins a new table, in bytes. The sizes of the levels follow from it, and unit tests reach
@@ -70,7 +71,18 @@ impl Tables {
     /// # Errors
     /// Those of [`merge_some`](Self::merge_some).
     pub(crate) fn merge_all(&self, priority: Priority) -> Result<bool, StoreError> {
-        self.run_merge(priority, |_| self.tree.major_compact(TABLE_SIZE_BYTES, ALL_OLD_VERSIONS))
+        self.run_merge(priority, |set| self.merge_into_one_run(set))
+    }
+
+    fn merge_into_one_run(&self, set: &TableSet) -> lsm_tree::Result<()> {
+        // The last level is compressed already. It shrinks only by what was deleted or is replaced by newer rows.
+        let old_bytes = set.level(LAST_LEVEL.into()).map(Run::size_bytes).max().unwrap_or_default();
+        let least_bytes = old_bytes.saturating_sub(set.size_bytes() - old_bytes).saturating_sub(self.garbage.bytes());
+        // A very small result may be what frees the disk.
+        if least_bytes >= PIECE_BYTES as u64 {
+            self.space().admit_compaction(least_bytes)?;
+        }
+        self.tree.major_compact(TABLE_SIZE_BYTES, ALL_OLD_VERSIONS)
     }
 
     fn run_merge(
@@ -80,9 +92,10 @@ impl Tables {
     ) -> Result<bool, StoreError> {
         *self.control.current() = Current { priority, reached: Vec::new() };
         let (version, first_id) = (self.tree.current_version().id(), self.next_id());
-        if let Err(error) = merge(&self.current()) {
+        let merged = self.space().compacting(|| self.write_files(|| merge(&self.current())));
+        self.control.syncs.set_paused(false);
+        if let Err(error) = merged? {
             return match error {
-                error if !self.remove_unfinished(first_id) => Err(StoreError::failed(format!("a merge: {error}"))),
                 lsm_tree::Error::Io(error) if error.kind() == ErrorKind::Interrupted => Ok(false),
                 error => match is_damage(&error).then(|| self.find_damage()).flatten() {
                     _ if self.is_stopping() => Ok(false),
@@ -101,7 +114,7 @@ impl Tables {
     fn merge_by_size(&self, set: &TableSet) -> lsm_tree::Result<()> {
         let (new_runs, new_bytes) = (set.new_runs(), set.level_bytes(0));
         if new_runs >= NEW_RUNS_MERGED && set.size_bytes() - new_bytes <= SINGLE_RUN_TIMES * new_bytes {
-            return self.tree.major_compact(TABLE_SIZE_BYTES, ALL_OLD_VERSIONS);
+            return self.merge_into_one_run(set);
         }
         // The crate merges new tables when the first level has a certain number of tables. But a run may have several
         // tables.

@@ -20,13 +20,14 @@ pub(crate) mod merges;
 pub(crate) mod outdated;
 pub(crate) mod pieces;
 mod recent;
-pub(crate) mod rest;
 pub(crate) mod resting;
 pub(crate) mod salvage;
 pub(crate) mod table_files;
 pub(crate) mod table_list;
 pub(crate) mod table_set;
 pub(crate) mod tables;
+mod unfinished;
+mod verified;
 pub(crate) mod view;
 mod writeback;
 
@@ -46,11 +47,11 @@ use self::disk_waits::DiskWaits;
 use self::garbage::{DELETE_MARK_BYTES, Garbage, deleted_sizes};
 use self::layers::{Layers, TreeView, write_rows};
 use self::memtable::{Memtable, SequenceNumber};
-use self::rest::Stretch;
 use self::table_set::TableSet;
 use self::tables::{TableCounts, Tables};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
+use crate::store::pacing::Pacer;
 
 /// The tree. Clones share it.
 #[derive(Clone)]
@@ -111,7 +112,7 @@ const WRITES_PER_GENERATION: u64 = 64;
 impl Tree {
     /// A tree over the given tables. `lock` is the lock of the data directory.
     pub(crate) fn new(tables: Tables, recent_size_bytes_max: usize, lock: File) -> Self {
-        let layers = Layers::over(Arc::new(tables.current()));
+        let layers = Layers { garbage: tables.garbage.clone(), ..Layers::over(Arc::new(tables.current())) };
         Self(Arc::new(Inner {
             tables,
             recent_size_bytes_max,
@@ -273,28 +274,29 @@ impl Tree {
     }
 
     /// Writes a frozen memtable and the store's metadata to the tables. All of this is durable when this returns.
-    /// `metadata` gets the bytes of [garbage](Garbage). `rest_times` is the factor between the work and the rest of the flush.
+    /// `metadata` gets the bytes of [garbage](Garbage). `slack` [paces](crate::store::pacing) the flush.
     ///
     /// # Errors
-    /// When the rows may not be durable. Nothing may be flushed after that.
+    /// Those of [`Tables::flush`].
     pub(crate) fn flush(
         &self,
         frozen: &Arc<Memtable>,
         metadata: impl FnOnce(u64) -> BTreeMap<Bytes, Bytes>,
-        rest_times: impl Fn() -> f64,
+        slack: impl Fn() -> f64,
     ) -> Result<(), StoreError> {
         let deleted = deleted_sizes(frozen, &self.stored());
-        self.0.garbage.add(deleted.iter().flatten().sum());
-        let metadata = metadata(self.0.garbage.bytes());
+        let deleted_bytes = deleted.iter().flatten().sum();
+        let metadata = metadata(self.0.garbage.bytes() + deleted_bytes);
         // If a row is deleted, the tables need a mark for it only if they have the row.
         let mut deleted = deleted.into_iter();
         let rows = frozen.last_versions().filter(|(_, value)| value.is_some() || deleted.next() != Some(None));
         let rows = pieces::split(merged(rows, metadata))?;
-        let mut stretch = Stretch::begin();
+        let mut pacer = Pacer::begin();
         let rows = rows.inspect(|(key, value)| {
-            stretch.note(key.len() + value.as_ref().map_or(0, Bytes::len), &rest_times);
+            pacer.note(key.len() + value.as_ref().map_or(0, Bytes::len), &slack);
         });
         self.0.tables.flush(rows)?;
+        self.0.garbage.add(deleted_bytes);
         let mut gone = Vec::new();
         self.publish(|layers| {
             layers.frozen = None;

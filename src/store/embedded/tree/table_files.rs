@@ -9,9 +9,11 @@ use std::sync::Arc;
 use lsm_tree::{Cache, Checksum, DescriptorTable, Metrics, Table};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::damage::is_bad_file;
 use super::file_fault::{FaultKind, FileFault};
 use super::table_list::{CURRENT, FILES_DIR, Listed, TableList, verify_contents};
 use super::table_set::{Run, TableSet};
+use super::verified::{Verified, has_sound_blocks};
 use crate::store::embedded::open_files::cached_tables_max;
 
 /// A file is verified in pieces of this size, in bytes.
@@ -85,6 +87,27 @@ impl TableFiles {
                 Err(error) => self.faults.push(FileFault::of_read(&file.path, error)),
             }
         }
+    }
+
+    /// Adds a fault for each sound table that is not the one in the list. Damaged ones are served as far as they go.
+    pub(crate) fn identify(&mut self, dir: &Path) {
+        let verified = Verified::read(dir);
+        for TableFile { path, listed, table, .. } in &self.files {
+            if let Some((table, checksum)) = table.as_ref().zip(listed.checksum)
+                && !verified.has(table)
+            {
+                match verify_file(path, checksum, &|_| {}) {
+                    Err(error) if !is_bad_file(&error) => self.faults.push(FileFault::of_read(path, error)),
+                    Err(_) if has_sound_blocks(path) => self.faults.push(FileFault::new(path, FaultKind::Exchanged)),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// The highest number of a table.
+    pub(crate) fn last_id(&self) -> u64 {
+        self.files.iter().map(|file| file.listed.id).max().unwrap_or_default()
     }
 
     /// The tables for reads, if all of them are known and open.

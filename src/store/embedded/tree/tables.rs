@@ -10,7 +10,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
 
 use bytes::Bytes;
 use lsm_tree::config::{
@@ -24,14 +23,18 @@ use lsm_tree::{
 
 use super::damage::{DamagedTables, is_damage, tables_error};
 use super::disk_waits::DiskWaits;
+use super::garbage::Garbage;
 use super::merge_control::{MergeControl, MergeFilters};
 use super::pieces::{KnownOwners, Owners};
-use super::rest::rest_after;
 use super::table_list::{FILES_DIR, TableList};
 use super::table_set::{Run, TableSet};
+use super::unfinished::Unfinished;
+use super::verified::Verified;
 use super::writeback::Writeback;
 use crate::receipt::StoreError;
+use crate::store::embedded::disk_space::DiskSpace;
 use crate::store::embedded::open_files::cached_tables_max;
+use crate::store::pacing::Pacer;
 
 /// The size of a block of rows before it is compressed, in bytes. A look-up reads one block.
 const BLOCK_SIZE_BYTES: u32 = 4096;
@@ -42,6 +45,9 @@ const FILTER_BITS_PER_ROW: f32 = 10.0;
 const NEW_FILTER_BITS_PER_ROW: f32 = 15.0;
 /// The crate stores the number of runs of a level in one byte, and does not check it.
 pub(super) const LEVEL_RUNS_MAX: usize = u8::MAX as usize;
+
+/// More tables than this are never written between two flushes.
+const SKIPPED_IDS: u64 = 1_000_000;
 
 /// With this number, the crate drops all versions of a row except the last one. Readers hold the tables that they read,
 /// so they need no old versions.
@@ -55,6 +61,8 @@ pub(crate) struct Tables {
     cache: Arc<Cache>,
     /// The number of the last flush. If a row has two versions, the one with the higher number is valid.
     last_written: Mutex<u64>,
+    unfinished: Mutex<Unfinished>,
+    pub(super) garbage: Arc<Garbage>,
     pub(super) control: Arc<MergeControl>,
     pub(super) damaged: Arc<DamagedTables>,
     disk_waits: Arc<DiskWaits>,
@@ -126,12 +134,15 @@ impl Tables {
         };
         let tree = tree.map_err(tables_error)?;
         let last_written = Mutex::new(tree.get_highest_persisted_seqno().unwrap_or_default());
+        Verified::write(dir, tree.current_version().iter_tables());
         Ok(Self {
             _owners: owners.know(tree.clone()),
             tree,
             dir: dir.to_owned(),
             cache,
             last_written,
+            unfinished: Mutex::default(),
+            garbage: Arc::default(),
             control,
             damaged: Arc::default(),
             disk_waits: Arc::default(),
@@ -142,6 +153,10 @@ impl Tables {
 
     pub(crate) fn disk_waits(&self) -> &DiskWaits {
         &self.disk_waits
+    }
+
+    pub(crate) fn space(&self) -> &DiskSpace {
+        &self.control.space
     }
 
     /// The current tables. If they are changing, this may wait for the disk.
@@ -161,7 +176,8 @@ impl Tables {
     /// the next call of [`current`](Self::current).
     ///
     /// # Errors
-    /// When the rows may not be durable. Nothing more may be written to these tables then.
+    /// When the rows may not be durable. If the disk is full, nothing has changed. After any other error, nothing more
+    /// may be written to these tables.
     pub(crate) fn flush(&self, rows: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
         if self.tree.l0_run_count() >= LEVEL_RUNS_MAX {
@@ -169,18 +185,21 @@ impl Tables {
         }
         *last_written += 1;
         let number = *last_written;
-        let mut writeback = Writeback::new(&self.dir.join(FILES_DIR));
-        let versions = rows.map(|(key, value)| {
-            writeback.note(key.len() + value.as_ref().map_or(0, Bytes::len));
-            Ok(match value {
-                Some(value) => InternalValue::from_components(key, value, number, ValueType::Value),
-                None => InternalValue::new_tombstone(key, number),
-            })
-        });
-        let Some((tables, _)) = self.tree.flush_to_tables(versions).map_err(tables_error)? else { return Ok(()) };
-        self.tree.register_tables(&tables, None, None, &[], ALL_OLD_VERSIONS).map_err(tables_error)?;
-        let size_bytes: u64 = tables.iter().map(|table| table.metadata.file_size).sum();
-        self.flushed_bytes.fetch_add(size_bytes, Ordering::Relaxed);
+        let mut writeback = Writeback::new(&self.control.syncs);
+        let written = self.write_files(|| {
+            let versions = rows.map(|(key, value)| {
+                writeback.note(key.len() + value.as_ref().map_or(0, Bytes::len))?;
+                Ok(match value {
+                    Some(value) => InternalValue::from_components(key, value, number, ValueType::Value),
+                    None => InternalValue::new_tombstone(key, number),
+                })
+            });
+            let Some((tables, _)) = self.tree.flush_to_tables(versions)? else { return Ok(0) };
+            writeback.check()?;
+            self.tree.register_tables(&tables, None, None, &[], ALL_OLD_VERSIONS)?;
+            Ok(tables.iter().map(|table| table.metadata.file_size).sum())
+        })?;
+        self.flushed_bytes.fetch_add(written.map_err(tables_error)?, Ordering::Relaxed);
         Ok(())
     }
 
@@ -208,31 +227,75 @@ impl Tables {
         self.tree.next_table_id()
     }
 
-    /// Removes the files that a failed flush or merge has left, from the number `first_id` on. No merge may be running.
-    /// Returns whether the tables on disk are those in memory. Only then may they change again.
-    pub(crate) fn remove_unfinished(&self, first_id: u64) -> bool {
-        // With this lock, no flush is writing files.
-        let _flushing = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
-        let version = self.tree.current_version();
-        if !TableList::read(&self.dir).is_ok_and(|list| list.version == version.id()) {
-            return false;
+    /// Goes on with numbers far beyond `used`, and beyond those in the list. The crate goes on after the highest number
+    /// in the list, but a checkpoint may have a table with a higher one that a compaction or a crash has dropped.
+    pub(crate) fn skip_ids(&self, used: u64) {
+        if let AnyTree::Standard(tree) = &self.tree {
+            tree.table_id_counter.set(self.next_id().max(used) + SKIPPED_IDS);
         }
-        for id in (first_id..self.next_id()).filter(|&id| version.iter_tables().all(|table| table.id() != id)) {
+    }
+
+    /// Runs a flush or a compaction, and removes the files that it leaves if it fails.
+    ///
+    /// # Errors
+    /// The outer one, if the list on disk may not be the one in memory. Nothing may change the tables after that.
+    pub(super) fn write_files<T>(
+        &self,
+        write: impl FnOnce() -> lsm_tree::Result<T>,
+    ) -> Result<lsm_tree::Result<T>, StoreError> {
+        let lock = || self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unfinished = lock();
+        let (before, first_id) = (self.tree.current_version(), self.next_id());
+        unfinished.begin(first_id, before.iter_tables().map(|table| table.id()));
+        // A version keeps the files of its tables.
+        let version_before = before.id();
+        drop((unfinished, before));
+        let written = write();
+        if let Err(error) = &written
+            && !self.is_list_on_disk()
+        {
+            return Err(StoreError::failed(format!("the list of tables: {error}")));
+        }
+        let mut unfinished = lock();
+        let version = self.tree.current_version();
+        for id in unfinished.end(first_id, self.next_id(), version.iter_tables().map(|table| table.id())) {
             // Not every number has a file. One that stays is removed at the next start.
             let _ = std::fs::remove_file(self.dir.join(FILES_DIR).join(id.to_string()));
         }
-        true
+        if version.id() != version_before {
+            Verified::write(&self.dir, version.iter_tables());
+        }
+        Ok(written)
     }
 
-    /// Drops tables one by one. If a table was merged, its last owner also deletes its file. This is slow on some
-    /// disks, so there is a pause after each table.
-    pub(crate) fn let_go(&self, set: TableSet) {
-        for table in set.runs.into_iter().flat_map(|run| run.tables) {
-            let begun = Instant::now();
-            drop(table);
-            let times = if self.is_stopping() { 0.0 } else { 2.0 * self.control.rest_times() };
-            rest_after(begun, times);
+    fn is_list_on_disk(&self) -> bool {
+        loop {
+            let version = self.tree.current_version().id();
+            let is_on_disk = TableList::read(&self.dir).is_ok_and(|list| list.version == version);
+            // The other thread may have changed the list meanwhile.
+            if is_on_disk || self.tree.current_version().id() == version {
+                return is_on_disk;
+            }
         }
+    }
+
+    /// Drops tables one by one. If a table was merged, its last owner also deletes its file, which is slow on some
+    /// disks.
+    pub(crate) fn let_go(&self, set: TableSet) {
+        let mut pacer = Pacer::begin();
+        for table in set.runs.into_iter().flat_map(|run| run.tables) {
+            drop(table);
+            pacer.rest_thread(self.control.slack());
+        }
+    }
+
+    /// Notes that there are no clients to give way to.
+    pub(crate) fn hurry(&self) {
+        self.control.hurry();
+    }
+
+    pub(crate) fn is_hurried(&self) -> bool {
+        self.control.is_hurried()
     }
 
     /// Makes all current and future merges stop early.

@@ -2,46 +2,99 @@
 //!
 //! One sync for a whole table of 64 MiB keeps the disk busy for a fifth of a second. The commit log would wait for it,
 //! and so would all writers. With small pieces, the log waits for one piece at most.
+//!
+//! The system may report a failed write only once, and to whoever syncs first. Nobody knows which of the newest files
+//! is whose, so an error fails every flush and compaction that runs at that time.
 
 use std::fs::{self, File};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The size of a piece, in bytes.
-const PIECE_BYTES: usize = 2 * 1024 * 1024;
+pub(crate) const PIECE_BYTES: usize = 2 * 1024 * 1024;
 /// The greatest number of tables that are written at the same time: one by the flusher and one by the merger.
 const WRITTEN_AT_ONCE: usize = 2;
 
-/// Counts the bytes that one thread writes to tables.
-pub(crate) struct Writeback {
+/// What all who write tables in a directory share.
+#[derive(Default)]
+pub(crate) struct Syncs {
     dir: PathBuf,
-    written_bytes: usize,
+    /// This is locked during a sync, so that nobody misses an error that is on its way.
+    state: Mutex<State>,
 }
 
-impl Writeback {
-    /// Counts bytes for the tables in a directory. The names of their files are rising numbers.
-    pub(crate) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), written_bytes: 0 }
+#[derive(Default)]
+struct State {
+    failures: u64,
+    last_failure: Option<(ErrorKind, String)>,
+    is_paused: bool,
+}
+
+impl Syncs {
+    /// The names of the files in the directory are rising numbers.
+    pub(crate) fn new(dir: &Path) -> Arc<Self> {
+        Arc::new(Self { dir: dir.to_owned(), ..Self::default() })
     }
 
-    /// Counts bytes. After each piece, this syncs the newest tables, and returns true.
-    pub(crate) fn note(&mut self, bytes: usize) -> bool {
-        self.written_bytes += bytes;
-        let is_piece = self.written_bytes >= PIECE_BYTES;
-        if is_piece {
-            self.written_bytes = 0;
-            self.push();
-        }
-        is_piece
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn push(&self) {
-        // Errors do not matter here. Every table is synced again at its end, and that sync then fails too.
-        let Ok(entries) = fs::read_dir(&self.dir) else { return };
+    /// Stops or resumes all syncs of pieces. Without them, each error goes to the last sync of its own table.
+    pub(crate) fn set_paused(&self, is_paused: bool) {
+        self.state().is_paused = is_paused;
+    }
+
+    fn sync_newest(&self) {
+        let mut state = self.state();
+        // A file that is not synced here is still synced at its end.
+        let Some(entries) = fs::read_dir(&self.dir).ok().filter(|_| !state.is_paused) else { return };
         let number = |name: std::ffi::OsString| name.to_str()?.parse::<u64>().ok();
         let mut numbers: Vec<_> = entries.filter_map(|entry| number(entry.ok()?.file_name())).collect();
         numbers.sort_unstable();
         for number in numbers.into_iter().rev().take(WRITTEN_AT_ONCE) {
-            let _ = File::open(self.dir.join(number.to_string())).and_then(|table| table.sync_data());
+            if let Ok(Err(error)) = File::open(self.dir.join(number.to_string())).map(|table| table.sync_data()) {
+                state.failures += 1;
+                state.last_failure = Some((error.kind(), format!("the sync of the table {number}: {error}")));
+            }
+        }
+    }
+}
+
+/// Counts the bytes that one flush or compaction writes.
+pub(crate) struct Writeback {
+    syncs: Arc<Syncs>,
+    failures_before: u64,
+    written_bytes: usize,
+}
+
+impl Writeback {
+    pub(crate) fn new(syncs: &Arc<Syncs>) -> Self {
+        Self { syncs: syncs.clone(), failures_before: syncs.state().failures, written_bytes: 0 }
+    }
+
+    /// Counts bytes. After each piece, this syncs the newest tables, and returns true.
+    ///
+    /// # Errors
+    /// Those of [`check`](Self::check).
+    pub(crate) fn note(&mut self, bytes: usize) -> io::Result<bool> {
+        self.written_bytes += bytes;
+        if self.written_bytes < PIECE_BYTES {
+            return Ok(false);
+        }
+        self.written_bytes = 0;
+        self.syncs.sync_newest();
+        self.check().map(|()| true)
+    }
+
+    /// # Errors
+    /// When a sync has failed since the work began. Its tables must not be used then.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let state = self.syncs.state();
+        match state.last_failure.as_ref().filter(|_| state.failures != self.failures_before) {
+            Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
+            None => Ok(()),
         }
     }
 }
@@ -55,11 +108,24 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("7"), b"table").unwrap();
         fs::write(dir.path().join("notes"), b"none").unwrap();
-        let mut writeback = Writeback::new(dir.path());
-        writeback.note(PIECE_BYTES - 1);
-        assert_eq!(writeback.written_bytes, PIECE_BYTES - 1);
-        writeback.note(1);
+        let mut writeback = Writeback::new(&Syncs::new(dir.path()));
+        assert!(!writeback.note(PIECE_BYTES - 1).unwrap());
+        assert!(writeback.note(1).unwrap());
         assert_eq!(writeback.written_bytes, 0);
-        Writeback::new(&dir.path().join("gone")).note(PIECE_BYTES);
+        assert!(Writeback::new(&Syncs::new(&dir.path().join("gone"))).note(PIECE_BYTES).unwrap());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_failed_sync_fails_all_who_write_at_that_time_and_no_later_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let syncs = Syncs::new(dir.path());
+        let (mut flush, compaction) = (Writeback::new(&syncs), Writeback::new(&syncs));
+        // This device cannot be synced.
+        std::os::unix::fs::symlink("/dev/null", dir.path().join("7")).unwrap();
+        assert!(flush.note(PIECE_BYTES).is_err());
+        fs::remove_file(dir.path().join("7")).unwrap();
+        assert!(compaction.check().is_err() && flush.note(PIECE_BYTES).is_err());
+        assert!(Writeback::new(&syncs).note(PIECE_BYTES).is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! The pace limits writes while merges are behind.
+//! The throttle limits writes while merges are behind.
 //!
 //! Each flush makes a run of new tables, and merges join these runs. If there are too many runs, nothing is flushed
 //! until a merge has ended. Once memory is full, all writers would then wait for seconds. So writes are slowed down
@@ -6,6 +6,10 @@
 
 use std::time::{Duration, Instant};
 
+/// From this number of runs on, merges are behind, and background work adds as few runs as it can.
+pub(super) const RUNS_BEHIND: usize = 16;
+/// From this number of runs on, merges do not rest.
+pub(super) const RUNS_PRESSING: usize = 24;
 /// Up to this number of runs, writes are not slowed down.
 pub(super) const FREE_RUNS: usize = 36;
 /// With this number of runs, nothing is flushed, because a look-up searches each of them.
@@ -22,12 +26,12 @@ const RATE_MIN: f64 = 1024.0 * 1024.0;
 
 /// The limit on the bytes of writes per second.
 #[derive(Default)]
-pub(super) struct Pace {
+pub(super) struct Throttle {
     rate: Option<f64>,
     runs: usize,
 }
 
-impl Pace {
+impl Throttle {
     /// Updates the limit with the number of runs, and with the bytes that came per second. Returns the new limit in
     /// bytes per second. `None` if there is no limit.
     pub(super) fn look(&mut self, runs: usize, came_per_second: f64) -> Option<u64> {
@@ -85,39 +89,39 @@ mod tests {
 
     #[test]
     fn few_tables_slow_nobody_down() {
-        let mut pace = Pace::default();
-        assert_eq!((0..=FREE_RUNS).find_map(|runs| pace.look(runs, 1e9)), None);
+        let mut throttle = Throttle::default();
+        assert_eq!((0..=FREE_RUNS).find_map(|runs| throttle.look(runs, 1e9)), None);
     }
 
     #[test]
     fn writes_slow_down_while_tables_grow_in_number_and_recover() {
-        let mut pace = Pace::default();
+        let mut throttle = Throttle::default();
         // In each round, as many bytes come as are allowed.
         let mut came = 1e8;
         let mut rates = Vec::new();
         for runs in [1, 2, 3, 4, 3, 2, 1].map(|over| FREE_RUNS + over) {
-            let rate = pace.look(runs, came).unwrap();
+            let rate = throttle.look(runs, came).unwrap();
             came = rate as f64;
             rates.push(rate);
         }
         assert!(rates.windows(2).take(3).all(|pair| pair[1] < pair[0]), "{rates:?}");
         assert!(rates.windows(2).skip(3).all(|pair| pair[1] > pair[0]), "{rates:?}");
-        assert_eq!(pace.look(FREE_RUNS, came), None);
+        assert_eq!(throttle.look(FREE_RUNS, came), None);
     }
 
     #[test]
     fn something_may_always_come() {
-        let mut pace = Pace::default();
-        pace.look(RUNS_MAX, 1e8).unwrap();
-        let least = (0..100).map(|_| pace.look(RUNS_MAX, 0.0).unwrap()).min();
+        let mut throttle = Throttle::default();
+        throttle.look(RUNS_MAX, 1e8).unwrap();
+        let least = (0..100).map(|_| throttle.look(RUNS_MAX, 0.0).unwrap()).min();
         assert_eq!(least, Some(RATE_MIN as u64));
     }
 
     #[test]
     fn a_start_that_finds_many_tables_slows_nobody_down_before_anything_came() {
-        let mut pace = Pace::default();
-        assert_eq!(pace.look(FREE_RUNS + 1, 0.0), None);
-        assert!(pace.look(FREE_RUNS + 2, 1e8).unwrap() > 80_000_000);
+        let mut throttle = Throttle::default();
+        assert_eq!(throttle.look(FREE_RUNS + 1, 0.0), None);
+        assert!(throttle.look(FREE_RUNS + 2, 1e8).unwrap() > 80_000_000);
     }
 
     #[test]

@@ -1,0 +1,66 @@
+//! The sweep gives way to clients, and a store whose compactions have no room says so.
+
+use super::super::throttle::RUNS_MAX;
+use super::model::{Item, MIB, Model, wait_until};
+use super::*;
+use crate::receipt::FailureKind;
+
+#[test]
+fn a_large_sweep_makes_few_runs_and_leaves_half_of_the_budget_to_clients() {
+    let mut model = Model::new(1);
+    model.options.unflushed_size_bytes_max = 32 * MIB;
+    model.start().unwrap();
+    model.put(Item::Set(0), 100_000);
+    model.compact().unwrap();
+    let (runs_before, deleted_before) = (model.tree().new_runs(), model.tree().counts().deleted);
+    model.delete(Item::Set(0));
+    let (commits, tree) = (&model.store().commits, model.tree());
+    let peak = std::cell::Cell::new((0, 0));
+    wait_until(|| {
+        let (runs, bytes) = peak.get();
+        peak.set((tree.new_runs().max(runs), commits.budget.held().max(bytes)));
+        tree.counts().deleted - deleted_before >= 100_000
+    });
+    let (runs, bytes) = peak.get();
+    assert!(runs <= runs_before + 4 && bytes <= 16 * MIB, "{runs} runs, {bytes} bytes");
+    model.compare();
+}
+
+/// Flushes until there are so many runs.
+fn pile_up(bench: &mut Bench, runs: usize) {
+    while bench.tree.new_runs() < runs {
+        bench.update(&object("k"), None, &Path::root(), &[1]).unwrap();
+        bench.flush();
+    }
+    bench.commits.tables_changed();
+}
+
+#[test]
+fn background_work_holds_back_until_compactions_have_caught_up() {
+    let mut bench = Bench::new();
+    let may_work = |commits: &Commits| (!commits.budget.is_pressed(), commits.has_room_to_sweep(&commits.queue()));
+    for (runs, expected) in [(15, (true, true)), (16, (false, true)), (24, (false, false))] {
+        pile_up(&mut bench, runs);
+        assert_eq!(may_work(&bench.commits), expected, "{runs} runs");
+    }
+    Merger::new(&bench.commits).merge().unwrap();
+    assert_eq!(may_work(&bench.commits), (true, true));
+}
+
+#[test]
+fn writes_are_refused_while_the_compaction_that_they_need_has_no_room() {
+    let mut bench = Bench::new();
+    pile_up(&mut bench, RUNS_MAX);
+    let commits = &bench.commits;
+    let mut merger = Merger::new(commits);
+    // During the second attempt of other work, a compaction gets no room.
+    let full = StoreError::Failed { kind: FailureKind::DiskFull, reason: String::new() };
+    commits.space().claim(|| if commits.space().is_claimed() { merger.merge() } else { Err(full.clone()) }).unwrap();
+    let write = || commits.write(LogEntry::ClockBound(Time(1)));
+    assert!(matches!(write(), Err(StoreError::ReadOnly { kind: FailureKind::DiskFull, .. })));
+    assert_eq!(std::fs::read_dir(bench.dir.path().join("rows/tables")).unwrap().count(), RUNS_MAX);
+    while commits.failure().is_some() {
+        merger.merge().unwrap();
+    }
+    assert!(write().is_ok() && bench.tree.new_runs() == 0);
+}
