@@ -14,7 +14,7 @@ groups:
         expr: ombak_store_failed == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no more writes."
+          summary: "{{ $labels.instance }} takes no writes. If its disk is full, free some space."
 
       - alert: OmbakDiskFilling
         expr: ombak_store_disk_free_bytes < 1e9 + clamp_max(ombak_store_tables_bytes, 10e9)

@@ -150,7 +150,8 @@ fn on_own_disk(dir: &Path) -> Option<(Server, PathBuf)> {
     command.env("OMBAK_STORE_MEMORY_BYTES_MAX", "64MB");
     let mut server = Server::try_spawn(command, &disk.join("data"), &dir.join("log")).unwrap();
     let disk = PathBuf::from(format!("/proc/{}/root{}", server.pid(), disk.display()));
-    (server.data_dir, server.warns) = (disk.join("data"), true);
+    server.data_dir = disk.join("data");
+    assert_eq!(server.warnings(), [""; 0]);
     Some((server, disk.join("ballast")))
 }
 
