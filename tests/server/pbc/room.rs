@@ -99,8 +99,15 @@ fn writes_resume_after_the_log_had_no_room_and_a_change_of_unknown_outcome_takes
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start_on_small_disk(&dir.path().join("data"), 9 * MIB as u64);
     assert!(is_put(&server, 0));
-    limit_files(&server, Some(MIB as u64));
-    assert!(!server.ombak(&["bucket-type", "create", "late", "{}"]).status.success());
+    // The seal of the last frame may be the first to lack room. The change is then refused.
+    until(|| {
+        limit_files(&server, None);
+        until(|| has_metric(&server, "ombak_store_failed 0"));
+        limit_files(&server, Some(MIB as u64));
+        let failed = server.ombak(&["bucket-type", "create", "late", "{}"]);
+        assert!(!failed.status.success());
+        !text(&failed.stderr).contains("read-only")
+    });
     assert_refuses(&server);
     assert_has(&server, [0]);
     limit_files(&server, None);
@@ -115,7 +122,7 @@ fn a_server_that_started_on_a_full_disk_resumes_and_removes_its_tombstones() {
     let data = dir.path().join("data");
     let mut server = Server::start_on(&data, &[("OMBAK_DELETE_MODE", "keep")]);
     assert!((0..11).all(|number| is_put(&server, number)));
-    server.printed(&["delete", "b", "10"]);
+    server.printed(&["del", "b", "10"]);
     server.kill();
     let server = Server::start_on_small_disk(&data, 9 * MIB as u64);
     assert_refuses(&server);

@@ -13,13 +13,14 @@ fn a_large_sweep_makes_few_runs_and_leaves_half_of_the_budget_to_clients() {
     model.put(Item::Set(0), 100_000);
     model.compact().unwrap();
     let (runs_before, deleted_before) = (model.tree().new_runs(), model.tree().counts().deleted);
+    let members = model.expected[&Item::Set(0)].len() as u64;
     model.delete(Item::Set(0));
     let (commits, tree) = (&model.store().commits, model.tree());
     let peak = std::cell::Cell::new((0, 0));
     wait_until(|| {
         let (runs, bytes) = peak.get();
         peak.set((tree.new_runs().max(runs), commits.budget.held().max(bytes)));
-        tree.counts().deleted - deleted_before >= 100_000
+        tree.counts().deleted - deleted_before >= members
     });
     let (runs, bytes) = peak.get();
     assert!(runs <= runs_before + 4 && bytes <= 16 * MIB, "{runs} runs, {bytes} bytes");
