@@ -60,6 +60,8 @@ impl<'a> Flusher<'a> {
                     return false;
                 }
             }
+            drop(frozen);
+            self.commits.tree.let_memtables_go();
         }
         false
     }

@@ -85,11 +85,11 @@ pub(super) fn replay(
 impl Replayed {
     fn flush(&mut self, tree: &Tree, active: &mut Arc<Memtable>, is_last: bool) -> Result<(), StoreError> {
         if self.disk_full.is_none() {
-            let memtable = active.clone();
+            let memtable = Arc::downgrade(active);
             match flush(tree, active, self.last, is_last) {
                 Err(error) if error.is_disk_full() => {
-                    let is_frozen = !Arc::ptr_eq(&memtable, active);
-                    self.unflushed = is_frozen.then_some(Frozen { memtable, position: self.last, is_last: false });
+                    let frozen = memtable.upgrade().filter(|memtable| !Arc::ptr_eq(memtable, active));
+                    self.unflushed = frozen.map(|memtable| Frozen { memtable, position: self.last, is_last: false });
                     self.disk_full = Some(error);
                 }
                 flushed => flushed?,
@@ -110,7 +110,9 @@ pub(super) fn flush(
     is_last: bool,
 ) -> Result<(), StoreError> {
     merge_if_behind(tree)?;
-    tree.flush(&tree.freeze(active), metadata::of_flush(position, is_last), || 0.0)
+    tree.flush(&tree.freeze(active), metadata::of_flush(position, is_last), || 0.0)?;
+    tree.let_memtables_go();
+    Ok(())
 }
 
 /// Merges if there are far more new runs than a running store allows. A long replay adds runs, and so does each start.

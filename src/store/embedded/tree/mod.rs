@@ -34,7 +34,7 @@ mod writeback;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{iter, mem, thread};
 
@@ -90,8 +90,8 @@ struct Replaced {
     /// The last owner of a table deletes its file, which takes some time. This must never be a reader. So each set of
     /// tables stays here until it has no other owner.
     tables: Vec<Arc<TableSet>>,
-    /// Memtables that were flushed.
-    memtables: Vec<Weak<Memtable>>,
+    /// Memtables that were flushed. To free one takes long too, and a writer would do it under the lock of the commits.
+    memtables: Vec<Arc<Memtable>>,
 }
 
 /// The current layers, and earlier ones that still have readers. Every reader holds its layers. So the oldest ones here
@@ -309,28 +309,34 @@ impl Tree {
         self.0.frozen_bytes.store(0, Ordering::Relaxed);
         for memtable in gone {
             self.layers().resting.detach_from(&memtable);
-            match Arc::ptr_eq(&memtable, frozen) {
-                // The caller still holds this one.
-                true => self.replaced().memtables.push(Arc::downgrade(frozen)),
-                false => self.let_memtable_go(memtable),
-            }
+            self.replaced().memtables.push(memtable);
         }
         Ok(())
     }
 
-    /// Frees a memtable once no request reads it. This takes some time, so no request should do it. A scan may need the
-    /// memtable for longer.
-    fn let_memtable_go(&self, memtable: Arc<Memtable>) {
-        let held = Arc::downgrade(&memtable);
-        let is_held = || held.strong_count() > 1;
+    /// Frees the memtables that flushes have replaced, once no request reads them. Whoever has flushed calls this when it
+    /// has dropped its own. A scan may need one for longer.
+    pub(crate) fn let_memtables_go(&self) {
         for _ in 0..LOOKS_AT_GONE_MAX {
-            if !is_held() {
+            if !self.free_unread_memtables() {
                 return;
             }
-            self.begin_generation(|_| {});
             thread::sleep(LOOK_AT_GONE_INTERVAL);
         }
-        self.replaced().memtables.push(held);
+    }
+
+    /// Returns whether readers still hold any.
+    fn free_unread_memtables(&self) -> bool {
+        // This frees generations without readers first, because they may hold tables and memtables.
+        self.begin_generation(|_| {});
+        let mut replaced = self.replaced();
+        let gone: Vec<_> = replaced.memtables.extract_if(.., |memtable| Arc::strong_count(memtable) == 1).collect();
+        let held_bytes = replaced.memtables.iter().map(|memtable| memtable.size_bytes()).sum();
+        self.0.held_bytes.store(held_bytes, Ordering::Relaxed);
+        let is_held = !replaced.memtables.is_empty();
+        drop(replaced);
+        drop(gone);
+        is_held
     }
 
     fn replaced(&self) -> MutexGuard<'_, Replaced> {
@@ -365,14 +371,10 @@ impl Tree {
     /// Frees everything that readers no longer need, and deletes the files of merged tables. Returns whether readers
     /// still hold something.
     pub(crate) fn let_go(&self) -> bool {
-        // This frees generations without readers first, because they may hold tables and memtables.
-        self.begin_generation(|_| {});
+        let holds_memtables = self.free_unread_memtables();
         let mut replaced = self.replaced();
         let gone: Vec<_> = replaced.tables.extract_if(.., |tables| Arc::strong_count(tables) == 1).collect();
-        replaced.memtables.retain(|memtable| memtable.strong_count() > 0);
-        let held = replaced.memtables.iter().filter_map(Weak::upgrade).map(|memtable| memtable.size_bytes()).sum();
-        self.0.held_bytes.store(held, Ordering::Relaxed);
-        let more = !replaced.tables.is_empty() || !replaced.memtables.is_empty();
+        let more = !replaced.tables.is_empty() || holds_memtables;
         drop(replaced);
         gone.into_iter().filter_map(Arc::into_inner).for_each(|tables| self.0.tables.let_go(tables));
         more
