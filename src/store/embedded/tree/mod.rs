@@ -20,20 +20,21 @@ pub(crate) mod merges;
 pub(crate) mod outdated;
 pub(crate) mod pieces;
 mod recent;
-pub(crate) mod rest;
 pub(crate) mod resting;
 pub(crate) mod salvage;
 pub(crate) mod table_files;
 pub(crate) mod table_list;
 pub(crate) mod table_set;
 pub(crate) mod tables;
+mod unfinished;
+mod verified;
 pub(crate) mod view;
 mod writeback;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use std::{iter, mem, thread};
 
@@ -46,11 +47,11 @@ use self::disk_waits::DiskWaits;
 use self::garbage::{DELETE_MARK_BYTES, Garbage, deleted_sizes};
 use self::layers::{Layers, TreeView, write_rows};
 use self::memtable::{Memtable, SequenceNumber};
-use self::rest::Stretch;
 use self::table_set::TableSet;
 use self::tables::{TableCounts, Tables};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
+use crate::store::pacing::Pacer;
 
 /// The tree. Clones share it.
 #[derive(Clone)]
@@ -89,8 +90,8 @@ struct Replaced {
     /// The last owner of a table deletes its file, which takes some time. This must never be a reader. So each set of
     /// tables stays here until it has no other owner.
     tables: Vec<Arc<TableSet>>,
-    /// Memtables that were flushed.
-    memtables: Vec<Weak<Memtable>>,
+    /// Memtables that were flushed. To free one takes long too, and a writer would do it under the lock of the commits.
+    memtables: Vec<Arc<Memtable>>,
 }
 
 /// The current layers, and earlier ones that still have readers. Every reader holds its layers. So the oldest ones here
@@ -111,7 +112,7 @@ const WRITES_PER_GENERATION: u64 = 64;
 impl Tree {
     /// A tree over the given tables. `lock` is the lock of the data directory.
     pub(crate) fn new(tables: Tables, recent_size_bytes_max: usize, lock: File) -> Self {
-        let layers = Layers::over(Arc::new(tables.current()));
+        let layers = Layers { garbage: tables.garbage.clone(), ..Layers::over(Arc::new(tables.current())) };
         Self(Arc::new(Inner {
             tables,
             recent_size_bytes_max,
@@ -273,28 +274,29 @@ impl Tree {
     }
 
     /// Writes a frozen memtable and the store's metadata to the tables. All of this is durable when this returns.
-    /// `metadata` gets the bytes of [garbage](Garbage). `rest_times` is the factor between the work and the rest of the flush.
+    /// `metadata` gets the bytes of [garbage](Garbage). `slack` [paces](crate::store::pacing) the flush.
     ///
     /// # Errors
-    /// When the rows may not be durable. Nothing may be flushed after that.
+    /// Those of [`Tables::flush`].
     pub(crate) fn flush(
         &self,
         frozen: &Arc<Memtable>,
         metadata: impl FnOnce(u64) -> BTreeMap<Bytes, Bytes>,
-        rest_times: impl Fn() -> f64,
+        slack: impl Fn() -> f64,
     ) -> Result<(), StoreError> {
         let deleted = deleted_sizes(frozen, &self.stored());
-        self.0.garbage.add(deleted.iter().flatten().sum());
-        let metadata = metadata(self.0.garbage.bytes());
+        let deleted_bytes = deleted.iter().flatten().sum();
+        let metadata = metadata(self.0.garbage.bytes() + deleted_bytes);
         // If a row is deleted, the tables need a mark for it only if they have the row.
         let mut deleted = deleted.into_iter();
         let rows = frozen.last_versions().filter(|(_, value)| value.is_some() || deleted.next() != Some(None));
         let rows = pieces::split(merged(rows, metadata))?;
-        let mut stretch = Stretch::begin();
+        let mut pacer = Pacer::begin();
         let rows = rows.inspect(|(key, value)| {
-            stretch.note(key.len() + value.as_ref().map_or(0, Bytes::len), &rest_times);
+            pacer.note(key.len() + value.as_ref().map_or(0, Bytes::len), &slack);
         });
         self.0.tables.flush(rows)?;
+        self.0.garbage.add(deleted_bytes);
         let mut gone = Vec::new();
         self.publish(|layers| {
             layers.frozen = None;
@@ -307,28 +309,34 @@ impl Tree {
         self.0.frozen_bytes.store(0, Ordering::Relaxed);
         for memtable in gone {
             self.layers().resting.detach_from(&memtable);
-            match Arc::ptr_eq(&memtable, frozen) {
-                // The caller still holds this one.
-                true => self.replaced().memtables.push(Arc::downgrade(frozen)),
-                false => self.let_memtable_go(memtable),
-            }
+            self.replaced().memtables.push(memtable);
         }
         Ok(())
     }
 
-    /// Frees a memtable once no request reads it. This takes some time, so no request should do it. A scan may need the
-    /// memtable for longer.
-    fn let_memtable_go(&self, memtable: Arc<Memtable>) {
-        let held = Arc::downgrade(&memtable);
-        let is_held = || held.strong_count() > 1;
+    /// Frees the memtables that flushes have replaced, once no request reads them. Whoever has flushed calls this when it
+    /// has dropped its own. A scan may need one for longer.
+    pub(crate) fn let_memtables_go(&self) {
         for _ in 0..LOOKS_AT_GONE_MAX {
-            if !is_held() {
+            if !self.free_unread_memtables() {
                 return;
             }
-            self.begin_generation(|_| {});
             thread::sleep(LOOK_AT_GONE_INTERVAL);
         }
-        self.replaced().memtables.push(held);
+    }
+
+    /// Returns whether readers still hold any.
+    fn free_unread_memtables(&self) -> bool {
+        // This frees generations without readers first, because they may hold tables and memtables.
+        self.begin_generation(|_| {});
+        let mut replaced = self.replaced();
+        let gone: Vec<_> = replaced.memtables.extract_if(.., |memtable| Arc::strong_count(memtable) == 1).collect();
+        let held_bytes = replaced.memtables.iter().map(|memtable| memtable.size_bytes()).sum();
+        self.0.held_bytes.store(held_bytes, Ordering::Relaxed);
+        let is_held = !replaced.memtables.is_empty();
+        drop(replaced);
+        drop(gone);
+        is_held
     }
 
     fn replaced(&self) -> MutexGuard<'_, Replaced> {
@@ -363,14 +371,10 @@ impl Tree {
     /// Frees everything that readers no longer need, and deletes the files of merged tables. Returns whether readers
     /// still hold something.
     pub(crate) fn let_go(&self) -> bool {
-        // This frees generations without readers first, because they may hold tables and memtables.
-        self.begin_generation(|_| {});
+        let holds_memtables = self.free_unread_memtables();
         let mut replaced = self.replaced();
         let gone: Vec<_> = replaced.tables.extract_if(.., |tables| Arc::strong_count(tables) == 1).collect();
-        replaced.memtables.retain(|memtable| memtable.strong_count() > 0);
-        let held = replaced.memtables.iter().filter_map(Weak::upgrade).map(|memtable| memtable.size_bytes()).sum();
-        self.0.held_bytes.store(held, Ordering::Relaxed);
-        let more = !replaced.tables.is_empty() || !replaced.memtables.is_empty();
+        let more = !replaced.tables.is_empty() || holds_memtables;
         drop(replaced);
         gone.into_iter().filter_map(Arc::into_inner).for_each(|tables| self.0.tables.let_go(tables));
         more
