@@ -56,8 +56,8 @@ case $1 in
     lint | deny) ".ci/$1.sh" ;;
     clippy)
         cargo clippy --locked --all-targets -- -D warnings
-        # The tests that need a cluster or etcd are not among all targets.
-        cargo clippy --locked --test cassandra --test cassandra_faults --test group -- -D warnings
+        # The tests that need a cluster, etcd or minutes are not among all targets.
+        cargo clippy --locked --test cassandra --test cassandra_faults --test group --test whole -- -D warnings
         (cd tests/group/porcupine; go vet .; [ -z "$(gofmt -l .)" ]) ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
     rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps ;;
@@ -72,6 +72,11 @@ case $1 in
     histories)
         OMBAK_SEEDS=1000..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
+    # tests/long.sh runs it for two hours.
+    whole)
+        # shellcheck source=tests/suites/clients/python_env.sh
+        . tests/suites/clients/python_env.sh
+        OMBAK_WHOLE_SECONDS=120 OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 ;;
     # These tests mostly wait for leases.
     group) RUST_TEST_THREADS=6 cargo_test --test group ;;
     # One round of some faults. tests/long.sh plays all of them.

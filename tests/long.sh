@@ -7,8 +7,9 @@
 #   set        kill -9 under 64 connections that add members to one set, 10 rounds of 30 s
 #   grpc       kill -9 under 8 writers, 4 incrementers and 2 readers of maps, with a standby, 10 rounds of 30 s
 #              (of both: OMBAK_CRASH_ROUNDS, OMBAK_CRASH_SECONDS)
-#   soak       objects, nested maps and Atomix keys against a model, with restarts and kill -9: at least 10 minutes and 5 GB with
-#              the default memory, and again with 1 GiB. It needs Python 2.7 or 3.6 (OMBAK_SOAK_SECONDS, OMBAK_SOAK_BYTES, OMBAK_SOAK_SEED)
+#   whole      the test of the whole program: an hour with the default memory under a cap of 4 GiB, and an hour with 256 MB under 1 GiB.
+#              With OMBAK_WHOLE_MEMORY_BYTES, there is only that run. It needs Python 2.7 or 3.6 (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED,
+#              OMBAK_WHOLE_CAP_BYTES)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
 #   limits     the limits of docs/cassandra.md at their full size, on one node, with times
@@ -32,7 +33,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group soak cassandra histories limits nodes faults datacenters dump import fuzz openapi
+parts=(readme power mixed starts set grpc group whole cassandra histories limits nodes faults datacenters dump import fuzz openapi
     install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
@@ -57,13 +58,13 @@ group() {
     OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} tests/support/cargo_test.sh --test group -- --nocapture --test-threads 6 faults::
     OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
 }
-soak() {
+whole() {
     # shellcheck source=tests/suites/clients/python_env.sh
     . tests/suites/clients/python_env.sh
     local memory
-    for memory in 0 1073741824; do
-        OMBAK_SOAK_SECONDS=${OMBAK_SOAK_SECONDS:-600} OMBAK_SOAK_BYTES=${OMBAK_SOAK_BYTES:-5000000000} \
-            OMBAK_SOAK_MEMORY_BYTES=$memory OMBAK_SOAK_PYTHON=$CLIENT_PYTHON run server grpc::soak::
+    for memory in ${OMBAK_WHOLE_MEMORY_BYTES:-0 $((256 << 20))}; do
+        OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-3600} OMBAK_WHOLE_MEMORY_BYTES=$memory OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON \
+            OMBAK_WHOLE_CAP_BYTES=${OMBAK_WHOLE_CAP_BYTES:-$(((memory == 0 ? 4 : 1) << 30))} run whole
     done
 }
 cassandra() {

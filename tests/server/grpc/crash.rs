@@ -21,7 +21,7 @@ const COUNTERS: usize = 2;
 /// A round runs until this many calls were answered. The test does not check it.
 const ANSWERS_MIN: u64 = 200;
 
-pub fn setting(name: &str, default: u64) -> u64 {
+fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 

@@ -4,7 +4,6 @@ mod crash;
 mod inside;
 mod large;
 mod process;
-mod soak;
 pub mod standby;
 mod streams;
 mod traces;

@@ -1,6 +1,7 @@
-# soak_maps.py PORT : writes and reads nested maps for tests/server/grpc/soak, with the
+# soak_maps.py PORT : writes and reads nested maps for tests/whole, with the
 # unmodified PyPI package "riak" 2.7.0 (Python 2.7 or 3.6). Each line of input is a
-# call in JSON, [FUNCTION, KEY, ...]. The answer is {"Ok": RESULT} or {"Err": TEXT}.
+# call in JSON, [FUNCTION, BUCKET, KEY, ...]. The answer is {"Ok": RESULT} or
+# {"Err": TEXT}.
 import json
 import sys
 
@@ -8,7 +9,7 @@ from riak.client import RiakClient
 from riak.datatypes import Map
 
 client = RiakClient(protocol="pbc", host="127.0.0.1", pb_port=int(sys.argv[1]))
-bucket = client.bucket_type("maps").bucket("python")
+maps = client.bucket_type("maps")
 
 
 def plain(value):
@@ -17,11 +18,11 @@ def plain(value):
     return sorted(value) if isinstance(value, frozenset) else value
 
 
-def read(key):
+def read(bucket, key):
     return plain(Map(bucket, key).reload().value)
 
 
-def update(key, text, members):
+def update(bucket, key, text, members):
     root = Map(bucket, key)
     root.counters["visits"].increment(1)
     inner = root.maps["outer"].maps["inner"]
@@ -31,13 +32,13 @@ def update(key, text, members):
     root.store()
 
 
-def remove_inner(key):
+def remove_inner(bucket, key):
     root = Map(bucket, key).reload()
     del root.maps["outer"].maps["inner"]
     root.store()
 
 
-def delete(key):
+def delete(bucket, key):
     Map(bucket, key).delete()
 
 
@@ -45,7 +46,8 @@ functions = {one.__name__: one for one in (read, update, remove_inner, delete)}
 for line in iter(sys.stdin.readline, ""):
     call = json.loads(line)
     try:
-        answer = {"Ok": functions[call[0]](str(call[1]), *call[2:])}
+        bucket = maps.bucket(str(call[1]))
+        answer = {"Ok": functions[call[0]](bucket, str(call[2]), *call[3:])}
     except Exception as error:  # noqa: BLE001 (the caller knows whether the server is gone)
         answer = {"Err": repr(error)}
     print(json.dumps(answer))

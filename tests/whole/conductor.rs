@@ -1,0 +1,214 @@
+//! Plays a round: starts the server and the activities, leads through the phases, and ends the server between some.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread::{self, Scope, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+
+use crate::activities::{Activity, Role};
+use crate::disk::Disk;
+use crate::jobs::{Job, health};
+use crate::ledger::{Ledger, Rhythm};
+use crate::program;
+use crate::round::{Phase, Round, TICK};
+use crate::settings::scaled;
+use crate::support::Server;
+use crate::worker::{self, Worker};
+
+/// After its time, a round waits this long for what is still running.
+const OVERTIME: Duration = Duration::from_secs(600);
+
+/// How a server ends, while the clients write.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum End {
+    Stop,
+    Kill,
+}
+
+struct Conductor<'a> {
+    round: &'a Round,
+    server: Server,
+    data_dir: PathBuf,
+    log: PathBuf,
+    peak_bytes: u64,
+    restarts: usize,
+}
+
+/// A thread returns the name of its activity or family, and how often it has done its work.
+type Thread<'scope> = (&'static str, ScopedJoinHandle<'scope, Option<u64>>);
+
+/// Returns the first broken promise.
+pub fn play(activities: &[&'static Activity], length: Duration, mut random: Rng) -> Result<(), String> {
+    let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let (disk_dir, log) = (dir.path().join("disk"), dir.path().join("log"));
+    fs::create_dir(&disk_dir).unwrap();
+    let mut round = Round { scratch: dir.path().to_owned(), ..Round::default() };
+    let (mut jobs, mut ends) = (Vec::new(), Vec::new());
+    for activity in activities {
+        match &activity.role {
+            Role::Writers(families) => {
+                let ledgers = families.iter().map(|one| (0..one.writers).map(move |number| Ledger::new(one, number)));
+                round.ledgers.extend(ledgers.flatten());
+            }
+            Role::Door(door) => round.doors.push(door),
+            Role::Job(job) | Role::Disk(job) => jobs.push((activity.name, job)),
+            Role::End(end) => ends.push(*end),
+        }
+    }
+    // The other rounds keep a real disk, whose syncs take time.
+    let fills_disk = activities.iter().any(|activity| matches!(activity.role, Role::Disk(_)));
+    round.disk = fills_disk.then(|| Disk::mount(&disk_dir)).into();
+
+    let (round, data_dir) = (&round, disk_dir.join("data"));
+    let (server, place) = program::start(&data_dir, &log)?;
+    place.create_types();
+    health::prepare(&place);
+    *round.place.lock().unwrap() = Some(place);
+    let mut conductor = Conductor { round, server, data_dir, log, peak_bytes: 0, restarts: 0 };
+
+    let mut counts = thread::scope(|scope| {
+        let mut threads = vec![spawn(scope, round, "health", || health::watch(round))];
+        for ledger in &round.ledgers {
+            let worker = Worker::new(round, ledger, random.fork());
+            threads.push(spawn(scope, round, ledger.family.name, || worker.run()));
+        }
+        for (name, job) in jobs {
+            let random = random.fork();
+            threads.push(spawn(scope, round, name, move || repeat(round, job, random)));
+        }
+        round.guard("server", || conductor.lead(began + length, &ends, &mut random));
+        round.is_over.store(true, SeqCst);
+        conductor.join(threads)
+    });
+    if !round.has_failed() {
+        thread::scope(|scope| {
+            let check = |ledger| spawn(scope, round, "keys at the end", move || worker::check_all(round, ledger));
+            counts.extend(conductor.join(round.ledgers.iter().map(check).collect()));
+        });
+    }
+    if !round.has_failed() {
+        round.guard("server", || conductor.finish(fills_disk));
+    }
+    if let Some(why) = round.failure.lock().unwrap().take() {
+        return Err(format!("{why}\n{}", conductor.last_words()));
+    }
+    let sum = |same: &[(&str, u64)]| format!("{} {}", same[0].0, same.iter().map(|one| one.1).sum::<u64>());
+    let counts: Vec<_> = counts.chunk_by(|a, b| a.0 == b.0).map(sum).collect();
+    let (seconds, peak) = (began.elapsed().as_secs(), conductor.peak_bytes >> 20);
+    println!("    held for {seconds} s, with {peak} MiB and {} restarts: {}", conductor.restarts, counts.join(", "));
+    Ok(())
+}
+
+fn spawn<'scope>(
+    scope: &'scope Scope<'scope, '_>,
+    round: &'scope Round,
+    name: &'static str,
+    work: impl FnOnce() -> u64 + Send + 'scope,
+) -> Thread<'scope> {
+    (name, thread::Builder::new().name(name.into()).spawn_scoped(scope, move || round.guard(name, work)).unwrap())
+}
+
+fn repeat(round: &Round, job: &Job, mut random: Rng) -> u64 {
+    let mut count = 0;
+    while round.sleep(job.pause_max.mul_f64(random.f64())) {
+        count += u64::from(round.attempt_large(|place| (job.run)(round, place, &mut random)).is_some());
+    }
+    count
+}
+
+impl Conductor<'_> {
+    fn lead(&mut self, end: Instant, ends: &[End], random: &mut Rng) {
+        let families = self.round.ledgers.iter().map(|ledger| ledger.family);
+        let mut names: Vec<_> = families.filter(|one| one.rhythm != Rhythm::Steady).map(|one| one.name).collect();
+        names.dedup();
+        loop {
+            // After a short phase, the server ends again soon after its start.
+            let length = Duration::from_millis(if random.u8(..6) == 0 {
+                50
+            } else {
+                random.u64(scaled(1000..5000, 2000..20_000))
+            });
+            if !self.round.sleep(length.min(end.saturating_duration_since(Instant::now()))) || Instant::now() >= end {
+                return;
+            }
+            if let Some(end) = random.choice(ends).filter(|_| random.u8(..3) == 0) {
+                self.restart(*end, random.bool());
+            }
+            let name = *random.choice(&names).unwrap();
+            let phases = [Phase::All, Phase::All, Phase::Quiet, Phase::Burst(name), Phase::Alone(name)];
+            *self.round.phase.lock().unwrap() = random.choice(phases).unwrap();
+        }
+    }
+
+    fn end_server(&mut self, end: End, by_command: bool) {
+        self.peak_bytes = self.peak_bytes.max(program::expect_peak_under_cap(&self.server));
+        match end {
+            End::Stop if by_command => drop(self.round.place().unwrap().run(&["stop"]).unwrap()),
+            End::Stop => self.server.signal("TERM"),
+            End::Kill => self.server.signal("KILL"),
+        }
+        *self.round.place.lock().unwrap() = None;
+        let status = self.server.wait();
+        assert_eq!(status.code(), (end == End::Stop).then_some(0), "{end:?} ends with {status}");
+    }
+
+    fn restart(&mut self, end: End, by_command: bool) {
+        let _spell = self.round.restarts.begin();
+        self.end_server(end, by_command);
+        let began = Instant::now();
+        // A command that finds no server opens the directory itself.
+        let (server, place) = loop {
+            match program::start(&self.data_dir, &self.log) {
+                Ok(started) => break started,
+                Err(log) => {
+                    let why = log.lines().last().unwrap_or_default();
+                    assert!(why.contains("in use") && began.elapsed() < OVERTIME, "no start after {end:?}: {why}");
+                    thread::sleep(10 * TICK);
+                }
+            }
+        };
+        (self.server, *self.round.place.lock().unwrap()) = (server, Some(place));
+        self.restarts += 1;
+    }
+
+    /// After a failure, the end of the server frees those who wait for it.
+    fn join(&mut self, threads: Vec<Thread>) -> Vec<(&'static str, u64)> {
+        let began = Instant::now();
+        while let Some((name, _)) = threads.iter().find(|(_, thread)| !thread.is_finished()) {
+            if began.elapsed() > OVERTIME {
+                self.round.fail(format!("{name}: does not end"));
+            }
+            if self.round.has_failed() {
+                *self.round.place.lock().unwrap() = None;
+                self.server.kill();
+            }
+            thread::sleep(TICK);
+        }
+        threads.into_iter().map(|(name, thread)| (name, thread.join().unwrap().unwrap_or(0))).collect()
+    }
+
+    fn finish(&mut self, fills_disk: bool) {
+        self.end_server(End::Stop, false);
+        let is_fault = |line: &&str| line.contains("panicked") || line.contains(" ERROR ") && !fills_disk;
+        assert_eq!(fs::read_to_string(&self.log).unwrap().lines().find(is_fault), None);
+        program::run_alone(&self.data_dir, &["check"]);
+    }
+
+    fn last_words(&mut self) -> String {
+        self.server.kill();
+        let log = fs::read_to_string(&self.log).unwrap();
+        let is_routine =
+            |line: &&str| line.contains(" INFO ") || line.contains("slow") || line.contains("grows beyond");
+        let lines: Vec<_> =
+            log.lines().filter(|line| !is_routine(line)).map(|line| format!("    {line:.300}")).collect();
+        let last = lines[lines.len().saturating_sub(12)..].join("\n");
+        format!(
+            "phase: {:?}\nthe server has ended with {}, and its log with:\n{last}",
+            self.round.phase(),
+            self.server.wait()
+        )
+    }
+}

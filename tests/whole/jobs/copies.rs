@@ -1,0 +1,178 @@
+//! Copies of the running server. Each that is finished must agree with the model, and must be of use.
+
+use std::collections::{BTreeMap, HashSet};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader};
+use std::path::Path;
+
+use fastrand::Rng;
+use tempfile::TempDir;
+
+use super::at_once;
+use crate::clients::{self, Outcome, json};
+use crate::ledger::{Ledger, Window};
+use crate::model::Value;
+use crate::pace::Paced;
+use crate::program::{self, Place};
+use crate::round::{OWN, Round};
+use crate::settings::scaled;
+
+/// The ledgers in a copy, with the positions that it may show.
+struct Copy<'a> {
+    parts: Vec<(&'a Ledger, Window)>,
+    dir: TempDir,
+}
+
+impl<'a> Copy<'a> {
+    fn make(
+        round: &Round,
+        ledgers: impl IntoIterator<Item = &'a Ledger>,
+        is_one_moment: bool,
+        make: impl FnOnce(&Path) -> Outcome,
+    ) -> Outcome<Self> {
+        let mut parts: Vec<_> = ledgers.into_iter().map(|ledger| (ledger, ledger.open())).collect();
+        let dir = tempfile::tempdir_in(&round.scratch).unwrap();
+        make(dir.path())?;
+        for (ledger, window) in &mut parts {
+            ledger.close(window);
+            window.is_one_moment = is_one_moment;
+        }
+        Ok(Self { parts, dir })
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    /// Starts a server on the directory `data`, lets `fill` use it, and compares it.
+    fn compare_server(&mut self, fill: impl FnOnce(&Place)) {
+        let (server, place) = program::start(self.path("data").as_ref(), self.path("log").as_ref()).unwrap();
+        fill(&place);
+        for (ledger, window) in &mut self.parts {
+            window.is_ageing = true;
+            clients::compare_all(&place, ledger, window);
+        }
+        program::expect_peak_under_cap(&server);
+    }
+
+    fn compare_lines(&mut self) {
+        let lines = BufReader::new(File::open(self.path("file")).unwrap()).lines();
+        let mut lines = lines.map(|line| json::parse(line.unwrap().as_bytes())).peekable();
+        let mut seen = HashSet::new();
+        while let Some(line) = lines.next() {
+            let [bucket_type, bucket, key] = ["bucket_type", "bucket", "key"].map(|name| line[name].as_str().unwrap());
+            if bucket.starts_with(OWN) {
+                continue;
+            }
+            let path = format!("{bucket_type}/{bucket}");
+            let (ledger, window) = self.parts.iter_mut().find(|(ledger, _)| ledger.path() == path).expect(&path);
+            let mut value = json::value_of(&ledger.family.shape, &line);
+            while let Some(rest) = lines.next_if(|next| next["continued"] == true) {
+                match &mut value {
+                    Value::Set(members) => members.extend(json::members_of(&rest["value"])),
+                    _ => assert_eq!(rest["value"], serde_json::json!({}), "{path}/{key} goes on"),
+                }
+            }
+            assert!(seen.insert(ledger.id_of(key)), "{path}/{key} is exported twice");
+            ledger.expect_value(window, ledger.id_of(key), &value);
+        }
+        for (ledger, window) in &mut self.parts {
+            for id in ledger.ids().into_iter().filter(|id| !seen.contains(id)) {
+                ledger.expect_value(window, id, &Value::Absent);
+            }
+        }
+    }
+}
+
+/// Runs a command that writes `file`: by itself, or into a pipe with a slow reader.
+fn write_file(round: &Round, place: &Place, command: &[&str], dir: &Path, random: &mut Rng) -> Outcome {
+    let file = dir.join("file");
+    if random.u8(..4) == 0 {
+        return place.run(&[command, &["--to", file.to_str().unwrap()]].concat()).map(drop);
+    }
+    let arguments = [command, &["--to", "-"]].concat();
+    let mut child = place.command(&arguments).spawn().unwrap();
+    let mut pipe = Paced::new(round, child.stdout.take().unwrap(), random);
+    io::copy(&mut pipe, &mut File::create(file).unwrap()).unwrap();
+    program::finish(child, &arguments).map(drop)
+}
+
+fn export(round: &Round, place: &Place, bucket: Option<&Ledger>, random: &mut Rng) -> Outcome {
+    let path = bucket.map(Ledger::path);
+    let command: Vec<_> = ["export"].into_iter().chain(path.as_deref()).collect();
+    let ledgers =
+        round.ledgers.iter().filter(|one| !one.is_atomix() && path.as_ref().is_none_or(|path| one.path() == *path));
+    let mut copy = Copy::make(round, ledgers, bucket.is_none(), |dir| write_file(round, place, &command, dir, random))?;
+    copy.compare_lines();
+    let file = copy.path("file");
+    copy.compare_server(|other| {
+        other.create_types();
+        other.run(&["import", "jsonl", &file]).expect("an export can be imported");
+    });
+    Ok(())
+}
+
+pub fn export_all(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    export(round, place, None, random)
+}
+
+pub fn export_buckets(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let of_any = |mut random: Rng| export(round, place, round.any_ledger(&mut random, |_| true), &mut random);
+    at_once(round, (0..scaled(2, 3)).map(|_| random.fork()), of_any)
+}
+
+pub fn backup(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let mut copy = Copy::make(round, &round.ledgers, true, |dir| write_file(round, place, &["backup"], dir, random))?;
+    program::run_alone(copy.path("data").as_ref(), &["restore", "--from", &copy.path("file")]);
+    copy.compare_server(|_| {});
+    Ok(())
+}
+
+/// Makes a checkpoint on the server's disk, and sends it elsewhere as rsync would: without the tables that are there.
+pub fn checkpoint(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
+    let made = tempfile::tempdir_in(place.data_dir.parent().unwrap())?;
+    let from = made.path().join("checkpoint");
+    let make = |_: &Path| place.run(&["backup", "--checkpoint", from.to_str().unwrap()]).map(drop);
+    let mut copy = Copy::make(round, &round.ledgers, true, make)?;
+    let mirror = round.scratch.join("mirror");
+    fs::create_dir_all(&mirror).unwrap();
+    let entries = |dir: &Path| -> BTreeMap<_, _> {
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap()).map(|entry| (entry.file_name(), entry.path())).collect()
+    };
+    let (tables, mirrored) = (entries(&from.join("rows/tables")), entries(&mirror));
+    mirrored.iter().filter(|(name, _)| !tables.contains_key(*name)).for_each(|(_, old)| fs::remove_file(old).unwrap());
+
+    let mut pending = vec![(from, copy.dir.path().join("data"))];
+    while let Some((from, to)) = pending.pop() {
+        if from.is_dir() {
+            fs::create_dir(&to).unwrap();
+            pending.extend(entries(&from).into_iter().map(|(name, path)| (path, to.join(name))));
+        } else if let Some(name) = from.file_name().filter(|name| tables.get(*name) == Some(&from)) {
+            if !mirrored.contains_key(name) {
+                fs::copy(&from, mirror.join(name)).unwrap();
+            }
+            fs::hard_link(mirror.join(name), to).unwrap();
+        } else {
+            fs::copy(from, to).unwrap();
+        }
+    }
+    drop(made);
+    copy.compare_server(|_| {});
+    Ok(())
+}
+
+/// Lets a new server import a bucket type from this one, which stands for Riak.
+pub fn migrate(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let bucket_type = round.any_ledger(random, |_| true).unwrap().family.bucket_type;
+    let ledgers = round.ledgers.iter().filter(|one| !one.is_atomix() && one.family.bucket_type == bucket_type);
+    let import = |dir: &Path| {
+        let (server, other) = program::start(&dir.join("data"), &dir.join("log")).unwrap();
+        other.create_types();
+        let from = place.pbc.to_string();
+        let imported = other.run(&["import", "riak", "--from", &from, "--type", bucket_type, "--retries", "0"]);
+        program::expect_peak_under_cap(&server);
+        imported.map(drop)
+    };
+    Copy::make(round, ledgers, false, import)?.compare_server(|_| {});
+    Ok(())
+}

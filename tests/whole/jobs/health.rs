@@ -1,0 +1,128 @@
+//! Watches what the server says of itself, in every round.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Instant;
+
+use ombak::message::Reply;
+
+use crate::clients::http::Http;
+use crate::clients::pbc::Pbc;
+use crate::clients::{Failure, Outcome};
+use crate::program::Place;
+use crate::requests::{get, put};
+use crate::round::{OWN, Phase, Round, TICK};
+use crate::support::text;
+
+/// The state may change between the questions, but not so many times in a row.
+const CONTRADICTIONS_MAX: usize = 8;
+
+/// The seconds that writes may wait for memory in all, although the store had room for them.
+const NEEDLESS_WAIT_SECONDS_MAX: f64 = 5.0;
+
+/// With more runs than this, the next few flushes may slow writes down.
+const CALM_RUNS_MAX: f64 = 24.0;
+
+pub struct Metrics(String);
+
+impl Metrics {
+    pub fn of(place: &Place) -> Outcome<Self> {
+        Ok(Self(text(&Http::open(place)?.get("/metrics")?.ok()?)))
+    }
+
+    pub fn get(&self, name: &str) -> f64 {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).expect(name)
+    }
+}
+
+fn bucket() -> String {
+    format!("{OWN}health")
+}
+
+pub fn prepare(place: &Place) {
+    Pbc::open(place).unwrap().call(&put("default", &bucket(), "old", "stays")).unwrap();
+}
+
+/// A small put.
+pub fn probe(place: &Place) -> Outcome {
+    Pbc::open(place)?.call(&put("default", &bucket(), "new", "x")).map(drop)
+}
+
+pub fn is_ready(place: &Place) -> Outcome<bool> {
+    let status = Http::open(place)?.get("/readyz")?.status;
+    assert!(status == 200 || status == 503, "/readyz answers {status}");
+    Ok(status == 200)
+}
+
+/// Returns the number of its looks.
+pub fn watch(round: &Round) -> u64 {
+    let (mut looks, mut contradictions, mut waits) = (0, 0, Waits::default());
+    while round.sleep(10 * TICK) {
+        let began = Instant::now();
+        round.attempt(|place| {
+            let metrics = Metrics::of(place)?;
+            assert_eq!(metrics.get("ombak_panics_total"), 0.0, "the server has panicked");
+            waits.check(round, &metrics);
+            let read = Pbc::open(place)?.call(&get("default", &bucket(), "old"));
+            let is_right =
+                matches!(&read, Ok(Reply::Get(reply)) if reply.content.len() == 1 && reply.content[0].value == "stays");
+            // A full disk is no excuse here.
+            assert!(is_right || round.restarts.any_since(began) || round.has_failed(), "an old object reads {read:?}");
+
+            let is_ready = is_ready(place)?;
+            let status = place.command(&["status"]).output().unwrap().status.code();
+            let may_write = round.full_disk.any_since(began) || !matches!(round.phase(), Phase::Alone(_));
+            let put = if may_write { probe(place) } else { Ok(()) };
+            let said = format!("ready: {is_ready}, the exit code of status: {status:?}, a put: {put:?}");
+            let agree = matches!((is_ready, status, &put), (true, Some(0), Ok(())) | (false, Some(3), Err(_)));
+            contradictions = if agree || round.restarts.any_since(began) { 0 } else { contradictions + 1 };
+            assert!(contradictions < CONTRADICTIONS_MAX, "{said}");
+            looks += 1;
+            if agree && is_ready { Ok(()) } else { Err(Failure::new(said)) }
+        });
+    }
+    looks
+}
+
+/// Checks by the server's own figures that writes wait for memory only behind other writes: not behind a reader, nor
+/// behind background work. A slow machine does not break this rule.
+#[derive(Default)]
+struct Waits {
+    /// The moments at which the store had half of its memory free, and no backlog of merges.
+    calm: VecDeque<Calm>,
+    /// A time before the figures that come next, with the weight of the writes that had ended.
+    before: Option<(Instant, u64)>,
+}
+
+struct Calm {
+    time: Instant,
+    ended_bytes: u64,
+    waited_seconds: f64,
+}
+
+impl Waits {
+    fn check(&mut self, round: &Round, metrics: &Metrics) {
+        let before = self.before.replace((Instant::now(), round.ended_bytes.load(SeqCst)));
+        let (budget, begun_bytes) = (metrics.get("ombak_store_unflushed_max_bytes"), round.begun_bytes.load(SeqCst));
+        let waited_seconds = metrics.get("ombak_room_wait_seconds_sum");
+        let is_calm = metrics.get("ombak_store_unflushed_bytes") <= budget / 2.0
+            && metrics.get("ombak_store_new_runs") <= CALM_RUNS_MAX
+            && metrics.get("ombak_store_writers_waiting") == 0.0;
+        if let Some((time, ended_bytes)) = before.filter(|_| is_calm) {
+            self.calm.push_back(Calm { time, ended_bytes, waited_seconds });
+        }
+        let spells = [&round.restarts, &round.full_disk, &round.tight_disk];
+        self.calm.retain(|calm| {
+            (begun_bytes - calm.ended_bytes) as f64 <= budget / 4.0
+                && !spells.iter().any(|one| one.any_since(calm.time))
+        });
+        if let Some(calm) = self.calm.front() {
+            let (waited, written) = (waited_seconds - calm.waited_seconds, begun_bytes - calm.ended_bytes);
+            assert!(
+                waited <= NEEDLESS_WAIT_SECONDS_MAX,
+                "writes have waited {waited:.1} s for memory, although clients have written at most {written} bytes \
+                 since half of {budget} was free"
+            );
+        }
+    }
+}

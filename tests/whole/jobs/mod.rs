@@ -1,0 +1,38 @@
+//! What runs beside the writers. A job is repeated until the round is over, and checks its own results.
+
+pub mod copies;
+pub mod health;
+pub mod import;
+pub mod parts;
+pub mod properties;
+pub mod queries;
+pub mod readers;
+pub mod space;
+pub mod watches;
+
+use std::thread;
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::clients::Outcome;
+use crate::program::Place;
+use crate::round::Round;
+
+pub struct Job {
+    /// A wrong result is a panic. A failed request is an error, which [`Round::attempt_large`] judges.
+    pub run: fn(&Round, &Place, &mut Rng) -> Outcome,
+    /// The longest pause before a run.
+    pub pause_max: Duration,
+}
+
+/// Runs each input in a thread. Returns the first error.
+fn at_once<T: Send>(round: &Round, inputs: impl IntoIterator<Item = T>, run: impl Fn(T) -> Outcome + Sync) -> Outcome {
+    let name = thread::current().name().unwrap_or_default().to_owned();
+    let run = |input| round.guard(&name, || run(input));
+    thread::scope(|scope| {
+        let threads: Vec<_> = inputs.into_iter().map(|input| scope.spawn(|| run(input))).collect();
+        let outcomes: Vec<_> = threads.into_iter().filter_map(|thread| thread.join().unwrap()).collect();
+        outcomes.into_iter().collect()
+    })
+}

@@ -1,0 +1,64 @@
+//! The test of the whole program. It plays rounds until its time is over. In each, a seed picks some
+//! [activities](activities), which run at once against one server under a cap on memory. Whatever runs, these hold:
+//!
+//! - Every answer and every finished copy agrees with the model ([`ledger`]).
+//! - Requests are answered, unless the server is ending or its disk is full ([`round`]).
+//! - Writes wait for memory only behind other writes, and `/readyz` and `status` are true ([`jobs::health`]).
+//! - Neither the server nor a command exceeds the cap ([`program`]).
+//!
+//! Run it with `cargo test --test whole -- --nocapture`. [`settings`] lists the variables. It needs Linux.
+#![cfg(target_os = "linux")]
+
+mod activities;
+mod clients;
+mod conductor;
+mod coverage;
+mod disk;
+#[path = "../support/grpc_client.rs"]
+#[allow(dead_code, reason = "this test uses its part")]
+mod grpc_client;
+mod jobs;
+mod ledger;
+mod model;
+mod pace;
+mod program;
+#[path = "../support/requests.rs"]
+mod requests;
+mod round;
+mod settings;
+#[path = "../support/mod.rs"]
+mod support;
+mod worker;
+
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+
+use self::settings::{SETTINGS, scaled};
+
+#[test]
+fn the_promises_hold_whatever_runs() {
+    if let Some(status) = disk::run_in_namespace("the_promises_hold_whatever_runs") {
+        return assert!(status.success(), "the test has failed in its namespace");
+    }
+    if SETTINGS.python.is_none() {
+        println!("skipped: Riak's client for Python, since OMBAK_WHOLE_PYTHON is not set");
+    }
+    let seconds = scaled(15..30, 30..300);
+    let end = SETTINGS.duration.map(|duration| Instant::now() + duration);
+    for seed in SETTINGS.seed.. {
+        let mut random = Rng::with_seed(seed);
+        let length = Duration::from_secs(random.u64(seconds.clone()));
+        let left = || end.map(|end| end.saturating_duration_since(Instant::now()));
+        let chosen = activities::choose(&mut random);
+        let names = chosen.iter().map(|activity| activity.name).collect::<Vec<_>>().join(",");
+        let length = left().map_or(length, |left| left.min(length));
+        println!("seed {seed}, {} s: {names}", length.as_secs());
+        if let Err(why) = conductor::play(&chosen, length, random) {
+            panic!("{why}\nseed: {seed}\nactivities: {names}\nto repeat it: {}", SETTINGS.command_for(seed));
+        }
+        if left().is_none_or(|left| left.as_secs() < seconds.start) {
+            break;
+        }
+    }
+}

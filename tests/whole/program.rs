@@ -1,0 +1,96 @@
+//! Runs servers and commands under the cap on memory.
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use crate::clients::{Failure, Outcome};
+use crate::ledger::{EXPIRE_AFTER, TIMED};
+use crate::settings::SETTINGS;
+use crate::support::{Server, after_shell, ombak, serve};
+
+/// Where a server is, from one start to its end.
+#[derive(Clone, PartialEq)]
+pub struct Place {
+    pid: u32,
+    pub data_dir: PathBuf,
+    pub pbc: SocketAddr,
+    pub http: SocketAddr,
+    pub grpc: SocketAddr,
+}
+
+fn capped(command: &Command) -> Command {
+    let mut command = after_shell(&format!("ulimit -c 0; ulimit -d {}", SETTINGS.cap_bytes / 1024), command);
+    command.env("OMBAK_STORE_MEMORY_BYTES_MAX", SETTINGS.memory_bytes.to_string());
+    command
+}
+
+/// Starts a server. The error has its log.
+pub fn start(data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
+    let mut server = Server::try_spawn(capped(&serve(data_dir)), data_dir, log)?;
+    // Slow requests and large objects are warnings, and they are allowed.
+    server.warnings();
+    let (http, grpc) = (server.http.unwrap(), server.grpc.unwrap());
+    let place = Place { pid: server.pid(), data_dir: data_dir.to_owned(), pbc: server.address, http, grpc };
+    Ok((server, place))
+}
+
+/// The cap does not count all kinds of memory, but the peak does. Returns it, in bytes.
+pub fn expect_peak_under_cap(server: &Server) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+    assert!(status.contains("VmHWM"), "a server has died");
+    let peak = server.memory("VmHWM").unwrap();
+    assert!(peak <= SETTINGS.cap_bytes, "the server has taken {peak} bytes");
+    peak
+}
+
+pub fn command(data_dir: &Path, arguments: &[&str]) -> Command {
+    let mut command = capped(ombak().arg("--data-dir").arg(data_dir).args(arguments));
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// Waits for a command, and returns what it prints. Nothing excuses an abort or a panic.
+pub fn finish(child: Child, arguments: &[&str]) -> Outcome<Vec<u8>> {
+    let output = child.wait_with_output().unwrap();
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    let [complaint, printed] = [&output.stderr, &output.stdout].map(|bytes| String::from_utf8_lossy(bytes));
+    let told = format!("ombak {}: {}: {complaint:.1000}{printed:.300}", arguments.join(" "), output.status);
+    assert!(output.status.signal().is_none() && output.status.code() != Some(101), "{told}");
+    Err(Failure::new(told))
+}
+
+/// Runs a command on a directory without a server. It must succeed.
+pub fn run_alone(data_dir: &Path, arguments: &[&str]) {
+    finish(command(data_dir, arguments).spawn().unwrap(), arguments).unwrap();
+}
+
+impl Place {
+    pub fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = command(&self.data_dir, arguments);
+        command.env("OMBAK_PBC_LISTEN", self.pbc.to_string()).env("OMBAK_HTTP_LISTEN", self.http.to_string());
+        command
+    }
+
+    pub fn run(&self, arguments: &[&str]) -> Outcome<Vec<u8>> {
+        self.run_with_input(arguments, &[])
+    }
+
+    pub fn run_with_input(&self, arguments: &[&str], input: &[u8]) -> Outcome<Vec<u8>> {
+        let mut child = self.command(arguments).stdin(Stdio::piped()).spawn().unwrap();
+        // A command that reads no more has failed, and says why.
+        let _ = child.stdin.take().unwrap().write_all(input);
+        finish(child, arguments)
+    }
+
+    /// Creates the bucket types that a new server lacks.
+    pub fn create_types(&self) {
+        let props = format!(r#"{{"props":{{"allow_mult":false,"expire_after_ms":{}}}}}"#, EXPIRE_AFTER.as_millis());
+        self.run(&["bucket-type", "create", TIMED, &props]).unwrap();
+        self.run(&["bucket-type", "activate", TIMED]).unwrap();
+    }
+}

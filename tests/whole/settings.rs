@@ -1,0 +1,54 @@
+//! The settings of a run. Each is an environment variable that begins with `OMBAK_WHOLE_`.
+
+use std::env;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+const PREFIX: &str = "OMBAK_WHOLE_";
+
+pub struct Settings {
+    /// `SECONDS`: the time for all rounds. Without it there is one round.
+    pub duration: Option<Duration>,
+    /// `SEED`: that of the first round. It decides the activities, phases and values, but not the order of threads.
+    pub seed: u64,
+    /// `ACTIVITIES`: names with commas, or `all`, in place of the seed's choice.
+    pub activities: Option<String>,
+    /// `CAP_BYTES`: `ulimit -d` of each server and command, 1 GiB by default.
+    pub cap_bytes: u64,
+    /// `MEMORY_BYTES`: `store_memory_bytes_max`. The default is the server's: a quarter of the cap.
+    pub memory_bytes: u64,
+    /// `FULL_SIZE`: 1 for the amounts of data that an optimised server can take. The default follows the build.
+    pub is_full_size: bool,
+    /// `PYTHON`: a Python with Riak's client.
+    pub python: Option<String>,
+}
+
+pub static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
+    let text = |name| env::var(format!("{PREFIX}{name}")).ok().filter(|text| !text.is_empty());
+    let number = |name| text(name).map(|text| text.parse::<u64>().expect(name));
+    Settings {
+        duration: number("SECONDS").map(Duration::from_secs),
+        seed: number("SEED").unwrap_or_else(|| fastrand::u32(..).into()),
+        activities: text("ACTIVITIES"),
+        cap_bytes: number("CAP_BYTES").unwrap_or(1 << 30),
+        memory_bytes: number("MEMORY_BYTES").unwrap_or(0),
+        is_full_size: number("FULL_SIZE").map_or(!cfg!(debug_assertions), |number| number != 0),
+        python: text("PYTHON"),
+    }
+});
+
+/// The first for a debug build, the second at full size.
+pub fn scaled<T>(small: T, full: T) -> T {
+    if SETTINGS.is_full_size { full } else { small }
+}
+
+impl Settings {
+    /// The command that plays the round of a seed again.
+    pub fn command_for(&self, seed: u64) -> String {
+        let names = ["ACTIVITIES", "CAP_BYTES", "MEMORY_BYTES", "FULL_SIZE", "PYTHON"];
+        let names = names.map(|name| format!("{PREFIX}{name}")).into_iter().chain(["OMBAK_TEST_PROGRAM".to_owned()]);
+        let kept: String = names.filter_map(|name| Some(format!("{name}={} ", env::var(&name).ok()?))).collect();
+        let profile = if cfg!(debug_assertions) { "" } else { " --release" };
+        format!("{PREFIX}SEED={seed} {kept}cargo test{profile} --test whole -- --nocapture promises")
+    }
+}
