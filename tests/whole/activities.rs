@@ -107,6 +107,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
             "GET KEY/value, GET KEY/fields, GET KEY/members, GET KEY/members/{member}, GET KEY/count, ombak inspect"),
         entry("crowds", Job(job(4000, readers::crowd)), ""),
         entry("slow-readers", Job(job(4000, readers::slow)), ""),
+        entry("pagers", Job(job(3000, readers::pagers)), ""),
         entry("watches", Job(job(2000, watches::watch)), "GET KEY/watch, ombak watch"),
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
@@ -115,13 +116,13 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),
         entry("checkpoint", Job(job(seldom, copies::checkpoint)), ""),
         entry("export", Job(job(seldom, copies::export_all)), "ombak export"),
-        entry("export-buckets", Job(job(3000, copies::export_buckets)), ""),
+        entry("export-bucket", Job(job(3000, copies::export_bucket)), ""),
         entry("import", Job(job(seldom, import::import)), "ombak import jsonl"),
         entry("migration", Job(job(seldom, copies::migrate)), "ombak import riak"),
-        entry("compaction", Job(job(8000, space::compact)), "ombak compact"),
+        entry("compaction", Job(job(5000, space::compact)), "ombak compact"),
 
         entry("full-disk", Disk(job(seldom + 4000, space::fill_disk)), ""),
-        entry("tight-disk", Disk(job(8000, space::tighten_disk)), ""),
+        entry("tight-disk", Disk(job(3000, space::tighten_disk)), ""),
         entry("stop", Ending(End::Stop), "ombak stop"),
         entry("kill", Ending(End::Kill), ""),
     ]

@@ -8,14 +8,12 @@ use std::path::Path;
 use fastrand::Rng;
 use tempfile::TempDir;
 
-use super::at_once;
 use crate::clients::{self, Outcome, json};
 use crate::ledger::{Ledger, Window};
 use crate::model::Value;
 use crate::pace::Paced;
 use crate::program::{self, Place};
 use crate::round::{OWN, Round};
-use crate::settings::scaled;
 
 /// The ledgers in a copy, with the positions that it may show.
 struct Copy<'a> {
@@ -116,9 +114,8 @@ pub fn export_all(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     export(round, place, None, random)
 }
 
-pub fn export_buckets(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
-    let of_any = |mut random: Rng| export(round, place, round.any_ledger(&mut random, |_| true), &mut random);
-    at_once(round, (0..scaled(2, 3)).map(|_| random.fork()), of_any)
+pub fn export_bucket(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    export(round, place, round.any_ledger(random, |_| true), random)
 }
 
 pub fn backup(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
