@@ -11,8 +11,7 @@ use crate::domain::cell::{CellKey, Path};
 use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES};
 use crate::store::embedded::row_value;
-use crate::store::embedded::tree::layers::{Gate, TreeView};
-use crate::store::embedded::tree::resting::RestingRows;
+use crate::store::embedded::tree::layers::{Gate, RestingRows, TreeView};
 use crate::store::embedded::tree::view::{Borrowed, Flow, Range};
 
 /// A key is cut if it has more bytes than this after its table and id.

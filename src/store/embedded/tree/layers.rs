@@ -19,7 +19,7 @@ use super::memtable::{Memtable, SequenceNumber};
 use super::outdated::Outdated;
 use super::pieces::{Head, value_bytes};
 use super::recent::Recent;
-use super::resting::{Resting, RestingRows};
+use super::resting::{Resting, RestingScan};
 use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
 use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
@@ -44,7 +44,7 @@ pub(crate) struct Layers {
     /// The tables. They may already have the rows of the frozen memtable. This does no harm, since no read through
     /// these layers is for an earlier moment.
     pub(crate) stored: Arc<TableSet>,
-    pub(crate) resting: Arc<Resting>,
+    pub(crate) resting: Arc<Resting<TreeRows>>,
     /// If the tables were opened a second time, the layers with the first ones. They keep the files from being deleted,
     /// and the versions of rows in memory.
     pub(crate) _originals: Option<Arc<Layers>>,
@@ -211,7 +211,7 @@ pub(crate) struct TreeRows {
     in_memory_from: Option<Bound<Vec<u8>>>,
     end: Bound<Vec<u8>>,
     seen: LogPosition,
-    pub(crate) gate: Gate,
+    gate: Gate,
 }
 
 /// Makes a scan break before a large value, so that its reader can first get the memory for it.
@@ -225,6 +225,20 @@ pub(crate) struct Gate {
 
 impl Gate {
     pub(crate) const OPEN: Self = Self { bytes_max: usize::MAX, stopped_bytes: 0 };
+}
+
+/// Rows whose reader may rest for long between two of them.
+pub(crate) type RestingRows = RestingScan<TreeRows>;
+
+impl RestingRows {
+    /// See [`TreeRows::visit`].
+    pub(crate) fn visit(&mut self, gate: &mut Gate, visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
+        let mut rows = self.wake();
+        rows.gate = *gate;
+        let flow = rows.visit(visit);
+        *gate = rows.gate;
+        flow
+    }
 }
 
 impl Drop for TreeRows {
@@ -261,13 +275,11 @@ impl TreeRows {
         visited
     }
 
-    /// Whether this keeps a memtable in memory.
-    pub(super) fn holds(&self, memtable: &Arc<Memtable>) -> bool {
-        self.layers.unflushed().chain(self.layers.recent.iter()).any(|held| Arc::ptr_eq(held, memtable))
-    }
-
-    /// Gives up all memtables, and keeps a copy of the rows in them that are still to come.
-    pub(super) fn detach(&mut self) {
+    /// If this holds a memtable, it gives up all, and keeps a copy of the rows in them that are still to come.
+    pub(super) fn detach_from(&mut self, memtable: &Arc<Memtable>) {
+        if !self.layers.unflushed().chain(self.layers.recent.iter()).any(|held| Arc::ptr_eq(held, memtable)) {
+            return;
+        }
         let Layers { counters, garbage, outdated, stored, .. } = Layers::clone(&self.layers);
         let own = Layers { counters, garbage, outdated, ..Layers::over(stored) };
         let mut rows = Cursors::new(self.end.as_ref().map(Vec::as_slice), self.sequence);

@@ -20,7 +20,7 @@ pub(crate) mod merges;
 pub(crate) mod outdated;
 pub(crate) mod pieces;
 mod recent;
-pub(crate) mod resting;
+mod resting;
 pub(crate) mod salvage;
 pub(crate) mod table_files;
 pub(crate) mod table_list;
@@ -308,7 +308,7 @@ impl Tree {
         });
         self.0.frozen_bytes.store(0, Ordering::Relaxed);
         for memtable in gone {
-            self.layers().resting.detach_from(&memtable);
+            self.layers().resting.for_each(|scan| scan.detach_from(&memtable));
             self.replaced().memtables.push(memtable);
         }
         Ok(())

@@ -5,25 +5,26 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use super::layers::{Gate, TreeRows};
-use super::memtable::Memtable;
-use super::view::{Borrowed, Flow};
-
 /// All such scans of a tree, and some that have ended.
-#[derive(Default)]
-pub(crate) struct Resting(Mutex<Vec<Weak<Mutex<TreeRows>>>>);
+pub(crate) struct Resting<S>(Mutex<Vec<Weak<Mutex<S>>>>);
 
 /// One of them.
-pub(crate) struct RestingRows(Arc<Mutex<TreeRows>>);
+pub(crate) struct RestingScan<S>(Arc<Mutex<S>>);
 
 /// A panic of a visitor ends its scan, and the list is sound at any time.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Resting {
-    pub(super) fn add(&self, rows: TreeRows) -> RestingRows {
-        let rows = Arc::new(Mutex::new(rows));
+impl<S> Default for Resting<S> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<S> Resting<S> {
+    pub(super) fn add(&self, scan: S) -> RestingScan<S> {
+        let scan = Arc::new(Mutex::new(scan));
         let mut scans = lock(&self.0);
         if scans.len() == scans.capacity() {
             scans.retain(|scan| scan.strong_count() > 0);
@@ -31,28 +32,19 @@ impl Resting {
             let count = scans.len();
             scans.reserve(count);
         }
-        scans.push(Arc::downgrade(&rows));
-        RestingRows(rows)
+        scans.push(Arc::downgrade(&scan));
+        RestingScan(scan)
     }
 
-    pub(super) fn detach_from(&self, memtable: &Arc<Memtable>) {
+    /// Changes each scan, while it rests.
+    pub(super) fn for_each(&self, change: impl Fn(&mut S)) {
         let scans: Vec<_> = lock(&self.0).iter().filter_map(Weak::upgrade).collect();
-        for scan in scans {
-            let mut rows = lock(&scan);
-            if rows.holds(memtable) {
-                rows.detach();
-            }
-        }
+        scans.iter().for_each(|scan| change(&mut lock(scan)));
     }
 }
 
-impl RestingRows {
-    /// See [`TreeRows::visit`].
-    pub(crate) fn visit(&mut self, gate: &mut Gate, visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
-        let mut rows = lock(&self.0);
-        rows.gate = *gate;
-        let flow = rows.visit(visit);
-        *gate = rows.gate;
-        flow
+impl<S> RestingScan<S> {
+    pub(super) fn wake(&mut self) -> MutexGuard<'_, S> {
+        lock(&self.0)
     }
 }
