@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// So many bytes of one round stay in memory.
 const KEPT_BYTES_MAX: usize = 1024 * 1024;
+/// The last free bytes of a disk are left to the store.
+const FREE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// Takes output in rounds. The default keeps all of it in memory.
@@ -52,6 +54,10 @@ impl Spill {
             self.file = tempfile::tempfile_in(self.dir.as_ref()?).ok().map(Arc::new);
         }
         let (file, offset) = (self.file.clone()?, self.file_bytes);
+        let disk = rustix::fs::fstatvfs(&file).ok()?;
+        if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN + bytes.len() as u64 {
+            return None;
+        }
         if file.write_all_at(bytes, offset).is_err() {
             // The disk is probably full, and others need what this write has taken.
             let _ = file.set_len(offset);
