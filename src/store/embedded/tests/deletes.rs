@@ -51,7 +51,8 @@ fn an_emptied_set_in_a_large_store_is_merged_once_its_reads_have_cost_as_much() 
     model.flush();
     assert_eq!(decision(&model), None);
     (0..4).for_each(|_| model.compare());
-    wait_until(|| model.tree().stored().versions() < 200);
+    // Each large value has 33 pieces.
+    wait_until(|| model.tree().stored().versions() < 200 + 4 * 33);
     model.compare();
 }
 
