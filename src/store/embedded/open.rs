@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::commit::Commits;
 use super::committer::{Committer, log_error};
@@ -21,7 +22,7 @@ use super::merger::Merger;
 use super::metadata::{self, NO_LOG, NewMetadata};
 use super::options::{Durability, EmbeddedOptions};
 use super::replay::{Replayed, merge_if_behind, replay};
-use super::store::{EmbeddedStore, GRANTED_US, Threads};
+use super::store::{EmbeddedStore, GRANTED_US, LARGE_REPLACEMENTS_MAX, Threads};
 use super::tree::Tree;
 use super::tree::changes::ChangedRows;
 use super::tree::tables::Tables;
@@ -113,6 +114,7 @@ impl EmbeddedStore {
             actor,
             issued_before,
             granted_until: Mutex::new(granted_until),
+            large_replacements: Semaphore::new(LARGE_REPLACEMENTS_MAX),
             records_version: Mutex::default(),
             commits,
             writes_left_out: left_out,

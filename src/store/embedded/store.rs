@@ -1,6 +1,5 @@
 //! The embedded store: its implementation of the traits that the engine uses.
 
-use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinError;
 
 use super::commit::Commits;
@@ -47,6 +46,10 @@ use crate::telemetry::work::{self, Work};
 /// A grant goes this far beyond the needed time, in microseconds. After a crash, the clock begins after the last grant.
 /// So it may be ahead of the wall clock by this much.
 pub(super) const GRANTED_US: u64 = 10_000_000;
+/// So many writes at a time may load old plain values of more than so many bytes. They do not ask the budget for
+/// answers, since that would make them wait for readers.
+pub(super) const LARGE_REPLACEMENTS_MAX: usize = 2;
+const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
 
 /// The store.
 pub struct EmbeddedStore {
@@ -65,6 +68,7 @@ pub struct EmbeddedStore {
     /// The threads that may wait for the disk during a read.
     pub(super) readers: ThreadPool,
     pub(super) shares: MemoryShares,
+    pub(super) large_replacements: Semaphore,
 }
 
 /// The threads of the store.
@@ -128,15 +132,15 @@ impl EmbeddedStore {
     async fn find(
         &self,
         name: &ObjectName,
-        selections: Cow<'_, [Selection]>,
+        selections: &[Selection],
         room: usize,
         receipt: &mut Receipt,
     ) -> Result<(Found, Fitting<LiveCells>), StoreError> {
         let (found, view) = if self.tree().disk_waits().are_likely() {
-            let (name, selections) = (name.clone(), selections.into_owned());
+            let (name, selections) = (name.clone(), selections.to_vec());
             self.read_from_disk(move |view| read::read(view, &name, &selections, room)).await?
         } else {
-            self.read_here(|view| read::read(view, name, &selections, room))
+            self.read_here(|view| read::read(view, name, selections, room))
         };
         receipt.note(&self.commits.watermarks, view.seen());
         let (object, cells) = found?;
@@ -385,7 +389,7 @@ impl Store for EmbeddedStore {
     ) -> StoreFuture<'a, Seen> {
         Box::pin(async move {
             loop {
-                let (_, found) = self.find(name, Cow::Borrowed(selections), receipt.memory.room(), receipt).await?;
+                let (_, found) = self.find(name, selections, receipt.memory.room(), receipt).await?;
                 match afforded(found, |cells| cells, receipt) {
                     Ok(cells) => return Ok(Seen::at_one_moment(cells)),
                     Err(bytes) => receipt.memory.make_room(bytes).await?,
@@ -456,8 +460,14 @@ impl Store for EmbeddedStore {
         resolve: Resolve<'a>,
     ) -> StoreFuture<'a, ()> {
         Box::pin(async move {
-            // The selections may be very large. They are freed before the write.
-            let (found, cells) = self.find(name, Cow::Owned(selections), usize::MAX, receipt).await?;
+            let (mut found, mut cells) = self.find(name, &selections, LARGE_REPLACED_BYTES, receipt).await?;
+            let mut _turn = None;
+            if cells.is_err() {
+                _turn = Box::pin(self.large_replacements.acquire()).await.ok();
+                (found, cells) = Box::pin(self.find(name, &selections, usize::MAX, receipt)).await?;
+            }
+            // The selections may be very large.
+            drop(selections);
             if let Some(delta) = cells.ok().and_then(resolve) {
                 let entry = LogEntry::Delta(name.clone(), delta);
                 let written = work::in_store(|| self.commits.write_to(Some(found), entry));
