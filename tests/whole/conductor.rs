@@ -124,19 +124,19 @@ impl Conductor<'_> {
         let families = self.round.ledgers.iter().map(|ledger| ledger.family);
         let mut names: Vec<_> = families.filter(|one| one.rhythm != Rhythm::Steady).map(|one| one.name).collect();
         names.dedup();
+        let mut is_short = false;
         loop {
-            // After a short phase, the server ends again soon after its start.
-            let length = Duration::from_millis(if random.u8(..6) == 0 {
-                50
-            } else {
-                random.u64(scaled(1000..5000, 2000..20_000))
-            });
+            let length =
+                Duration::from_millis(if is_short { 100 } else { random.u64(scaled(1000..5000, 2000..20_000)) });
             if !self.round.sleep(length.min(end.saturating_duration_since(Instant::now()))) || Instant::now() >= end {
                 return;
             }
-            if let Some(end) = random.choice(ends).filter(|_| random.u8(..3) == 0) {
+            // Most copies need some phases without an end. But some servers end again right after their start.
+            let end = random.choice(ends).filter(|_| is_short || random.u8(..5) == 0);
+            if let Some(end) = end {
                 self.restart(*end, random.bool());
             }
+            is_short = end.is_some() && random.u8(..3) == 0;
             let name = *random.choice(&names).unwrap();
             let phases = [Phase::All, Phase::All, Phase::Quiet, Phase::Burst(name), Phase::Alone(name)];
             *self.round.phase.lock().unwrap() = random.choice(phases).unwrap();

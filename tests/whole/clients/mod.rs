@@ -40,7 +40,7 @@ impl Failure {
     }
 
     pub fn is_timeout(&self) -> bool {
-        self.text.contains("timeout") || self.text.contains("status 503")
+        ["timeout", "memory for answers"].iter().any(|words| self.text.contains(words))
     }
 }
 

@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 
 use fastrand::Rng;
+use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use crate::clients::{self, Outcome, json};
@@ -57,20 +58,17 @@ impl<'a> Copy<'a> {
         let lines = BufReader::new(File::open(self.path("file")).unwrap()).lines();
         let mut lines = lines.map(|line| json::parse(line.unwrap().as_bytes())).peekable();
         let mut seen = HashSet::new();
-        while let Some(line) = lines.next() {
+        while let Some(mut line) = lines.next() {
+            while let Some(mut rest) = lines.next_if(|next| next["continued"] == true) {
+                join(&mut line["value"], rest["value"].take());
+            }
             let [bucket_type, bucket, key] = ["bucket_type", "bucket", "key"].map(|name| line[name].as_str().unwrap());
             if bucket.starts_with(OWN) {
                 continue;
             }
             let path = format!("{bucket_type}/{bucket}");
             let (ledger, window) = self.parts.iter_mut().find(|(ledger, _)| ledger.path() == path).expect(&path);
-            let mut value = json::value_of(&ledger.family.shape, &line);
-            while let Some(rest) = lines.next_if(|next| next["continued"] == true) {
-                match &mut value {
-                    Value::Set(members) => members.extend(json::members_of(&rest["value"])),
-                    _ => assert_eq!(rest["value"], serde_json::json!({}), "{path}/{key} goes on"),
-                }
-            }
+            let value = json::value_of(&ledger.family.shape, &line);
             assert!(seen.insert(ledger.id_of(key)), "{path}/{key} is exported twice");
             ledger.expect_value(window, ledger.id_of(key), &value);
         }
@@ -79,6 +77,17 @@ impl<'a> Copy<'a> {
                 ledger.expect_value(window, id, &Value::Absent);
             }
         }
+    }
+}
+
+/// Adds the value of a continued line.
+fn join(value: &mut Json, rest: Json) {
+    match (value, rest) {
+        (Json::Array(members), Json::Array(more)) => members.extend(more),
+        (Json::Object(fields), Json::Object(more)) => {
+            more.into_iter().for_each(|(name, rest)| join(fields.entry(name).or_insert(Json::Null), rest));
+        }
+        (value, rest) => assert!(std::mem::replace(value, rest).is_null(), "a field is exported twice"),
     }
 }
 

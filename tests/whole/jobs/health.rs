@@ -21,7 +21,7 @@ const CONTRADICTIONS_MAX: usize = 8;
 const NEEDLESS_WAIT_SECONDS_MAX: f64 = 5.0;
 
 /// With more runs than this, the next few flushes may slow writes down.
-const CALM_RUNS_MAX: f64 = 24.0;
+pub const CALM_RUNS_MAX: f64 = 24.0;
 
 pub struct Metrics(String);
 
@@ -74,14 +74,25 @@ pub fn watch(round: &Round) -> u64 {
             let may_write = round.full_disk.any_since(began) || !matches!(round.phase(), Phase::Alone(_));
             let put = if may_write { probe(place) } else { Ok(()) };
             let said = format!("ready: {is_ready}, the exit code of status: {status:?}, a put: {put:?}");
-            let agree = matches!((is_ready, status, &put), (true, Some(0), Ok(())) | (false, Some(3), Err(_)));
+            let is_well = match (is_ready, status, &put) {
+                (true, Some(0), Ok(())) => true,
+                // A server whose writers all wait for memory is not ready either.
+                (_, Some(0 | 3), Ok(())) => have_writers_waited(&metrics, &Metrics::of(place)?),
+                _ => false,
+            };
+            let agree = is_well || matches!((is_ready, status, &put), (false, Some(3), Err(_)));
             contradictions = if agree || round.restarts.any_since(began) { 0 } else { contradictions + 1 };
             assert!(contradictions < CONTRADICTIONS_MAX, "{said}");
             looks += 1;
-            if agree && is_ready { Ok(()) } else { Err(Failure::new(said)) }
+            if is_well { Ok(()) } else { Err(Failure::new(said)) }
         });
     }
     looks
+}
+
+fn have_writers_waited(before: &Metrics, after: &Metrics) -> bool {
+    let [waiting, waited] = ["ombak_store_writers_waiting", "ombak_room_wait_seconds_sum"];
+    before.get(waiting) + after.get(waiting) > 0.0 || after.get(waited) > before.get(waited)
 }
 
 /// Checks by the server's own figures that writes wait for memory only behind other writes: not behind a reader, nor

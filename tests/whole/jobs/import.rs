@@ -9,6 +9,7 @@ use crate::ledger::{Ledger, TIMED};
 use crate::model::{Key, Shape, Value, Write};
 use crate::program::Place;
 use crate::round::{OWN, Round};
+use crate::settings::SETTINGS;
 
 /// The members of a line that say what a key has. `None` if it has nothing, or too much for JSON.
 fn content(key: Key) -> Option<Json> {
@@ -28,6 +29,10 @@ fn content(key: Key) -> Option<Json> {
     })
 }
 
+fn is_heavy(key: Key) -> bool {
+    (4 * key.size_bytes() + 200 * key.member_count()) as u64 > SETTINGS.cap_bytes / 2
+}
+
 /// The values are like those of one of the round's families. They replace those of earlier runs, or are deleted.
 pub fn import(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let family = round.any_ledger(random, |ledger| ledger.family.bucket_type != TIMED).unwrap().family;
@@ -44,7 +49,13 @@ pub fn import(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         weight += (1..=key.writes).map(|writes| key.after(writes).last_write().weight_bytes()).sum::<u64>();
         keys.push(key);
     }
-    round.weigh(weight, || place.run_with_input(&["import", "jsonl", "-"], lines.as_bytes()))?;
+    match round.weigh(weight, || place.run_with_input(&["import", "jsonl", "-"], lines.as_bytes())) {
+        // A line may not need more than half of the server's memory.
+        Err(failure) if failure.text.contains("bytes of memory") && keys.iter().any(|key| is_heavy(*key)) => {
+            return Ok(());
+        }
+        outcome => outcome?,
+    };
     let mut client = Pbc::open(place)?;
     for key in keys {
         let found = client.read(&own, key)?;

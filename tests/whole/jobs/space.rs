@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 
-use super::health::{self, Metrics};
+use super::health::{self, CALM_RUNS_MAX, Metrics};
 use crate::clients::Outcome;
 use crate::disk::files_bytes;
 use crate::model::MIB;
@@ -58,20 +58,31 @@ pub fn fill_disk(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
 /// nothing excuses a refused write.
 pub fn tighten_disk(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let Ok(disk) = round.disk.try_lock() else { return Ok(()) };
-    let taken = |metrics: Metrics| {
+    let taken = |metrics: &Metrics| {
         metrics.get("ombak_store_flushed_bytes_total") as u64 + files_bytes(&place.data_dir.join("log"))
     };
-    let metrics = Metrics::of(place)?;
-    let budget = metrics.get("ombak_store_unflushed_max_bytes") as u64;
+    let first = Metrics::of(place)?;
+    // Writes cannot do without a merge for ever. And after one, readers may keep the old tables beside the new ones.
+    let may_go_on = |metrics: &Metrics| {
+        let merged = "ombak_store_merged_bytes_total";
+        metrics.get("ombak_store_new_runs") <= CALM_RUNS_MAX && metrics.get(merged) == first.get(merged)
+    };
+    if !may_go_on(&first) {
+        return Ok(());
+    }
     let _spell = round.tight_disk.begin();
     // Each write in flight can go to the log and to a table before its room is given back.
     let in_flight: u64 = round.ledgers.iter().map(|ledger| 2 * ledger.family.shape.write_bytes_max()).sum();
-    let room = budget + in_flight + random.u64(128..256) * MIB as u64;
+    let room = first.get("ombak_store_unflushed_max_bytes") as u64 + in_flight + random.u64(128..256) * MIB as u64;
     let ballast = disk.as_ref().unwrap().fill(scaled(256, 1024) * MIB as u64, room);
-    let (mut most, end) = (taken(metrics), Instant::now() + Duration::from_secs(scaled(5, 20)));
+    let (mut most, end) = (taken(&first), Instant::now() + Duration::from_secs(scaled(5, 30)));
     // A start writes what the metrics do not count.
     while ballast.bytes() > 0 && Instant::now() < end && round.sleep(TICK) && round.place().as_ref() == Some(place) {
-        let now = taken(Metrics::of(place)?).max(most);
+        let metrics = Metrics::of(place)?;
+        if !may_go_on(&metrics) {
+            break;
+        }
+        let now = taken(&metrics).max(most);
         ballast.give_back(now - most);
         most = now;
     }
