@@ -99,6 +99,9 @@ case $1 in
     bench-scripts)
         benches/stalls.sh steady --rate 500 --seconds 1 --objects 1000
         benches/stalls.sh updates --elements 2000 --updates 1 --seconds 1 --objects 1000
+        # The other cases wait for the store's own timers.
+        benches/bystander.sh --megabytes 5 --rate 200 --seconds 1 checkpoint paused-sets paused-pbc sweep
+        QUERY_SECONDS=0 benches/expiry.sh 1
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
         benches/chart.py | cmp - docs/performance.svg
         FACTORS=1 benches/import.sh 1000

@@ -79,3 +79,19 @@ use_memory() { # script, bytes or nothing
     fi
     export OMBAK_STORE_MEMORY_BYTES_MAX=$2
 }
+
+# The processor time of a process, in ticks.
+cpu_ticks() { # pid
+    thread_times "$1" | tail -1 | cut -f3
+}
+
+# Waits until a process takes less than a twentieth of a processor. Fails if it does not within some seconds.
+wait_until_idle() { # pid seconds
+    local before deadline=$((SECONDS + $2))
+    while [ "$SECONDS" -lt "$deadline" ]; do
+        before=$(cpu_ticks "$1")
+        sleep 1
+        [ $((($(cpu_ticks "$1") - before) * 20)) -ge "$(getconf CLK_TCK)" ] || return 0
+    done
+    return 1
+}
