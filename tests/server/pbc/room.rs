@@ -104,8 +104,8 @@ fn writes_resume_after_the_log_had_no_room_and_a_change_of_unknown_outcome_takes
         limit_files(&server, None);
         until(|| has_metric(&server, "ombak_store_failed 0"));
         limit_files(&server, Some(MIB as u64));
-        let failed = server.ombak(&["bucket-type", "create", "late", "{}"]);
-        assert!(!failed.status.success());
+        let failed = server.ombak(&["bucket-type", "create", "late", r#"{"props": {}}"#]);
+        assert!(text(&failed.stderr).contains("the commit log"), "{failed:?}");
         !text(&failed.stderr).contains("read-only")
     });
     assert_refuses(&server);

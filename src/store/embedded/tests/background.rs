@@ -10,7 +10,7 @@ fn a_large_sweep_makes_few_runs_and_leaves_half_of_the_budget_to_clients() {
     let mut model = Model::new(1);
     model.options.unflushed_size_bytes_max = 32 * MIB;
     model.start().unwrap();
-    model.put(Item::Set(0), 100_000);
+    model.put(Item::Set(0), 60_000);
     model.compact().unwrap();
     let (runs_before, deleted_before) = (model.tree().new_runs(), model.tree().counts().deleted);
     let members = model.expected[&Item::Set(0)].len() as u64;
@@ -23,7 +23,7 @@ fn a_large_sweep_makes_few_runs_and_leaves_half_of_the_budget_to_clients() {
         tree.counts().deleted - deleted_before >= members
     });
     let (runs, bytes) = peak.get();
-    assert!(runs <= runs_before + 4 && bytes <= 16 * MIB, "{runs} runs, {bytes} bytes");
+    assert!(runs <= runs_before + 3 && bytes <= 16 * MIB, "{runs} runs, {bytes} bytes");
     model.compare();
 }
 
