@@ -166,6 +166,8 @@ pub fn map_reduce(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let job = json!({"inputs": [[ledger.bucket, key.name()]], "query": [{"map": phase("map_object_value")}]});
     let values: Vec<Bytes> = results(place, &job, random.bool())?.iter().map(json::bytes_of).collect();
     assert!(values.len() <= 1);
-    ledger.expect_value(&mut window, key.id, &values.into_iter().next().map_or(Value::Absent, Value::Bytes));
+    // As in Riak, a map phase sees a tombstone as an empty value.
+    let found = values.into_iter().find(|value| !value.is_empty());
+    ledger.expect_value(&mut window, key.id, &found.map_or(Value::Absent, Value::Bytes));
     Ok(())
 }
