@@ -15,6 +15,8 @@ const NATURAL_ALIGNMENT: usize = 16;
 /// The crate `mimalloc` does the same, but always asks for an alignment. For most sizes that are not a power of two,
 /// mimalloc then leaves its fast path. With that crate, a put spends 3,000 of its 26,000 instructions on allocation.
 /// Here it spends 1,500.
+///
+/// On Linux, [very large](mapped) blocks come from the system.
 pub struct Allocator;
 
 /// The number of mimalloc's option `purge_delay`.
@@ -47,7 +49,60 @@ fn is_natural(size: usize, align: usize) -> bool {
     align <= NATURAL_ALIGNMENT && align <= size
 }
 
-// SAFETY: mimalloc allocates, moves and frees all blocks. `mi_free` and `mi_realloc*` accept blocks from all of its
+/// Blocks that are mappings of their own. Mimalloc never gives up the addresses of its arenas, and `ulimit -d` counts
+/// them. With very large blocks of changing sizes, they would soon be several times the memory in use. A mapping also
+/// grows without a copy.
+#[cfg(target_os = "linux")]
+mod mapped {
+    use std::ffi::c_void;
+    use std::ptr;
+
+    use libc::{MADV_HUGEPAGE, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
+
+    const BYTES_MIN: usize = 8 * 1024 * 1024;
+    const PAGE_BYTES_MIN: usize = 4096;
+
+    #[inline]
+    pub(super) fn takes(size: usize, align: usize) -> bool {
+        size >= BYTES_MIN && align <= PAGE_BYTES_MIN
+    }
+
+    fn or_null(block: *mut c_void) -> *mut u8 {
+        if block == MAP_FAILED { ptr::null_mut() } else { block.cast() }
+    }
+
+    /// A block of zeros, or null.
+    #[cold]
+    pub(super) fn allocate(size: usize) -> *mut u8 {
+        // SAFETY: a new private mapping touches no memory that is in use. The advice changes no content, and may fail.
+        unsafe {
+            let block = libc::mmap(ptr::null_mut(), size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+            if block != MAP_FAILED {
+                libc::madvise(block, size, MADV_HUGEPAGE);
+            }
+            or_null(block)
+        }
+    }
+
+    /// # Safety
+    /// The block must be one of this module with this size, and must not be used afterwards.
+    #[cold]
+    pub(super) unsafe fn free(block: *mut u8, size: usize) {
+        // SAFETY: the caller guarantees that this is a whole mapping.
+        unsafe { libc::munmap(block.cast(), size) };
+    }
+
+    /// # Safety
+    /// The same, unless the result is null.
+    #[cold]
+    pub(super) unsafe fn resize(block: *mut u8, size: usize, new_size: usize) -> *mut u8 {
+        // SAFETY: as in `free`.
+        or_null(unsafe { libc::mremap(block.cast(), size, new_size, MREMAP_MAYMOVE) })
+    }
+}
+
+// SAFETY: the layout of a block decides whether it is mapped, and callers give the same layout back. A mapping is
+// aligned to a page. Mimalloc allocates, moves and frees all other blocks. `mi_free` and `mi_realloc*` accept blocks from all of its
 // `mi_*alloc*` functions, whatever their alignment. The functions without an alignment guarantee the same as C's
 // `malloc`: the alignment of any type that fits into the block, up to 16 bytes on 64-bit systems. `is_natural` checks
 // for this case, and `mi_realloc` keeps the guarantee. All of them return null when there is no memory, and none
@@ -56,6 +111,10 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
+        #[cfg(target_os = "linux")]
+        if mapped::takes(size, align) {
+            return mapped::allocate(size);
+        }
         // SAFETY: these functions accept any size, and any power of two as the alignment.
         unsafe {
             if is_natural(size, align) { mimalloc::mi_malloc(size) } else { mimalloc::mi_malloc_aligned(size, align) }
@@ -66,6 +125,10 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
+        #[cfg(target_os = "linux")]
+        if mapped::takes(size, align) {
+            return mapped::allocate(size);
+        }
         // SAFETY: as above.
         unsafe {
             if is_natural(size, align) { mimalloc::mi_zalloc(size) } else { mimalloc::mi_zalloc_aligned(size, align) }
@@ -74,7 +137,12 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     #[inline]
-    unsafe fn dealloc(&self, block: *mut u8, _layout: Layout) {
+    unsafe fn dealloc(&self, block: *mut u8, #[cfg_attr(not(target_os = "linux"), expect(unused))] layout: Layout) {
+        #[cfg(target_os = "linux")]
+        if mapped::takes(layout.size(), layout.align()) {
+            // SAFETY: as below.
+            return unsafe { mapped::free(block, layout.size()) };
+        }
         // SAFETY: the caller guarantees that the block was allocated here and is not freed yet.
         unsafe { mimalloc::mi_free(block.cast()) }
     }
@@ -82,6 +150,21 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         let align = layout.align();
+        #[cfg(target_os = "linux")]
+        match [layout.size(), new_size].map(|size| mapped::takes(size, align)) {
+            [false, false] => {}
+            // SAFETY: as in `dealloc`.
+            [true, true] => return unsafe { mapped::resize(block, layout.size(), new_size) },
+            // SAFETY: the caller guarantees that the new size makes a layout. Both blocks have the copied bytes.
+            _ => unsafe {
+                let moved = self.alloc(Layout::from_size_align_unchecked(new_size, align));
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(block, layout.size().min(new_size));
+                    self.dealloc(block, layout);
+                }
+                return moved;
+            },
+        }
         // SAFETY: as in `dealloc`. If there is no memory for a new block, the old one stays valid.
         unsafe {
             if is_natural(new_size, align) {
@@ -97,6 +180,16 @@ unsafe impl GlobalAlloc for Allocator {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn very_large_blocks_keep_what_they_hold_when_they_grow_and_shrink() {
+        let mut block = vec![7_u8; 1 << 20];
+        for size in [9 << 20, 40 << 20, 10 << 20, 1 << 20] {
+            block.resize(size, 7);
+            block.shrink_to_fit();
+            assert!(block == vec![7; size] && vec![0_u8; size].iter().step_by(4096).all(|&byte| byte == 0));
+        }
+    }
 
     #[test]
     fn blocks_are_aligned_and_keep_what_they_hold_when_they_grow() {

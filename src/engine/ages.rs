@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 
 use super::Inner;
 use crate::domain::expiry;
+use crate::domain::index::Posting;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::Demand;
@@ -69,6 +70,29 @@ impl Inner {
         let mut are_alive = are_alive.into_iter();
         results.retain(|_| are_alive.next() == Some(true));
         Ok(results)
+    }
+
+    /// Does the same for postings. An object is not asked for its age if the time of its posting shows that it is alive.
+    pub(super) async fn unexpired_postings(
+        &self,
+        bucket: &BucketName,
+        (postings, times): (Vec<Posting>, Vec<Option<Duration>>),
+        known: &mut Alive,
+        receipt: &mut Receipt,
+    ) -> Result<Vec<Posting>, StoreError> {
+        let Some(age_max) = self.age_max_in(bucket) else { return Ok(postings) };
+        let now = self.clock.wall();
+        let mut is_alive: Vec<_> = times.into_iter().map(|time| expiry::is_alive(time, age_max, now)).collect();
+        is_alive.resize(postings.len(), false);
+        let doubtful: Vec<_> = postings.iter().enumerate().filter(|(at, _)| !is_alive[*at]).collect();
+        if !doubtful.is_empty() {
+            for (at, _) in
+                self.unexpired_results(bucket, (doubtful, |(_, posting)| &posting.key), known, receipt).await?
+            {
+                is_alive[at] = true;
+            }
+        }
+        Ok(postings.into_iter().zip(is_alive).filter_map(|(posting, is_alive)| is_alive.then_some(posting)).collect())
     }
 
     /// Whether the object of each key is alive. This reads those that are not known.

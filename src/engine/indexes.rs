@@ -1,6 +1,7 @@
 //! Index queries. The results are read page by page, while the client takes them, so that a query never needs more
 //! memory than a page.
 
+use std::iter;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -117,14 +118,19 @@ impl Postings {
     /// are wanted if few of them may be left.
     async fn read_matches(&mut self, receipt: &mut Receipt) -> Result<Vec<Posting>, StoreError> {
         let (inner, IndexQuery { bucket, range, after, pattern, .. }) = (&self.engine.inner, &self.query);
-        let wanted = if inner.age_max_in(bucket).is_some() { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
+        let expires = inner.age_max_in(bucket).is_some();
+        let wanted = if expires { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
         let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(wanted) };
-        let mut page = inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?;
+        let (mut page, mut times) = match inner.store.ages().filter(|_| expires) {
+            Some(ages) => ages.dated_postings(bucket, range, after.as_ref(), limit, receipt).await?.into_iter().unzip(),
+            None => (inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?, Vec::new()),
+        };
         let (ended, last) = (page.len() < limit, page.last().cloned());
         if let Some(pattern) = pattern {
-            page.retain(|posting| matches(pattern, posting));
+            let dated = page.into_iter().zip(times.into_iter().chain(iter::repeat(None)));
+            (page, times) = dated.filter(|(posting, _)| matches(pattern, posting)).unzip();
         }
-        let page = inner.unexpired_results(bucket, (page, |posting| &posting.key), &mut self.alive, receipt).await?;
+        let page = inner.unexpired_postings(bucket, (page, times), &mut self.alive, receipt).await?;
         (self.ended, self.query.after) = (ended, last.or(self.query.after.take()));
         Ok(page)
     }

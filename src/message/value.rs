@@ -48,6 +48,8 @@ const FIELD_TYPE: u32 = 2;
 
 /// The first capacity for fields and members, in bytes. Small values never outgrow it.
 const FIRST_BYTES: usize = 512;
+/// A larger value gets hardly more room than it needs.
+const EXACT_FROM_BYTES: usize = 1024 * 1024;
 
 /// Encodes a value part by part. A map field has a begin and an end. Every other part belongs to the innermost open
 /// field, or to the value itself if none is open.
@@ -196,6 +198,10 @@ impl ValueEncoder {
     fn bytes(&mut self, number: u32, value: &[u8]) -> Result<(), ValueTooLarge> {
         self.begin(number);
         self.varint(value.len());
+        if value.len() > EXACT_FROM_BYTES.max(self.encoded.len()) {
+            // Otherwise the next byte would double the buffer.
+            self.encoded.reserve_exact(value.len() + FIRST_BYTES);
+        }
         self.encoded.extend_from_slice(value);
         self.check_size()
     }

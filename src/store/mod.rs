@@ -384,6 +384,19 @@ pub(crate) trait Ages: Sync {
         keys: &mut dyn Iterator<Item = &[u8]>,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Option<Duration>>>;
+
+    /// Does the same as [`Store::postings`]. A posting may come with a time that is not after its object's last write.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    fn dated_postings<'a>(
+        &'a self,
+        bucket: &'a BucketName,
+        range: &'a IndexRange,
+        after: Option<&'a Posting>,
+        limit: usize,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<(Posting, Option<Duration>)>>;
 }
 
 /// The memory of the plain values among some cells, in bytes.

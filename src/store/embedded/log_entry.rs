@@ -53,6 +53,7 @@ const COMPRESSED: u8 = 8;
 /// Entries from this size on are compressed, in bytes. All other writes wait while the log writes an entry of some
 /// megabytes.
 const COMPRESSED_BYTES_MIN: usize = 256 * 1024;
+const SAMPLED_ONE_IN: usize = 16;
 /// LZ4 does not compress anything to less than one part in this number.
 const COMPRESSION_TIMES_MAX: usize = 255;
 
@@ -171,11 +172,14 @@ pub(super) fn compressed(encoded: Vec<u8>) -> Vec<u8> {
     if encoded.len() < COMPRESSED_BYTES_MIN {
         return encoded;
     }
-    let mut compressed = lz4_flex::compress_prepend_size(&encoded);
-    if compressed.len() > encoded.len() / 8 * 7 {
-        return encoded;
-    }
+    let gains =
+        |plain: &[u8]| Some(lz4_flex::compress_prepend_size(plain)).filter(|it| it.len() <= plain.len() / 8 * 7);
+    // The attempt takes as much memory again. So for a very large entry, samples decide whether to make it.
+    let mut samples = encoded.chunks(COMPRESSED_BYTES_MIN).step_by(SAMPLED_ONE_IN);
+    let is_promising = encoded.len() < SAMPLED_ONE_IN * COMPRESSED_BYTES_MIN || samples.any(|it| gains(it).is_some());
+    let Some(mut compressed) = is_promising.then(|| gains(&encoded)).flatten() else { return encoded };
     compressed.insert(0, COMPRESSED);
+    compressed.shrink_to_fit();
     compressed
 }
 

@@ -3,6 +3,8 @@
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
+use std::time::Duration;
+
 use bytes::{Buf, BufMut, Bytes};
 
 use super::row_key::RowKey;
@@ -152,9 +154,17 @@ fn put_time_and_payload(out: &mut Vec<u8>, cell: &Cell) {
     encode_payload(&cell.payload, out);
 }
 
-/// The value of an index entry. It is empty, because the key has everything.
-pub(super) fn encode_posting(key: &RowKey) -> Bytes {
-    begin(Some(key), 0).into()
+/// The value of an index entry. It may have a time that is not after the last write of its object.
+pub(super) fn encode_posting(key: &RowKey, written: Option<Duration>) -> Bytes {
+    match written.and_then(|written| u64::try_from(written.as_micros()).ok()) {
+        Some(us) => encode_time(key, Time(us)),
+        None => begin(Some(key), 0).into(),
+    }
+}
+
+/// That time, by the value without its version.
+pub(super) fn decode_posting(value: &[u8]) -> Option<Duration> {
+    Some(Duration::from_micros(u64::from_be_bytes(value.try_into().ok()?)))
 }
 
 /// The value of a record.

@@ -513,6 +513,18 @@ impl Store for EmbeddedStore {
 }
 
 impl Ages for EmbeddedStore {
+    fn dated_postings<'a>(
+        &'a self,
+        bucket: &'a BucketName,
+        range: &'a IndexRange,
+        after: Option<&'a Posting>,
+        limit: usize,
+        receipt: &'a mut Receipt,
+    ) -> StoreFuture<'a, Vec<(Posting, Option<Duration>)>> {
+        let (bucket, range, after) = (bucket.clone(), range.clone(), after.cloned());
+        self.scan(receipt, move |view| index::dated_postings(view, &bucket, &range, after.as_ref(), limit))
+    }
+
     fn last_writes<'a>(
         &'a self,
         bucket: &BucketName,

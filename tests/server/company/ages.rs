@@ -71,3 +71,18 @@ fn an_age_costs_no_value_and_no_index_entries() {
         assert!(read < MIB, "{path} reads {read} bytes");
     }
 }
+
+#[test]
+fn an_index_follows_an_age_that_goes_back_or_on() {
+    let server = start(&[]);
+    server.create_type("aging", r#"{"expire_after_ms":3600000}"#);
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    for (hours_ago, is_found) in [(0, true), (2, false), (0, true)] {
+        let us = (now - Duration::from_hours(hours_ago)).as_micros() as u64;
+        let sibling = serde_json::json!({"value": "v", "last_modified_us": us, "indexes": [["n_int", 1]]});
+        let line = serde_json::json!({"bucket_type": "aging", "bucket": "b", "key": "k", "siblings": [sibling]});
+        crate::export::any_store::imported(&server, line.to_string());
+        let (_, found) = http_get(server.http.unwrap(), "/types/aging/buckets/b/index/n_int/1", &[]);
+        assert_eq!(found.contains(r#""k""#), is_found, "{hours_ago}: {found}");
+    }
+}

@@ -105,8 +105,11 @@ fn open_direct(_path: &Path, _block_bytes: usize) -> io::Result<File> {
 pub(crate) struct Aligned(Vec<u8>);
 
 impl Aligned {
-    /// Copies bytes into the buffer.
-    pub(crate) fn copy(&mut self, bytes: &[u8]) -> &[u8] {
+    /// Copies bytes into the buffer, unless they are aligned where they are, as very large blocks are.
+    pub(crate) fn copy<'a>(&'a mut self, bytes: &'a [u8]) -> &'a [u8] {
+        if bytes.as_ptr().addr().is_multiple_of(ALIGNMENT_BYTES) {
+            return bytes;
+        }
         if self.0.len() > KEPT_BUFFER_BYTES_MAX {
             self.0 = Vec::new();
         }

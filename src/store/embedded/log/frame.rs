@@ -155,15 +155,15 @@ impl FrameBuilder {
         self.end = None;
     }
 
-    /// Copies the large entries to their offsets.
+    /// Copies the large entries to their offsets. The buffer of the first becomes that of the frame.
     #[expect(clippy::indexing_slicing, reason = "each place is that of an entry that was added")]
     fn put_whole_in_place(&mut self, block_bytes: usize) {
-        if self.whole.is_empty() {
-            return;
-        }
-        let mut bytes = Vec::with_capacity(self.size_bytes().next_multiple_of(block_bytes));
-        let mut done = 0;
-        for (place, entry) in self.whole.drain(..) {
+        let size_bytes = self.size_bytes().next_multiple_of(block_bytes);
+        let mut whole = self.whole.drain(..);
+        let Some((mut done, mut bytes)) = whole.next() else { return };
+        bytes.reserve_exact(size_bytes - bytes.len());
+        bytes.splice(..0, self.bytes[..done].iter().copied());
+        for (place, entry) in whole {
             bytes.extend_from_slice(&self.bytes[done..place]);
             bytes.extend_from_slice(&entry);
             done = place;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::mem;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -40,6 +41,8 @@ pub(crate) struct ObjectChange<'a> {
     ended: BTreeSet<IndexEntry>,
     /// Index entries of the values that are added.
     begun: BTreeSet<IndexEntry>,
+    /// The latest last-modified time of the values that are removed.
+    ended_modified: Option<Duration>,
 }
 
 /// Shortens the contexts in a delta. Only actors that have written the object stay in them. There is one writer, so the
@@ -107,7 +110,7 @@ impl<'a> ObjectChange<'a> {
         let StoredObject { name, row: stored, header } = *found;
         let header = header.unwrap_or_else(|| Header::new(RowId::of(dot)));
         let (ended, begun) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self { batch, limits, object, dot, name, header, stored, ended, begun })
+        Ok(Self { batch, limits, object, dot, name, header, stored, ended, begun, ended_modified: None })
     }
 
     /// Adds the changed rows to the batch.
@@ -295,6 +298,7 @@ impl<'a> ObjectChange<'a> {
     /// Removes siblings.
     fn end_siblings(&mut self, ended: impl Fn(Dot) -> bool) -> Result<(), StoreError> {
         let gone: Vec<SiblingEntry> = self.header.siblings.extract_if(.., |sibling| ended(sibling.dot)).collect();
+        self.ended_modified = self.ended_modified.max(latest_modified(&gone));
         for sibling in gone {
             if sibling.indexed {
                 let content = read::plain_value(&self.view(), self.header.id, &sibling)?;
@@ -306,15 +310,28 @@ impl<'a> ObjectChange<'a> {
     }
 
     /// Updates the index entries of the object to those of its current values. Several values may have the same entry.
+    ///
+    /// Entries have the time of the latest value, so that a query need not ask the headers of young objects for their
+    /// ages. An entry that stays is written again if that time goes back, or on to another minute.
     fn write_index(&mut self) -> Result<(), StoreError> {
+        let modified = latest_modified(&self.header.siblings);
+        let goes_back = modified < self.ended_modified;
+        if goes_back {
+            for sibling in self.header.siblings.iter().filter(|sibling| sibling.indexed) {
+                let content = read::plain_value(&self.view(), self.header.id, sibling)?;
+                self.begun.extend(content.index_entries());
+            }
+        }
         if self.begun.is_empty() && self.ended.is_empty() {
             return Ok(());
         }
+        let minute = |time: Option<Duration>| time.map(|time| time.as_secs() / 60);
+        let is_outdated = goes_back || minute(modified) != minute(self.ended_modified);
         let begun = mem::take(&mut self.begun);
         let mut ended = mem::take(&mut self.ended);
-        for entry in begun.difference(&ended) {
+        for entry in begun.iter().filter(|entry| is_outdated || !ended.contains(entry)) {
             let row = row_key::posting(self.object, &entry.index, &entry.term);
-            let value = row_value::encode_posting(&row);
+            let value = row_value::encode_posting(&row, modified);
             self.batch.put(row.row, value);
         }
         ended.retain(|entry| !begun.contains(entry));
@@ -434,4 +451,9 @@ impl<'a> ObjectChange<'a> {
         let value = row_value::encode_queue(&row, &self.name);
         self.batch.queue(row.row, value);
     }
+}
+
+/// The latest last-modified time that a header tells of these values.
+fn latest_modified(siblings: &[SiblingEntry]) -> Option<Duration> {
+    siblings.iter().filter_map(|sibling| sibling.summary).map(Summary::modified).max()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -24,6 +25,31 @@ pub(crate) fn postings(
     after: Option<&Posting>,
     limit: usize,
 ) -> Result<Vec<Posting>, StoreError> {
+    find(view, (bucket, range, after), limit, |posting, _| posting)
+}
+
+/// The same postings, each with a time that is not after the last write of its object, if its row tells one.
+///
+/// # Errors
+/// When a row cannot be read.
+pub(crate) fn dated_postings(
+    view: &TreeView,
+    bucket: &BucketName,
+    range: &IndexRange,
+    after: Option<&Posting>,
+    limit: usize,
+) -> Result<Vec<(Posting, Option<Duration>)>, StoreError> {
+    let written = if range.term_kind().is_some() { row_value::decode_posting } else { Header::last_write_in };
+    find(view, (bucket, range, after), limit, |posting, value| (posting, written(value)))
+}
+
+/// Makes an item of each posting and the value of its row.
+fn find<T: Ord>(
+    view: &TreeView,
+    (bucket, range, after): (&BucketName, &IndexRange, Option<&Posting>),
+    limit: usize,
+    item: impl Fn(Posting, &[u8]) -> T,
+) -> Result<Vec<T>, StoreError> {
     // A deferred write may change any index entry of its object.
     view.outdated().check_all(row_key::scan_prefix(&row_key::bucket(bucket)))?;
     let mut found = Ordered::new(limit);
@@ -45,7 +71,7 @@ pub(crate) fn postings(
         };
         let is_wanted = range.contains(&posting) && after.is_none_or(|after| posting > *after);
         if is_wanted && (kind.is_some() || Header::is_listed_in(&value)?) {
-            found.add(&row, posting);
+            found.add(&row, item(posting, &value));
         }
         Ok(if found.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     };

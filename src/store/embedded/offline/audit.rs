@@ -138,7 +138,7 @@ impl<'a> Audit<'a> {
             }
             for entry in content.index_entries().filter(|_| sibling.indexed) {
                 let key = row_key::posting(name, &entry.index, &entry.term);
-                self.require(key.row.clone(), row_value::encode_posting(&key))?;
+                self.require(key.row.clone(), row_value::encode_posting(&key, None))?;
             }
         }
         Ok(header.siblings.len() == listed.len())
