@@ -138,9 +138,10 @@ impl CompactionFilter for MergeFilter {
         Ok(verdict)
     }
 
+    #[expect(clippy::panic, reason = "nothing else stops the crate here")]
     fn finish(self: Box<Self>) {
         // The crate is about to list the new tables, and takes no error any more. So from now on the flusher must not
-        // take one that is meant for the last sync. And only a panic, which fails the store, can still stop the crate.
+        // take one that is meant for the last sync. A panic fails the store.
         self.control.syncs.set_paused(true);
         if let Err(error) = self.writeback.check() {
             panic!("{error}");
