@@ -85,6 +85,12 @@ pub fn tighten_disk(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         let now = taken(&metrics).max(most);
         ballast.give_back(now - most);
         most = now;
+        // A flush may begin at any moment. A checkpoint makes one begin at the worst, and the writers tell the outcome.
+        if disk.as_ref().unwrap().free_bytes() < metrics.get("ombak_store_unflushed_bytes") as u64 {
+            let dir = tempfile::tempdir_in(place.data_dir.parent().unwrap())?;
+            let _ = place.run(&["backup", "--checkpoint", dir.path().join("checkpoint").to_str().unwrap()]);
+            break;
+        }
     }
     Ok(())
 }
