@@ -9,7 +9,7 @@ mod allowance;
 mod pool;
 
 pub(crate) use self::allowance::{Allowance, NoMemory};
-pub(crate) use self::pool::{Pool, Reservation};
+pub(crate) use self::pool::{Pool, Reservation, WaitObserver};
 
 /// Requests and answers of up to so many bytes are small.
 pub(crate) const SMALL_BYTES_MAX: usize = 64 * 1024;

@@ -5,8 +5,10 @@
 //! overdrawn it can grow, and the others wait in the order of their arrival. So a pool exceeds its size by one
 //! reservation at most, and that one never waits.
 
+use std::fmt::Debug;
+use std::panic::RefUnwindSafe;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::{Notify, Semaphore};
 
@@ -22,6 +24,13 @@ struct Inner {
     queue: Semaphore,
     /// Tells the first in the queue that the pool is no longer overdrawn.
     repaid: Notify,
+    observer: OnceLock<Box<dyn WaitObserver>>,
+}
+
+/// Hears of each wait for a pool.
+pub(crate) trait WaitObserver: Debug + Send + Sync + RefUnwindSafe {
+    /// The result is dropped when the wait ends.
+    fn begin(&self) -> Box<dyn Send>;
 }
 
 #[derive(Debug, Default)]
@@ -33,7 +42,13 @@ struct State {
 
 impl Pool {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Inner { bytes_max, state: Mutex::default(), queue: Semaphore::new(1), repaid: Notify::new() }))
+        let (state, repaid, observer) = Default::default();
+        Self(Arc::new(Inner { bytes_max, state, queue: Semaphore::new(1), repaid, observer }))
+    }
+
+    /// A pool has at most one observer.
+    pub(crate) fn observe(&self, observer: impl WaitObserver + 'static) {
+        self.0.observer.get_or_init(|| Box::new(observer));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -101,6 +116,7 @@ impl Reservation {
 
     async fn wait_for(&mut self, bytes: usize) {
         let Some(pool) = self.pool.clone() else { return };
+        let _observed = pool.0.observer.get().map(|observer| observer.begin());
         let _first = pool.0.queue.acquire().await;
         loop {
             let mut repaid = pin!(pool.0.repaid.notified());

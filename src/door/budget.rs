@@ -9,9 +9,9 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::consume_budget;
 
-use crate::budget::{self, MemoryBudget, Reservation};
+use crate::budget::{self, MemoryBudget, Reservation, WaitObserver};
 use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::telemetry::{metrics, task};
 
 /// Frames and replies up to this size, in bytes, are small.
 pub const SMALL_BYTES_MAX: usize = budget::SMALL_BYTES_MAX;
@@ -52,6 +52,28 @@ impl Share {
     }
 }
 
+/// A request that waits for the memory of its answer waits for other clients. So it lends its share to small requests.
+#[derive(Debug)]
+struct Lender(Arc<Semaphore>);
+
+struct Loan(Arc<Semaphore>);
+
+impl WaitObserver for Lender {
+    fn begin(&self) -> Box<dyn Send> {
+        self.0.add_permits(1);
+        Box::new(Loan(self.0.clone()))
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        if self.0.forget_permits(1) == 0 {
+            let repaid = self.0.clone().acquire_owned();
+            task::spawn("the end of a loan", async move { repaid.await.map(OwnedSemaphorePermit::forget) });
+        }
+    }
+}
+
 impl Budget {
     /// A budget for a number of requests in flight, and for the bytes of large frames and replies.
     pub fn new(requests_max: usize, buffered_bytes_max: usize) -> Self {
@@ -60,8 +82,10 @@ impl Budget {
 
     /// The same with the memory that an engine uses too.
     pub(crate) fn over(requests_max: usize, memory: MemoryBudget) -> Self {
-        let requests_max = requests_max.min(Semaphore::MAX_PERMITS);
-        Self { requests: Arc::new(Semaphore::new(requests_max)), requests_max, memory }
+        let requests_max = requests_max.min(Semaphore::MAX_PERMITS / 2);
+        let requests = Arc::new(Semaphore::new(requests_max));
+        memory.answers.observe(Lender(requests.clone()));
+        Self { requests, requests_max, memory }
     }
 
     /// The used part of the budget, and its limits.
@@ -137,5 +161,18 @@ mod tests {
             std::task::Poll::Ready(output) => Some(output),
             std::task::Poll::Pending => None,
         }
+    }
+
+    #[tokio::test]
+    async fn a_request_that_waits_for_memory_lends_its_share() {
+        let budget = Budget::new(1, 800);
+        let (all, waiter) = (budget.memory.answers.reserve(1000).await, budget.request().await);
+        let mut waiting = Box::pin(budget.memory.answers.reserve(1));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        let small = budget.request().await;
+        drop(all);
+        drop((waiting.await, small, waiter));
+        tokio::task::yield_now().await;
+        assert_eq!(budget.requests.available_permits(), 1);
     }
 }

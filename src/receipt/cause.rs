@@ -27,7 +27,7 @@ pub(crate) enum QuorumName {
 }
 
 impl QuorumName {
-    const ALL: [Self; 5] = [Self::R, Self::Pr, Self::W, Self::Dw, Self::Pw];
+    pub(super) const ALL: [Self; 5] = [Self::R, Self::Pr, Self::W, Self::Dw, Self::Pw];
 
     pub(crate) fn text(self) -> &'static str {
         match self {

@@ -67,6 +67,7 @@ impl Staging {
             idleness: None,
             ..self.options.clone()
         })
+        .map(EmbeddedStore::without_clients)
     }
 
     /// Closes the new store, and makes it that of the directory.

@@ -42,7 +42,7 @@ pub(super) struct Head {
 impl Head {
     #[inline]
     pub(super) fn of(row: &[u8]) -> Option<Self> {
-        let (id, size): (&Id, _) = row.split_first_chunk().filter(|_| row[0] == MARK)?;
+        let (id, size): (&Id, _) = row.split_first_chunk().filter(|_| is_piece(row))?;
         Some(Self { id: *id, size_bytes: u64::from_be_bytes(size.try_into().ok()?).try_into().ok()? })
     }
 
