@@ -39,7 +39,7 @@ impl<'a> Worker<'a> {
 
     /// Returns the number of its writes, which is at least 1.
     pub fn run(mut self) -> u64 {
-        let mut writes = 0;
+        let (mut writes, mut next_read) = (0, Instant::now());
         while !self.round.has_failed() && (writes == 0 || !self.round.is_over()) {
             if let Some(id) = self.unchecked.pop().filter(|_| !self.round.is_over()) {
                 self.read(id);
@@ -50,12 +50,15 @@ impl<'a> Worker<'a> {
                 self.write();
                 writes += 1;
             }
-            let began = Instant::now();
-            if let Some(id) = self.choose().filter(|_| pause != Some(Duration::ZERO) || self.random.u8(..4) == 0) {
+            if Instant::now() >= next_read
+                && let Some(id) = self.choose().filter(|_| pause != Some(Duration::ZERO) || self.random.u8(..4) == 0)
+            {
+                let began = Instant::now();
                 self.read(id);
+                // Reads of large values leave most of the time to writes.
+                next_read = Instant::now() + 4 * began.elapsed();
             }
-            // Those who only read leave most of the time to the others.
-            self.round.sleep(pause.unwrap_or(5 * TICK + 4 * began.elapsed()));
+            self.round.sleep(pause.unwrap_or(5 * TICK));
         }
         writes
     }

@@ -109,6 +109,7 @@ struct Calm {
     time: Instant,
     ended_bytes: u64,
     waited_seconds: f64,
+    deleted_rows: f64,
 }
 
 impl Waits {
@@ -116,11 +117,12 @@ impl Waits {
         let before = self.before.replace((Instant::now(), round.ended_bytes.load(SeqCst)));
         let (budget, begun_bytes) = (metrics.get("ombak_store_unflushed_max_bytes"), round.begun_bytes.load(SeqCst));
         let waited_seconds = metrics.get("ombak_room_wait_seconds_sum");
+        let deleted_rows = metrics.get("ombak_store_rows_deleted_total");
         let is_calm = metrics.get("ombak_store_unflushed_bytes") <= budget / 2.0
             && metrics.get("ombak_store_new_runs") <= CALM_RUNS_MAX
             && metrics.get("ombak_store_writers_waiting") == 0.0;
         if let Some((time, ended_bytes)) = before.filter(|_| is_calm) {
-            self.calm.push_back(Calm { time, ended_bytes, waited_seconds });
+            self.calm.push_back(Calm { time, ended_bytes, waited_seconds, deleted_rows });
         }
         let spells = [&round.restarts, &round.full_disk, &round.tight_disk];
         self.calm.retain(|calm| {
@@ -132,7 +134,9 @@ impl Waits {
             assert!(
                 waited <= NEEDLESS_WAIT_SECONDS_MAX,
                 "writes have waited {waited:.1} s for memory, although clients have written at most {written} bytes \
-                 since half of {budget} was free"
+                 since half of {budget} was free. The store has deleted {} rows since, and has {} new runs",
+                deleted_rows - calm.deleted_rows,
+                metrics.get("ombak_store_new_runs"),
             );
         }
     }
