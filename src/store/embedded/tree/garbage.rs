@@ -6,6 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::memtable::Memtable;
 use super::pieces::value_bytes;
 use super::table_set::TableSet;
+use crate::store::pacing::Pacer;
+
+/// To look up a row costs about as much as to flush this many bytes.
+const LOOK_UP_BYTES: usize = 512;
 
 /// To step over the mark of a deleted row costs about as much as to merge this many bytes.
 pub(super) const DELETE_MARK_BYTES: u64 = 256;
@@ -41,11 +45,13 @@ impl Garbage {
 }
 
 /// For each deleted row of a memtable, in order, its size in the tables. `None` if they do not have it.
-pub(super) fn deleted_sizes(memtable: &Memtable, stored: &TableSet) -> Vec<Option<u64>> {
+pub(super) fn deleted_sizes(memtable: &Memtable, stored: &TableSet, slack: impl Fn() -> f64) -> Vec<Option<u64>> {
     if memtable.deletes() == 0 {
         return Vec::new();
     }
     // A row that cannot be read may exist.
     let size = |key: &[u8]| stored.row(key).map_or(Some(0), |row| Some((key.len() + value_bytes(&row?)) as u64));
-    memtable.last_versions().filter(|(_, value)| value.is_none()).map(|(key, _)| size(&key)).collect()
+    let mut pacer = Pacer::begin();
+    let deleted = memtable.last_versions().filter(|(_, value)| value.is_none());
+    deleted.inspect(|_| pacer.note(LOOK_UP_BYTES, &slack)).map(|(key, _)| size(&key)).collect()
 }

@@ -202,7 +202,7 @@ impl Tree {
 
     /// What a flush would add to that. This looks up each deleted row of the memtable.
     pub(crate) fn unflushed_garbage_bytes(&self) -> u64 {
-        let sizes = deleted_sizes(&self.active(), &self.stored());
+        let sizes = deleted_sizes(&self.active(), &self.stored(), || 1.0);
         sizes.into_iter().flatten().map(|bytes| bytes + DELETE_MARK_BYTES).sum()
     }
 
@@ -284,7 +284,7 @@ impl Tree {
         metadata: impl FnOnce(u64) -> BTreeMap<Bytes, Bytes>,
         slack: impl Fn() -> f64,
     ) -> Result<(), StoreError> {
-        let deleted = deleted_sizes(frozen, &self.stored());
+        let deleted = deleted_sizes(frozen, &self.stored(), &slack);
         let deleted_bytes = deleted.iter().flatten().sum();
         let metadata = metadata(self.0.garbage.bytes() + deleted_bytes);
         // If a row is deleted, the tables need a mark for it only if they have the row.
