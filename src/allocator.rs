@@ -26,6 +26,40 @@ const PURGE_DELAY_DEFAULT_MS: c_long = 1000;
 /// Its value while the server runs.
 const PURGE_DELAY_SERVING_MS: c_long = 60_000;
 
+/// The number of mimalloc's option `arena_reserve`.
+#[cfg(target_os = "linux")]
+const ARENA_RESERVE: mimalloc::mi_option_t = 23;
+/// Its default.
+#[cfg(target_os = "linux")]
+const ARENA_RESERVE_DEFAULT_KIB: c_long = 1024 * 1024;
+
+/// The system runs this before mimalloc's own constructor, which takes the first arena.
+#[cfg(target_os = "linux")]
+#[used]
+#[unsafe(link_section = ".init_array.00099")]
+static FIT_TO_CAP: unsafe extern "C" fn() = fit_to_cap;
+
+/// Makes the addresses that the process holds follow the memory that it uses, if `ulimit -d` limits them. Otherwise a
+/// process with half of its cap in use may find no more memory. Under a tight cap, this costs more system calls.
+///
+/// # Safety
+/// No block may be in use.
+#[cfg(target_os = "linux")]
+unsafe extern "C" fn fit_to_cap() {
+    const TIGHT_CAP_BYTES: u64 = 2 << 30;
+    const ARENAS: u64 = 32;
+    let Some(cap) = rlimit::Resource::DATA.get_soft().ok().filter(|&cap| cap != rlimit::INFINITY) else { return };
+    let arena_kib = if cap <= TIGHT_CAP_BYTES { 0 } else { cap / ARENAS / 1024 };
+    // SAFETY: the caller guarantees what `fit_to` needs. For the option, see `give_back_late`.
+    unsafe {
+        mapped::fit_to(cap);
+        if mimalloc::mi_option_get(ARENA_RESERVE) == ARENA_RESERVE_DEFAULT_KIB {
+            let arena_kib = c_long::try_from(arena_kib).unwrap_or(c_long::MAX);
+            mimalloc::mi_option_set(ARENA_RESERVE, arena_kib.min(ARENA_RESERVE_DEFAULT_KIB));
+        }
+    }
+}
+
 /// Returns freed memory to the system after a minute, and not after a second. The store allocates and frees megabytes
 /// all the time, and memory that was returned must be cleared when it is used again. Under a full load of puts, that
 /// took a twentieth of the processor's time.
@@ -56,15 +90,32 @@ fn is_natural(size: usize, align: usize) -> bool {
 mod mapped {
     use std::ffi::c_void;
     use std::ptr;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use libc::{MADV_HUGEPAGE, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 
-    const BYTES_MIN: usize = 8 * 1024 * 1024;
+    /// The bounds of the size from which blocks are mapped. From the lower one on, mimalloc takes 4 MiB for each size
+    /// and thread.
+    const FROM_BYTES_MIN: usize = 80 * 1024;
+    const FROM_BYTES_MAX: usize = 8 * 1024 * 1024;
+    /// The system allows four times as many.
+    const MAPPINGS_MAX: u64 = 16 * 1024;
     const PAGE_BYTES_MIN: usize = 4096;
+
+    static FROM_BYTES: AtomicUsize = AtomicUsize::new(FROM_BYTES_MAX);
+
+    /// Maps as many blocks as a process with this cap can afford.
+    ///
+    /// # Safety
+    /// No block may be in use for which this changes [`takes`].
+    pub(super) unsafe fn fit_to(cap_bytes: u64) {
+        let from_bytes = usize::try_from(cap_bytes / MAPPINGS_MAX).unwrap_or(usize::MAX);
+        FROM_BYTES.store(from_bytes.clamp(FROM_BYTES_MIN, FROM_BYTES_MAX), Ordering::Relaxed);
+    }
 
     #[inline]
     pub(super) fn takes(size: usize, align: usize) -> bool {
-        size >= BYTES_MIN && align <= PAGE_BYTES_MIN
+        size >= FROM_BYTES_MIN && size >= FROM_BYTES.load(Ordering::Relaxed) && align <= PAGE_BYTES_MIN
     }
 
     fn or_null(block: *mut c_void) -> *mut u8 {
@@ -77,7 +128,7 @@ mod mapped {
         // SAFETY: a new private mapping touches no memory that is in use. The advice changes no content, and may fail.
         unsafe {
             let block = libc::mmap(ptr::null_mut(), size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-            if block != MAP_FAILED {
+            if block != MAP_FAILED && size >= FROM_BYTES_MAX {
                 libc::madvise(block, size, MADV_HUGEPAGE);
             }
             or_null(block)
@@ -219,5 +270,10 @@ mod tests {
         give_back_late();
         // SAFETY: this only reads an option.
         assert_eq!(unsafe { mimalloc::mi_option_get(PURGE_DELAY) }, PURGE_DELAY_SERVING_MS);
+        #[cfg(target_os = "linux")]
+        {
+            // SAFETY: the same.
+            assert_eq!(unsafe { mimalloc::mi_option_get(ARENA_RESERVE) }, ARENA_RESERVE_DEFAULT_KIB);
+        }
     }
 }

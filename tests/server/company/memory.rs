@@ -80,3 +80,11 @@ fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
     assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("line 2: needs"), "{refused:?}");
     assert_eq!(Client::of(&server).get(&key("default", "k"))["siblings"][0]["value"], "v");
 }
+
+#[test]
+fn an_idle_server_leaves_its_cap_to_the_work() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, log) = (dir.path().join("data"), dir.path().join("data.log"));
+    let server = Server::try_spawn(after_shell("ulimit -d 1200000", &serve(&data)), &data, &log).unwrap();
+    assert!(server.memory("VmData").unwrap() < 500 * MIB as u64);
+}
