@@ -94,8 +94,8 @@ impl<S: LineSink> Output<'_, S> {
     async fn pass_on(&mut self, batch: &mut Vec<u8>, memory: &mut Allowance) -> io::Result<()> {
         let is_full = batch.len() >= BATCH_BYTES;
         let waiting = is_full.then(|| decode_aside(batch.len(), || self.spill.hold(mem::take(batch))));
-        self.spill.end_round();
-        memory.release();
+        // Without room on the disk, the batch keeps its memory.
+        let _kept = Some(memory.hand_over()).filter(|_| self.spill.end_round());
         let Some(waiting) = waiting else { return Ok(()) };
         for piece in waiting.pieces() {
             self.sink.write_lines(&piece?).await?;

@@ -23,6 +23,7 @@ pub(crate) struct Spill {
     file: Option<Arc<File>>,
     file_bytes: u64,
     round_bytes: usize,
+    is_overfull: bool,
 }
 
 /// Bytes that wait for their reader.
@@ -41,12 +42,16 @@ impl Spill {
     pub(crate) fn hold(&mut self, bytes: Vec<u8>) -> Waiting {
         self.round_bytes += bytes.len();
         let written = (self.round_bytes > KEPT_BYTES_MAX).then(|| self.write(&bytes));
+        self.is_overfull |= matches!(written, Some(None));
         written.flatten().unwrap_or(Waiting::InMemory(bytes))
     }
 
-    /// Begins the next round. The caller passes on all that it was given, before it brings more.
-    pub(crate) fn end_round(&mut self) {
-        *self = Self { dir: self.dir.take(), ..Self::default() };
+    /// Begins the next round. The caller passes on all that it was given, before it brings more. Returns whether
+    /// bytes had to stay in memory, which the caller must then account for.
+    #[must_use]
+    pub(crate) fn end_round(&mut self) -> bool {
+        let next = Self { dir: self.dir.take(), ..Self::default() };
+        std::mem::replace(self, next).is_overfull
     }
 
     fn write(&mut self, bytes: &[u8]) -> Option<Waiting> {
@@ -110,7 +115,7 @@ mod tests {
         for (dir, has_disk) in [(dir.path().to_owned(), true), (dir.path().join("missing"), false)] {
             let mut spill = Spill::in_dir(&dir);
             let mut held = Vec::from([0, 1, 2].map(|seed| spill.hold(bytes(seed))));
-            spill.end_round();
+            assert_eq!(spill.end_round(), !has_disk);
             held.push(spill.hold(bytes(3)));
             let in_file: Vec<_> = held.iter().map(|it| matches!(it, Waiting::InFile { .. })).collect();
             assert_eq!(in_file, [false, has_disk, has_disk, false]);

@@ -2,7 +2,7 @@
 //! Knows: numbers of bytes, and who waits for them.
 //! Must not know: what the bytes are for, any other room.
 //!
-//! The budget has three [pools](Pool), so that a slow reader never holds what a writer needs. Memory is reserved before
+//! The budget has separate [pools](Pool), so that a slow reader never holds what a writer needs. Memory is reserved before
 //! it is used. Small things need no reservation, and so never wait.
 
 mod allowance;
@@ -23,6 +23,8 @@ pub(crate) struct MemoryBudget {
     pub(crate) answers: Pool,
     /// For what an import decodes, until it is written.
     pub(crate) imports: Pool,
+    /// For an object whose metadata a write needs. It is held for a moment, so it is not a part of the budget's size.
+    pub(crate) conditions: Pool,
     /// No single reservation may be larger. It would endanger the process.
     pub(crate) reservation_bytes_max: usize,
 }
@@ -32,7 +34,7 @@ impl MemoryBudget {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (requests, imports) = (bytes_max / 2, bytes_max / 8);
         let [requests, answers, imports] = [requests, bytes_max - requests - imports, imports].map(Pool::new);
-        Self { requests, answers, imports, reservation_bytes_max: usize::MAX }
+        Self { requests, answers, imports, conditions: Pool::new(bytes_max / 8), reservation_bytes_max: usize::MAX }
     }
 
     /// The same budget in a process that may have `process_bytes`. Zero means that this is unknown.

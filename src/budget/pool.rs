@@ -4,13 +4,23 @@
 //! would ever get it. So the pool grants everything until it is *overdrawn*. From then on only the reservation that has
 //! overdrawn it can grow, and the others wait in the order of their arrival. So a pool exceeds its size by one
 //! reservation at most, and that one never waits.
+//!
+//! Reservations of a modest size have a *lane* beside the pool, so that they do not wait behind very large ones.
 
 use std::fmt::Debug;
+use std::ops::RangeInclusive;
 use std::panic::RefUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::{Notify, Semaphore};
+
+use super::SMALL_BYTES_MAX;
+
+/// The sizes of modest reservations, in bytes.
+const MODEST: RangeInclusive<usize> = SMALL_BYTES_MAX..=4 * 1024 * 1024;
+/// The size of a lane as a part of its pool.
+const LANE_PART: usize = 4;
 
 /// A pool. Clones share it.
 #[derive(Clone, Debug)]
@@ -36,6 +46,7 @@ pub(crate) trait WaitObserver: Debug + Send + Sync + RefUnwindSafe {
 #[derive(Debug, Default)]
 struct State {
     used_bytes: usize,
+    lane_bytes: usize,
     /// The number of times that the pool was overdrawn.
     overdrafts: u64,
 }
@@ -57,7 +68,8 @@ impl Pool {
     }
 
     pub(super) fn used_bytes(&self) -> usize {
-        self.state().used_bytes
+        let state = self.state();
+        state.used_bytes + state.lane_bytes
     }
 
     pub(super) fn bytes_max(&self) -> usize {
@@ -66,7 +78,7 @@ impl Pool {
 
     /// A reservation of no bytes yet.
     pub(crate) fn reservation(&self) -> Reservation {
-        Reservation { pool: Some(self.clone()), bytes: 0, overdraft: 0 }
+        Reservation { pool: Some(self.clone()), bytes: 0, overdraft: 0, is_in_lane: false }
     }
 
     /// Waits for a reservation of this size.
@@ -85,6 +97,7 @@ pub(crate) struct Reservation {
     bytes: usize,
     /// The number of the last overdraft that it has caused.
     overdraft: u64,
+    is_in_lane: bool,
 }
 
 impl Reservation {
@@ -98,7 +111,7 @@ impl Reservation {
 
     /// Takes its memory out, and leaves it with none of the same pool.
     pub(super) fn take(&mut self) -> Self {
-        std::mem::replace(self, Self { pool: self.pool.clone(), bytes: 0, overdraft: 0 })
+        std::mem::replace(self, Self { pool: self.pool.clone(), bytes: 0, overdraft: 0, is_in_lane: false })
     }
 
     /// Changes the size, unless that needs a wait. It can always shrink.
@@ -132,15 +145,20 @@ impl Reservation {
         if let Some(pool) = self.pool.as_ref().filter(|_| bytes != self.bytes) {
             let mut state = pool.state();
             let was_overdrawn = state.used_bytes > pool.0.bytes_max;
+            let (in_lane, in_pool) = if self.is_in_lane { (self.bytes, 0) } else { (0, self.bytes) };
             let is_granted = match was_overdrawn {
-                _ if bytes < self.bytes => true,
+                _ if bytes < self.bytes => !self.is_in_lane,
                 true => self.overdraft == state.overdrafts,
                 false => is_first_in_queue || pool.0.queue.available_permits() > 0,
             };
-            if !is_granted {
+            let lane_bytes = (state.lane_bytes - in_lane).saturating_add(bytes);
+            let fits_lane = MODEST.contains(&bytes) && lane_bytes <= pool.0.bytes_max / LANE_PART;
+            if !is_granted && bytes > self.bytes && !fits_lane {
                 return false;
             }
-            state.used_bytes = (state.used_bytes - self.bytes).saturating_add(bytes);
+            self.is_in_lane = !is_granted;
+            state.lane_bytes = if self.is_in_lane { lane_bytes } else { state.lane_bytes - in_lane };
+            state.used_bytes = (state.used_bytes - in_pool).saturating_add(if self.is_in_lane { 0 } else { bytes });
             match (was_overdrawn, state.used_bytes > pool.0.bytes_max) {
                 (false, true) => {
                     state.overdrafts += 1;
@@ -178,6 +196,21 @@ mod tests {
         assert!(second.try_resize(50) && first.try_resize(51));
         assert!(!second.try_resize(51), "its overdraft has ended");
         drop((first, second));
+        assert_eq!(pool.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn modest_reservations_pass_an_overdrawn_pool_while_their_lane_has_room() {
+        const MIB: usize = 1024 * 1024;
+        let pool = Pool::new(20 * MIB);
+        let (mut grown, all) = (pool.reserve(MIB).await, pool.reserve(30 * MIB).await);
+        let mut modest = pool.reservation();
+        assert!(grown.try_resize(2 * MIB) && modest.try_resize(3 * MIB) && !modest.try_resize(4 * MIB));
+        assert!(grown.try_resize(1) && modest.try_resize(4 * MIB) && !grown.try_resize(5 * MIB));
+        drop(all);
+        assert!(modest.try_resize(9 * MIB));
+        assert_eq!(pool.used_bytes(), 9 * MIB + 1);
+        drop((grown, modest));
         assert_eq!(pool.used_bytes(), 0);
     }
 

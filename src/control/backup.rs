@@ -11,7 +11,7 @@ use tokio::net::unix::OwnedWriteHalf;
 use super::client::{Replies, send};
 use super::error::ControlError;
 use super::message::encode;
-use crate::budget::Allowance;
+use crate::budget::{Allowance, Reservation};
 use crate::dump::{Backup, Chunk, Progress, VERSION};
 use crate::engine::Engine;
 use crate::spill::{Spill, Waiting};
@@ -43,7 +43,8 @@ impl RemoteBackup {
     pub(crate) async fn next(&mut self) -> Result<Result<Chunk, String>, ControlError> {
         Ok(match self.0.next_of_kind().await? {
             BackupReply::Chunk { bytes, progress } => {
-                Ok(Chunk { records: Waiting::InMemory(self.0.next_bytes(bytes).await?), progress })
+                let records = Waiting::InMemory(self.0.next_bytes(bytes).await?);
+                Ok(Chunk { records, progress, memory: Reservation::default() })
             }
             BackupReply::Failed { reason } => Err(reason),
         })
@@ -68,7 +69,7 @@ pub(super) async fn answer(
     };
     tracing::info!(without_security, "a backup begins");
     loop {
-        let Chunk { records, progress } = match backup.next().await {
+        let Chunk { records, progress, memory: _memory } = match backup.next().await {
             Ok(chunk) => chunk,
             Err(error) => return fail(writer, error.to_string()).await,
         };

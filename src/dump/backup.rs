@@ -12,7 +12,7 @@ use super::convert::{encode_cell, encode_map_entry, encode_partition, encode_pat
 use super::error::{DumpError, shown_object};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
-use crate::budget::Allowance;
+use crate::budget::{Allowance, Reservation};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::next_page;
@@ -28,6 +28,8 @@ const CHUNK_BYTES: usize = 512 * 1024;
 pub(crate) struct Chunk {
     pub(crate) records: Waiting,
     pub(crate) progress: Progress,
+    /// The memory of large records for which the disk had no room.
+    pub(crate) memory: Reservation,
 }
 
 /// How far a backup is after a chunk.
@@ -157,15 +159,17 @@ impl Encoder {
             let pb::Manifest { objects, map_entries, .. } = self.manifest;
             let progress = Progress { objects, map_entries, percent: self.snapshot.percent_read(), is_complete };
             let records = mem::replace(&mut self.records, Vec::with_capacity(2 * CHUNK_BYTES));
-            self.ready.push(Chunk { records: self.spill.hold(records), progress });
+            self.ready.push(Chunk { records: self.spill.hold(records), progress, memory: Reservation::default() });
         }
         Ok(())
     }
 
     /// Gives the memory back, and then waits until the caller takes the complete chunks.
     async fn send(&mut self) -> Result<(), DumpError> {
-        self.memory.release();
-        self.spill.end_round();
+        let kept = Some(self.memory.hand_over()).filter(|_| self.spill.end_round());
+        if let Some((last, kept)) = self.ready.last_mut().zip(kept) {
+            last.memory = kept;
+        }
         for chunk in mem::take(&mut self.ready) {
             self.chunks.send(Ok(chunk)).await.map_err(|_| DumpError::Ended)?;
         }

@@ -11,6 +11,7 @@ use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
+use crate::budget::Allowance;
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
@@ -124,6 +125,32 @@ pub struct DeleteRequest {
 }
 
 impl Engine {
+    /// Does the same as [`get`](Self::get) for the conditions of a write, which must not wait for the memory of answers.
+    /// Of each plain value, the view has only the media type, the encodings and the time.
+    ///
+    /// # Errors
+    /// The same.
+    pub(crate) async fn get_versions(
+        &self,
+        name: &ObjectName,
+        options: ReadOptions,
+        receipt: &mut Receipt,
+    ) -> Result<ObjectView, EngineError> {
+        let patience = options.timeout.unwrap_or(self.inner.options.request_timeout_default);
+        receipt.memory = Allowance::new(&self.inner.budget.conditions, patience);
+        let mut view = self.get(name, options, None, receipt).await;
+        for (_, content) in view.iter_mut().flat_map(|view| &mut view.siblings) {
+            // A slice would keep the whole row in memory.
+            let texts = [&content.content_type, &content.charset, &content.content_encoding];
+            let [content_type, charset, content_encoding] =
+                texts.map(|text| text.as_deref().map(Bytes::copy_from_slice));
+            let Content { modified, deleted, .. } = *content;
+            *content = Content { content_type, charset, content_encoding, modified, deleted, ..Content::default() };
+        }
+        receipt.memory = Allowance::default();
+        view
+    }
+
     /// The limits on the metadata of an object. A put beyond them fails with [`EngineError::UpdateLimit`].
     pub(crate) fn metadata_limits(&self) -> MetadataLimits {
         MetadataLimits::beside(self.inner.options.update_limits)

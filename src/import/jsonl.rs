@@ -89,8 +89,8 @@ impl<'a> Importer<'a> {
         }
         if weight > weight_max {
             let reason = format!(
-                "needs more than {weight_max} bytes of memory, which is half of what the server may have. A set or map \
-                 can go on in further lines with \"continued\": true"
+                "needs more than {weight_max} bytes of memory, which is half of what the server may have. If it has a \
+                 set or map, that can go on in further lines with \"continued\": true"
             );
             return Err(self.refuse(reason).await);
         }
@@ -112,6 +112,9 @@ impl<'a> Importer<'a> {
 
     async fn end_line(&mut self) -> Result<(), ImportError> {
         let (line, weight) = (mem::take(&mut self.line), mem::take(&mut self.weight));
+        // A heavy line is a large request too, so that the two do not reach their peaks together.
+        let as_request = if weight.bytes() > SMALL_WEIGHT_MAX { weight.bytes() } else { 0 };
+        let _as_request = self.engine.budget().requests.reserve(as_request).await;
         let checked = (!line.trim_ascii().is_empty()).then(|| decode_aside(weight.bytes(), || self.check(&line)));
         drop(line);
         let checked = match checked.transpose() {

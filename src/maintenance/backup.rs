@@ -119,7 +119,7 @@ impl BackupArgs {
         let mut blocks = output.writer().and_then(BlockWriter::new).map_err(|error| unwritten(to, error))?;
         let (bar, mut due) = (terminal::spinner("backing up"), Instant::now());
         loop {
-            let Chunk { records, progress } = source.next().await?;
+            let Chunk { records, progress, .. } = source.next().await?;
             if let Some(rate @ 1..) = self.rate_limit {
                 // Time that a stall has cost is not made up for.
                 due = Instant::now().max(due + Duration::from_secs_f64(records.size_bytes() as f64 / rate as f64));

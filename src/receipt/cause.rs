@@ -45,7 +45,8 @@ const LONG_NAMES: [&str; 2] = [
     "nothing was written, because keys, members and index terms of more than ",
     " bytes have used up their memory: delete some, or raise store_memory_bytes_max",
 ];
-const NO_MEMORY: &str = "other large answers hold all memory for answers: try again, or raise buffered_bytes_max";
+const NO_MEMORY: &str =
+    "other large answers hold all memory for answers: read it again later, or raise buffered_bytes_max";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {

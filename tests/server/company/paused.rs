@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{MIB, Paused, bytes_of, noise, put_bytes, start};
 use crate::export::any_store::imported;
+use crate::support::Connection;
 use crate::v1::{Client, key};
 
 #[test]
@@ -35,4 +36,18 @@ fn paused_copies_of_large_values_leave_the_memory_to_other_readers() {
     assert!(bytes_of(&Client::of(&server).get(&key("default", "4"))["siblings"][0]["value"]) == value(4));
     assert!(export.lines().iter().map(|line| bytes_of(&line["siblings"][0]["value"])).eq((0..5).map(value)));
     assert!(backup.finish().len() > 30 * MIB);
+}
+
+#[test]
+fn paused_gets_of_large_values_hold_up_no_write_and_no_modest_read() {
+    let server = start(&[("OMBAK_BUFFERED_BYTES_MAX", "33554432"), ("OMBAK_WRITE_TIMEOUT_MS", "600000")]);
+    for (key, size_bytes) in [("read", 20 * MIB), ("deleted", 5 * MIB), ("modest", 100_000)] {
+        put_bytes(&server, ("default", "b", key), noise(0, size_bytes));
+    }
+    let mut paused = Connection::open(server.http.unwrap());
+    paused.send(b"GET /buckets/b/keys/read HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    paused.stream.peek(&mut [0]).unwrap();
+    let mut client = Client::of(&server);
+    assert_eq!(client.text("DELETE", "/buckets/b/keys/deleted", "").0, 204);
+    assert!(bytes_of(&client.get(&key("default", "modest"))["siblings"][0]["value"]) == noise(0, 100_000));
 }

@@ -106,9 +106,11 @@ impl Object {
         let name = self.name(key);
         let read = self.replicas.of_read(ask.props(&self.bucket)?.n_val);
         let mut typed = ReplyValue::of_object(&ask.api.engine, &name, &ask.api.service)?;
-        // Writes and deletes need the tag and the time, but not the value of a data type, which can have any size.
-        let sink = ask.head.is_read().then_some(&mut typed as _);
-        let view = ask.api.engine.get(&name, read, sink, ask.receipt).await;
+        // Writes and deletes need the tag and the time, but no value.
+        let view = match ask.head.is_read() {
+            true => ask.api.engine.get(&name, read, Some(&mut typed), ask.receipt).await,
+            false => ask.api.engine.get_versions(&name, read, ask.receipt).await,
+        };
         let mut view = view.map_err(|error| Refusal::of_object(error, None))?;
         if view.is_deleted() {
             self.deleted = view.tombstone_context(&name);
