@@ -9,7 +9,7 @@
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
-use std::panic::RefUnwindSafe;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -38,7 +38,7 @@ struct Inner {
 }
 
 /// Hears of each wait for a pool.
-pub(crate) trait WaitObserver: Debug + Send + Sync + RefUnwindSafe {
+pub(crate) trait WaitObserver: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     /// The result is dropped when the wait ends.
     fn begin(&self) -> Box<dyn Send>;
 }
