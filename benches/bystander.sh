@@ -58,7 +58,7 @@ small_objects=$((megabytes * 50))
 ombak() { OMBAK_PBC_LISTEN=127.0.0.1:$PORT "$OMBAK" --data-dir "$work/data" "$@"; }
 load() { ombak bench "$@" --each-once --json >/dev/null; }
 metric() { curl -fsS "http://127.0.0.1:$HTTP_PORT/metrics" | awk -v name="ombak_$1" '$1 == name { printf "%d\n", $2 }'; }
-settle() { wait_until_idle "$SERVER_PID" 90 || echo "    the server is still busy" >&2; }
+settle() { wait_until_idle "$SERVER_PID" 90 || echo "    the server is still busy" >&2; sync --file-system "$work"; }
 
 # Fails after five minutes.
 wait_for() { # command...

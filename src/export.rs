@@ -42,7 +42,7 @@ pub(crate) async fn export(
     sink: &mut impl LineSink,
 ) -> Result<u64, ExportError> {
     let (mut scan, mut batch, mut objects) = (engine.scan(bucket).await?, Vec::new(), 0);
-    let mut output = Output { sink, spill, import_bytes_max: engine.budget().reservation_bytes_max };
+    let mut output = Output { sink, spill, import_bytes_max: engine.budget().import_bytes_max };
     while let Some(object) = scan.next().await? {
         output.add_object(object, &mut batch).await?;
         objects += 1;

@@ -1,4 +1,4 @@
-//! Job: keep large output in a temporary file while its reader, who may pause for days, takes its time.
+//! Job: keep many bytes in a temporary file while a peer, who may pause for days, takes its time.
 //! Knows: bytes, and a directory.
 //! Must not know: what the bytes are, any other room.
 

@@ -6,9 +6,11 @@
 //! it is used. Small things need no reservation, and so never wait.
 
 mod allowance;
+mod import;
 mod pool;
 
 pub(crate) use self::allowance::{Allowance, NoMemory};
+pub(crate) use self::import::ImportMemory;
 pub(crate) use self::pool::{Pool, Reservation, WaitObserver};
 
 /// Requests and answers of up to so many bytes are small.
@@ -23,10 +25,11 @@ pub(crate) struct MemoryBudget {
     pub(crate) answers: Pool,
     /// For what an import decodes, until it is written.
     pub(crate) imports: Pool,
-    /// For an object whose metadata a write needs. It is held for a moment, so it is not a part of the budget's size.
-    pub(crate) conditions: Pool,
-    /// No single reservation may be larger. It would endanger the process.
-    pub(crate) reservation_bytes_max: usize,
+    /// For what is read only to be compared, by a condition or an import. It is held for a moment and never waits for a
+    /// peer, so it is not a part of the budget's size.
+    pub(crate) comparisons: Pool,
+    /// What an import may take, together with the large requests and answers beside it.
+    pub(crate) import_bytes_max: usize,
 }
 
 impl MemoryBudget {
@@ -34,13 +37,13 @@ impl MemoryBudget {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (requests, imports) = (bytes_max / 2, bytes_max / 8);
         let [requests, answers, imports] = [requests, bytes_max - requests - imports, imports].map(Pool::new);
-        Self { requests, answers, imports, conditions: Pool::new(bytes_max / 8), reservation_bytes_max: usize::MAX }
+        Self { requests, answers, imports, comparisons: Pool::new(bytes_max / 8), import_bytes_max: usize::MAX }
     }
 
     /// The same budget in a process that may have `process_bytes`. Zero means that this is unknown.
     pub(crate) fn in_process_of(self, process_bytes: u64) -> Self {
         let half = usize::try_from(process_bytes / 2).ok().filter(|half| *half > 0);
-        Self { reservation_bytes_max: half.unwrap_or(usize::MAX), ..self }
+        Self { import_bytes_max: half.unwrap_or(usize::MAX), ..self }
     }
 
     fn pools(&self) -> [&Pool; 3] {
@@ -48,7 +51,7 @@ impl MemoryBudget {
     }
 
     pub(crate) fn used_bytes(&self) -> usize {
-        self.pools().map(Pool::used_bytes).iter().sum()
+        self.pools().map(Pool::used_bytes).iter().sum::<usize>() + self.comparisons.used_bytes()
     }
 
     pub(crate) fn bytes_max(&self) -> usize {

@@ -32,8 +32,9 @@ struct Inner {
     state: Mutex<State>,
     /// Whoever waits holds its only permit, or queues for that. It is never closed.
     queue: Semaphore,
-    /// Tells the first in the queue that the pool is no longer overdrawn.
+    /// Tells the first in the queue that the pool is no longer overdrawn or closed.
     repaid: Notify,
+    lane_freed: Notify,
     observer: OnceLock<Box<dyn WaitObserver>>,
 }
 
@@ -49,12 +50,25 @@ struct State {
     lane_bytes: usize,
     /// The number of times that the pool was overdrawn.
     overdrafts: u64,
+    closures: usize,
+}
+
+/// Until this is dropped, only the lane of its pool grants memory.
+#[must_use]
+#[derive(Debug)]
+pub(super) struct Closure(Pool);
+
+impl Drop for Closure {
+    fn drop(&mut self) {
+        self.0.state().closures -= 1;
+        self.0.0.repaid.notify_waiters();
+    }
 }
 
 impl Pool {
     pub(super) fn new(bytes_max: usize) -> Self {
-        let (state, repaid, observer) = Default::default();
-        Self(Arc::new(Inner { bytes_max, state, queue: Semaphore::new(1), repaid, observer }))
+        let (state, repaid, lane_freed, observer) = Default::default();
+        Self(Arc::new(Inner { bytes_max, state, queue: Semaphore::new(1), repaid, lane_freed, observer }))
     }
 
     /// A pool has at most one observer.
@@ -70,6 +84,16 @@ impl Pool {
     pub(super) fn used_bytes(&self) -> usize {
         let state = self.state();
         state.used_bytes + state.lane_bytes
+    }
+
+    /// The same without the lane.
+    pub(super) fn large_bytes(&self) -> usize {
+        self.state().used_bytes
+    }
+
+    pub(super) fn close(&self) -> Closure {
+        self.state().closures += 1;
+        Closure(self.clone())
     }
 
     pub(super) fn bytes_max(&self) -> usize {
@@ -110,7 +134,7 @@ impl Reservation {
     }
 
     /// Takes its memory out, and leaves it with none of the same pool.
-    pub(super) fn take(&mut self) -> Self {
+    pub(crate) fn take(&mut self) -> Self {
         std::mem::replace(self, Self { pool: self.pool.clone(), bytes: 0, overdraft: 0, is_in_lane: false })
     }
 
@@ -130,14 +154,22 @@ impl Reservation {
     async fn wait_for(&mut self, bytes: usize) {
         let Some(pool) = self.pool.clone() else { return };
         let _observed = pool.0.observer.get().map(|observer| observer.begin());
-        let _first = pool.0.queue.acquire().await;
+        let (mut turn, mut first) = (pin!(pool.0.queue.acquire()), None);
         loop {
-            let mut repaid = pin!(pool.0.repaid.notified());
+            let (mut repaid, mut lane_freed) = (pin!(pool.0.repaid.notified()), pin!(pool.0.lane_freed.notified()));
             repaid.as_mut().enable();
-            if self.change(bytes, true) {
+            if MODEST.contains(&bytes) {
+                lane_freed.as_mut().enable();
+            }
+            if self.change(bytes, first.is_some()) {
                 return;
             }
-            repaid.await;
+            tokio::select! {
+                biased;
+                permit = &mut turn, if first.is_none() => first = Some(permit),
+                () = repaid, if first.is_some() => {}
+                () = lane_freed, if MODEST.contains(&bytes) => {}
+            }
         }
     }
 
@@ -148,6 +180,7 @@ impl Reservation {
             let (in_lane, in_pool) = if self.is_in_lane { (self.bytes, 0) } else { (0, self.bytes) };
             let is_granted = match was_overdrawn {
                 _ if bytes < self.bytes => !self.is_in_lane,
+                _ if state.closures > 0 => false,
                 true => self.overdraft == state.overdrafts,
                 false => is_first_in_queue || pool.0.queue.available_permits() > 0,
             };
@@ -155,6 +188,9 @@ impl Reservation {
             let fits_lane = MODEST.contains(&bytes) && lane_bytes <= pool.0.bytes_max / LANE_PART;
             if !is_granted && bytes > self.bytes && !fits_lane {
                 return false;
+            }
+            if self.is_in_lane && (is_granted || bytes < self.bytes) {
+                pool.0.lane_freed.notify_one();
             }
             self.is_in_lane = !is_granted;
             state.lane_bytes = if self.is_in_lane { lane_bytes } else { state.lane_bytes - in_lane };
@@ -212,6 +248,17 @@ mod tests {
         assert_eq!(pool.used_bytes(), 9 * MIB + 1);
         drop((grown, modest));
         assert_eq!(pool.used_bytes(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_modest_reservation_that_waits_takes_the_lane_when_it_is_freed() {
+        const MIB: usize = 1024 * 1024;
+        let pool = Pool::new(8 * MIB);
+        let (_all, in_lane) = (pool.reserve(9 * MIB).await, pool.reserve(2 * MIB).await);
+        let (mut large, mut modest) = (Box::pin(pool.reserve(5 * MIB)), Box::pin(pool.reserve(MIB)));
+        assert!(poll!(&mut large).is_pending() && poll!(&mut modest).is_pending());
+        drop(in_lane);
+        assert!(poll!(&mut large).is_pending() && poll!(&mut modest).is_ready());
     }
 
     #[tokio::test]

@@ -144,7 +144,7 @@ pub(super) async fn serve(
         }
         LinesRequest::ImportJsonl => {
             write_reply(writer, &LinesReply::Ready).await?;
-            import(engine, reader).await?
+            import(Importer::new(engine, Spill::in_dir(data_dir)), reader).await?
         }
     };
     let reply = ended.map_or_else(|reason| LinesReply::Failed { reason }, |objects| LinesReply::Done { objects });
@@ -152,8 +152,7 @@ pub(super) async fn serve(
     writer.write_all(&[encode(&reply)?, vec![b'\n']].concat()).await
 }
 
-async fn import(engine: &Engine, reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Ended> {
-    let mut importer = Importer::new(engine);
+async fn import(mut importer: Importer<'_>, reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Ended> {
     loop {
         let text = reader.fill_buf().await?;
         if text.is_empty() {

@@ -137,7 +137,7 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
         let patience = options.timeout.unwrap_or(self.inner.options.request_timeout_default);
-        receipt.memory = Allowance::new(&self.inner.budget.conditions, patience);
+        receipt.memory = Allowance::new(&self.inner.budget.comparisons, patience);
         let mut view = self.get(name, options, None, receipt).await;
         for (_, content) in view.iter_mut().flat_map(|view| &mut view.siblings) {
             // A slice would keep the whole row in memory.

@@ -4,11 +4,13 @@ use std::mem;
 
 use futures_util::future::join_all;
 
-use crate::budget::Reservation;
+use super::long_line::LongLine;
+use crate::budget::{ImportMemory, Reservation};
 use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
 use crate::json::line::{self, LINE_BYTES_MAX, Weight};
 use crate::receipt::{Receipt, StoreError};
+use crate::spill::Spill;
 
 // So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
 const BATCH_LINES_MAX: usize = 32;
@@ -39,9 +41,9 @@ pub(crate) struct Importer<'a> {
     /// The number of lines that have ended.
     lines: u64,
     /// What has come of the next line.
-    line: Vec<u8>,
+    line: LongLine,
     weight: Weight,
-    /// The memory of a heavy line, until it is written.
+    /// The memory for what the disk could not take of it.
     memory: Reservation,
     objects: u64,
     last: Option<ObjectName>,
@@ -52,11 +54,11 @@ pub(crate) struct Importer<'a> {
 }
 
 impl<'a> Importer<'a> {
-    pub(crate) fn new(engine: &'a Engine) -> Self {
+    pub(crate) fn new(engine: &'a Engine, spill: Spill) -> Self {
         Self {
             engine,
             lines: 0,
-            line: Vec::new(),
+            line: LongLine::new(spill),
             weight: Weight::default(),
             memory: engine.budget().imports.reservation(),
             objects: 0,
@@ -83,7 +85,7 @@ impl<'a> Importer<'a> {
 
     async fn extend_line(&mut self, piece: &[u8]) -> Result<(), ImportError> {
         self.weight.add(piece);
-        let (weight, weight_max) = (self.weight.bytes(), self.engine.budget().reservation_bytes_max);
+        let (weight, weight_max) = (self.weight.bytes(), self.engine.budget().import_bytes_max);
         if self.weight.line_bytes() > LINE_BYTES_MAX {
             return Err(self.refuse(format!("is longer than {LINE_BYTES_MAX} bytes")).await);
         }
@@ -94,13 +96,8 @@ impl<'a> Importer<'a> {
             );
             return Err(self.refuse(reason).await);
         }
-        if weight > SMALL_WEIGHT_MAX {
-            self.memory.resize(weight).await;
-            if self.line.capacity() - self.line.len() < piece.len() {
-                self.line.reserve_exact(piece.len() + self.line.len() / 8);
-            }
-        }
-        self.line.extend_from_slice(piece);
+        self.line.push(piece);
+        self.memory.resize(self.line.kept_bytes()).await;
         Ok(())
     }
 
@@ -111,10 +108,16 @@ impl<'a> Importer<'a> {
     }
 
     async fn end_line(&mut self) -> Result<(), ImportError> {
-        let (line, weight) = (mem::take(&mut self.line), mem::take(&mut self.weight));
-        // A heavy line is a large request too, so that the two do not reach their peaks together.
-        let as_request = if weight.bytes() > SMALL_WEIGHT_MAX { weight.bytes() } else { 0 };
-        let _as_request = self.engine.budget().requests.reserve(as_request).await;
+        let (weight, budget) = (mem::take(&mut self.weight), self.engine.budget());
+        let is_heavy = weight.bytes() > SMALL_WEIGHT_MAX;
+        let _memory = match is_heavy {
+            true => budget.admit_import(self.memory.take(), weight.bytes()).await,
+            false => ImportMemory::default(),
+        };
+        let line = match self.line.take() {
+            Ok(line) => line,
+            Err(error) => return Err(self.refuse(format!("cannot be read from its temporary file: {error}")).await),
+        };
         let checked = (!line.trim_ascii().is_empty()).then(|| decode_aside(weight.bytes(), || self.check(&line)));
         drop(line);
         let checked = match checked.transpose() {
@@ -125,9 +128,8 @@ impl<'a> Importer<'a> {
         if let Some((is_continued, checked)) = checked {
             self.add_to_batch(is_continued, checked, weight.line_bytes()).await?;
         }
-        if self.memory.bytes() > 0 {
+        if is_heavy {
             self.write_batch().await?;
-            self.memory.try_resize(0);
         }
         Ok(())
     }
@@ -154,7 +156,7 @@ impl<'a> Importer<'a> {
     /// # Errors
     /// When a write fails, or the last line has no end and is not [withdrawn](WITHDRAWN).
     pub(crate) async fn finish(&mut self) -> Result<u64, ImportError> {
-        if self.line.is_empty() || self.line.ends_with(WITHDRAWN.as_bytes()) {
+        if self.line.end().is_empty() || self.line.end().ends_with(WITHDRAWN.as_bytes()) {
             return self.sync().await;
         }
         Err(self.refuse("has no end".to_owned()).await)

@@ -3,4 +3,5 @@
 //! Must not know: the control socket, commands, which store it is.
 
 pub(crate) mod jsonl;
+mod long_line;
 pub(crate) mod riak;

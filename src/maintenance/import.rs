@@ -15,6 +15,7 @@ use crate::control::{self, ControlError};
 use crate::domain::printable;
 use crate::import::jsonl::{Importer, WITHDRAWN, imported_before};
 use crate::server::with_engine;
+use crate::spill::Spill;
 use crate::text_file::Lines;
 
 /// The source of an import.
@@ -71,7 +72,7 @@ async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
             let imported = with_engine(settings, async |engine| {
-                let mut importer = Importer::new(engine);
+                let mut importer = Importer::new(engine, Spill::default());
                 for piece in &mut pieces {
                     importer.push(piece.as_bytes()).await?;
                 }

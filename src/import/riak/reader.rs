@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use prost::Message;
@@ -15,7 +16,7 @@ use super::source::{Answer, Gets, Link};
 use super::spool::{Names, Sorted};
 use super::stop::Stop;
 use super::{object, verify};
-use crate::budget::Reservation;
+use crate::budget::{Allowance, ImportMemory};
 use crate::client::RpbGetResp;
 use crate::domain::datatype::DataType;
 use crate::domain::imported::{Arrival, Verdict};
@@ -108,6 +109,9 @@ impl Reader {
         let taken = answers.into_iter().map(|(name, answer)| async move {
             let _memory = shared.reserve(&name, &answer).await;
             let mut receipt = Receipt::until_synced();
+            if let Some(engine) = &job.target.engine {
+                receipt.memory = Allowance::new(&engine.budget().comparisons, Duration::MAX);
+            }
             let outcome = shared.take(&name, answer, &mut receipt).await;
             receipt.memory.release();
             (outcome, name, receipt)
@@ -161,15 +165,15 @@ impl Shared {
     }
 
     /// Waits for the memory to decode an answer.
-    async fn reserve(&self, name: &ObjectName, answer: &Answer<RpbGetResp>) -> Reservation {
+    async fn reserve(&self, name: &ObjectName, answer: &Answer<RpbGetResp>) -> ImportMemory {
         let weight = match self.type_of(name).props.data_type() {
             Some(DataType::Set | DataType::GSet | DataType::Map) => COLLECTION_WEIGHT,
             _ => PLAIN_WEIGHT,
         };
         let bytes = answer.as_ref().map_or(0, Message::encoded_len).saturating_mul(weight);
-        match &self.job.target.engine {
-            Some(engine) if bytes > OBJECTS_BYTES_MAX => engine.budget().imports.reserve(bytes).await,
-            _ => Reservation::default(),
+        match self.job.target.engine.as_ref().map(Engine::budget) {
+            Some(budget) if bytes > OBJECTS_BYTES_MAX => budget.admit_import(budget.imports.reservation(), bytes).await,
+            _ => ImportMemory::default(),
         }
     }
 

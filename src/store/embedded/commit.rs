@@ -16,6 +16,7 @@ use std::time::Instant;
 
 use crossbeam_utils::CachePadded;
 use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
 
 use super::disk_space::{DiskSpace, Shortages, Work, space_needed};
 use super::log::{FrameBuilder, FrameLimits};
@@ -26,7 +27,7 @@ use super::objects::change;
 use super::objects::read::{Found, StoredObject};
 use super::objects::sweep::Sweeper;
 use super::options::RowLimits;
-use super::throttle::{FREE_RUNS, Inflow, RUNS_BEHIND, RUNS_MAX, Throttle};
+use super::throttle::{FREE_RUNS, Inflow, RUNS_BEHIND, RUNS_MAX, Throttle, copy_interval};
 use super::tree::batch::{Batch, Prepared, Queued};
 use super::tree::layers::TreeView;
 use super::tree::memtable::{Memtable, SequenceNumber};
@@ -138,6 +139,8 @@ pub(super) struct Queue {
     pub(super) flusher_waits: bool,
     /// Whether somebody waits for a flush.
     pub(super) flush_wanted: bool,
+    /// When a backup, checkpoint or export has last asked for a flush.
+    flush_wanted_at: Option<Instant>,
     /// Gets a message when the next memtable is flushed.
     pub(super) flush_waiter: Option<mpsc::Sender<()>>,
     /// The same for the frozen memtable.
@@ -192,6 +195,7 @@ impl Commits {
             entries_wanted: None,
             flusher_waits: false,
             flush_wanted: false,
+            flush_wanted_at: None,
             flush_waiter: None,
             frozen_waiter: None,
             sync_wanted: LogPosition::default(),
@@ -440,11 +444,30 @@ impl Commits {
         self.flushed.reach(position);
     }
 
-    /// Requests a flush of all previous writes. The receiver gets the result.
-    pub(super) fn flush_soon(&self) -> oneshot::Receiver<Result<(), StoreError>> {
+    /// Waits until the tables have all previous writes. Each flush makes a run, however small. So one that follows
+    /// another first waits, and longer if there are many runs.
+    ///
+    /// # Errors
+    /// When the store cannot flush.
+    pub(super) async fn flush_for_copy(&self) -> Result<(), StoreError> {
+        let (position, last) = {
+            let queue = self.queue();
+            (queue.position, queue.flush_wanted_at.filter(|_| !self.tree.tables().is_hurried()))
+        };
+        let interval = copy_interval(self.new_runs.load(Ordering::Relaxed));
+        let rest = last.map(|last| interval.saturating_sub(last.elapsed())).filter(|rest| !rest.is_zero());
+        if let Some(rest) = rest {
+            // Another flush may take the writes meanwhile.
+            let _ = timeout(rest, self.flushed.wait(position)).await;
+        }
+        self.flush_soon(position).await.unwrap_or(Err(StoreError::Closed))
+    }
+
+    fn flush_soon(&self, position: LogPosition) -> oneshot::Receiver<Result<(), StoreError>> {
         let mut queue = self.queue();
-        let position = queue.position;
-        queue.flush_wanted |= queue.refusal().is_none() && !self.flushed.is_reached(position);
+        if queue.refusal().is_none() && !self.flushed.is_reached(position) {
+            (queue.flush_wanted, queue.flush_wanted_at) = (true, Some(Instant::now()));
+        }
         // Without the lock, writes could resume in between, and nobody would flush.
         let flushed = self.flushed.wait(position);
         drop(queue);

@@ -372,7 +372,7 @@ impl Store for EmbeddedStore {
             if !self.tree().stored().damaged_files().is_empty() {
                 return Err(StoreError::Damaged { what: "a table cannot be read; see `ombak repair --help`" });
             }
-            self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed))?;
+            self.commits.flush_for_copy().await?;
             Ok(Some(Box::new(self.tree().stored()) as Box<dyn Send>))
         })
     }
@@ -420,7 +420,7 @@ impl Store for EmbeddedStore {
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async move {
-            let flushed = self.commits.flush_soon().await.unwrap_or(Err(StoreError::Closed));
+            let flushed = self.commits.flush_for_copy().await;
             let view = match flushed {
                 Ok(()) => self.tree().view_of_tables(),
                 Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => self.tree().view(),

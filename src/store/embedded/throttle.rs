@@ -15,6 +15,11 @@ pub(super) const FREE_RUNS: usize = 36;
 /// With this number of runs, nothing is flushed, because a look-up searches each of them.
 pub(super) const RUNS_MAX: usize = 48;
 
+/// The least time between two flushes for backups, checkpoints or exports, with so many runs.
+pub(super) fn copy_interval(runs: usize) -> Duration {
+    Duration::from_millis(200 * runs as u64)
+}
+
 // The rate changes by these factors at each measurement: by the first one if there are more runs than before, and by
 // the second one if there are fewer.
 const SLOWER: f64 = 0.95;

@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 
@@ -79,6 +81,33 @@ fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
     let refused = child.wait_with_output().unwrap();
     assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("line 2: needs"), "{refused:?}");
     assert_eq!(Client::of(&server).get(&key("default", "k"))["siblings"][0]["value"], "v");
+}
+
+#[test]
+fn heavy_lines_are_imported_beside_large_reads_and_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = capped(dir.path());
+    put_bytes(&server, ("default", "b", "k"), noise(0, 45 * MIB));
+    let body = format!(r#"{{"value":{{"base64":"{}"}}}}"#, "AQID".repeat(15 * MIB));
+    let members = "1234567\",\"".repeat(3_000_000);
+    let line = format!(r#"{{"bucket_type":"sets","bucket":"b","key":"k","type":"set","value":["{members}"]}}"#);
+    let (begun, is_done) = (Barrier::new(7), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        for (method, body) in [("GET", ""), ("PUT", &body)].repeat(3) {
+            let (server, begun, is_done) = (&server, &begun, &is_done);
+            scope.spawn(move || {
+                begun.wait();
+                while !is_done.load(Ordering::Relaxed) {
+                    let (status, _) = Client::of(server).text(method, &key("default", "k"), body);
+                    assert!([200, 204, 503].contains(&status), "{method} {status}");
+                }
+            });
+        }
+        begun.wait();
+        let output = import(&server, line + "\n");
+        is_done.store(true, Ordering::Relaxed);
+        assert!(output.status.success(), "{output:?}");
+    });
 }
 
 #[test]
