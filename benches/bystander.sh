@@ -58,7 +58,7 @@ small_objects=$((megabytes * 50))
 ombak() { OMBAK_PBC_LISTEN=127.0.0.1:$PORT "$OMBAK" --data-dir "$work/data" "$@"; }
 load() { ombak bench "$@" --each-once --json >/dev/null; }
 metric() { curl -fsS "http://127.0.0.1:$HTTP_PORT/metrics" | awk -v name="ombak_$1" '$1 == name { printf "%d\n", $2 }'; }
-settle() { wait_until_idle "$SERVER_PID" 90 || echo "    the server is still busy" >&2; sync --file-system "$work"; }
+settle() { wait_until_idle "$SERVER_PID" 300 || echo "    the server is still busy" >&2; sync --file-system "$work"; }
 
 # Fails after five minutes.
 wait_for() { # command...
@@ -92,7 +92,7 @@ start_beside() { # command...
 again() { while "$@"; do :; done; }
 # shellcheck disable=SC2216
 unread() { "$@" | sleep infinity; }
-checkpoint() { rm -rf "$work/checkpoint" && ombak backup --checkpoint "$work/checkpoint"; }
+checkpoint() { ombak backup --checkpoint "$(mktemp -d "$work/checkpoint.XXXXXX")"; }
 # Opens connections, and sends a request on each.
 ask() { # count port request
     local connection
@@ -135,6 +135,7 @@ begin() { # case
             put_random deleted "$count" $((1 << 20))
             # It flushes, and only rows in tables become garbage.
             checkpoint >/dev/null
+            rm -rf "$work"/checkpoint*
             settle
             merged=$(metric store_merged_bytes_total)
             for_keys deleted "$count" -X DELETE

@@ -22,6 +22,8 @@ const REST_MIN: Duration = Duration::from_micros(300);
 const REST_MAX: Duration = Duration::from_millis(500);
 /// The size of a piece for jobs that write tables, in bytes. It takes about a millisecond.
 const PIECE_BYTES: usize = 128 * 1024;
+/// Each row takes as long as so many bytes, besides its own.
+const ROW_BYTES: usize = 256;
 
 /// The interval at which a job that holds back looks at the store.
 pub(crate) const HOLD_INTERVAL: Duration = Duration::from_millis(10);
@@ -48,9 +50,9 @@ impl Pacer {
         Self { begun: Instant::now(), bytes: 0, rest: Duration::ZERO }
     }
 
-    /// Counts bytes of work. At the end of a piece, the thread rests.
+    /// Counts the work for a row. At the end of a piece, the thread rests.
     pub(crate) fn note(&mut self, bytes: usize, slack: impl FnOnce() -> f64) {
-        self.bytes += bytes;
+        self.bytes += ROW_BYTES + bytes;
         if self.bytes >= PIECE_BYTES {
             self.rest_thread(slack());
         }

@@ -65,6 +65,7 @@ pub(crate) fn has_same_list(from: &Path, to: &Path) -> io::Result<bool> {
 fn copy_table(from: &Path, to: &Path) -> io::Result<u64> {
     let (mut table, mut copy) = (fs::File::open(from)?, fs::File::create_new(to)?);
     let size_bytes = io::copy(&mut table, &mut copy)?;
-    copy.set_modified(table.metadata()?.modified()?)?;
+    // This fails if the server has deleted the table meanwhile, which may have cut it short.
+    copy.set_modified(from.metadata()?.modified()?)?;
     Ok(size_bytes)
 }

@@ -9,6 +9,7 @@ pub(crate) mod changes;
 pub(crate) mod counts;
 mod cursors;
 mod damage;
+mod deletion;
 mod disk_waits;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;

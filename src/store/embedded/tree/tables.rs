@@ -6,6 +6,7 @@
 //!
 //! `docs/store.md` lists what the store assumes of the crate beyond its documentation, and the test for each point.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,10 +19,11 @@ use lsm_tree::config::{
 };
 use lsm_tree::{
     AbstractTree, AnyTree, Cache, CompressionType, Config, DescriptorTable, InternalValue, SequenceNumberCounter,
-    ValueType,
+    Table, ValueType,
 };
 
 use super::damage::{DamagedTables, is_damage, tables_error};
+use super::deletion;
 use super::disk_waits::DiskWaits;
 use super::garbage::Garbage;
 use super::merge_control::{MergeControl, MergeFilters};
@@ -279,13 +281,13 @@ impl Tables {
         }
     }
 
-    /// Drops tables one by one. If a table was merged, its last owner also deletes its file, which is slow on some
-    /// disks.
+    /// Drops the tables of an old set, and [deletes](super::deletion) the files of those that were merged.
     pub(crate) fn let_go(&self, set: TableSet) {
-        let mut pacer = Pacer::begin();
-        for table in set.runs.into_iter().flat_map(|run| run.tables) {
-            drop(table);
-            pacer.rest_thread(self.control.slack());
+        let ids = |set: &TableSet| set.runs.iter().flat_map(|run| &run.tables).map(Table::id).collect::<HashSet<_>>();
+        let (current, mut pacer) = (ids(&self.current()), Pacer::begin());
+        for table in set.runs.into_iter().flat_map(|run| run.tables).filter(|table| !current.contains(&table.id())) {
+            let path = table.path.clone();
+            deletion::in_pieces(&path, || drop(table), || pacer.rest_thread(self.control.slack()));
         }
     }
 
