@@ -19,7 +19,7 @@
 //! - [`store`]: keeps cells, on disk or in memory
 //! - [`receipt`]: tells when the outcome of a request is durable
 //! - `budget`: bounds the memory of large requests and answers
-//! - `spill`: keeps large output on disk while its reader pauses
+//! - `spill`: keeps large output and input on disk while a peer pauses
 //! - [`security`]: decides who may log in, and what each user may do
 //! - [`tls`]: provides TLS for all front ends, and for outgoing connections
 //!

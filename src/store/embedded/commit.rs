@@ -456,15 +456,18 @@ impl Commits {
         };
         let interval = copy_interval(self.new_runs.load(Ordering::Relaxed));
         let rest = last.map(|last| interval.saturating_sub(last.elapsed())).filter(|rest| !rest.is_zero());
-        if let Some(rest) = rest {
-            // Another flush may take the writes meanwhile.
-            let _ = timeout(rest, self.flushed.wait(position)).await;
-        }
-        self.flush_soon(position).await.unwrap_or(Err(StoreError::Closed))
+        // Another flush may take the writes meanwhile.
+        let flushed = match rest {
+            Some(rest) if let Ok(flushed) = timeout(rest, self.flushed.wait(position)).await => flushed,
+            _ => self.flush_soon().await,
+        };
+        flushed.unwrap_or(Err(StoreError::Closed))
     }
 
-    fn flush_soon(&self, position: LogPosition) -> oneshot::Receiver<Result<(), StoreError>> {
+    /// Requests a flush of all previous writes. The receiver gets the result.
+    pub(super) fn flush_soon(&self) -> oneshot::Receiver<Result<(), StoreError>> {
         let mut queue = self.queue();
+        let position = queue.position;
         if queue.refusal().is_none() && !self.flushed.is_reached(position) {
             (queue.flush_wanted, queue.flush_wanted_at) = (true, Some(Instant::now()));
         }
