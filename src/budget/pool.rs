@@ -17,8 +17,8 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::SMALL_BYTES_MAX;
 
-/// The sizes of modest reservations, in bytes.
-const MODEST: RangeInclusive<usize> = SMALL_BYTES_MAX..=4 * 1024 * 1024;
+/// The sizes of modest reservations, in bytes. The largest is that for the read of 2 MiB with its metadata.
+const MODEST: RangeInclusive<usize> = SMALL_BYTES_MAX..=2 * (2 * 1024 * 1024 + SMALL_BYTES_MAX);
 /// The size of a lane as a part of its pool.
 const LANE_PART: usize = 4;
 
@@ -89,6 +89,10 @@ impl Pool {
     /// The same without the lane.
     pub(super) fn large_bytes(&self) -> usize {
         self.state().used_bytes
+    }
+
+    pub(super) fn has_waiters(&self) -> bool {
+        self.0.queue.available_permits() == 0
     }
 
     pub(super) fn close(&self) -> Closure {
@@ -182,7 +186,7 @@ impl Reservation {
                 _ if bytes < self.bytes => !self.is_in_lane,
                 _ if state.closures > 0 => false,
                 true => self.overdraft == state.overdrafts,
-                false => is_first_in_queue || pool.0.queue.available_permits() > 0,
+                false => is_first_in_queue || !pool.has_waiters(),
             };
             let lane_bytes = (state.lane_bytes - in_lane).saturating_add(bytes);
             let fits_lane = MODEST.contains(&bytes) && lane_bytes <= pool.0.bytes_max / LANE_PART;

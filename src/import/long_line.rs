@@ -66,8 +66,8 @@ impl LongLine {
 mod tests {
     use super::*;
 
-    #[test]
-    fn long_lines_come_back_whole_with_or_without_a_disk() {
+    #[tokio::test]
+    async fn long_lines_come_back_whole_with_or_without_a_disk() {
         let dir = tempfile::tempdir().unwrap();
         let text: Vec<_> = (0..3 * PART_BYTES).map(|at| (at % 251) as u8).collect();
         for (spill, kept_bytes) in [(Spill::in_dir(dir.path()), 0), (Spill::default(), 2 * PART_BYTES)] {
