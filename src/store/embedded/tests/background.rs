@@ -65,3 +65,14 @@ fn writes_are_refused_while_the_compaction_that_they_need_has_no_room() {
     }
     assert!(write().is_ok() && bench.tree.new_runs() == 0);
 }
+
+#[tokio::test]
+async fn a_flush_for_a_copy_does_not_follow_right_after_another() {
+    let mut bench = Bench::new();
+    pile_up(&mut bench, RUNS_MAX - 1);
+    bench.update(&object("k"), None, &Path::root(), &[1]).unwrap();
+    for is_wanted in [true, false] {
+        assert!(futures_util::poll!(Box::pin(bench.commits.flush_for_copy())).is_pending());
+        assert_eq!(std::mem::take(&mut bench.commits.queue().flush_wanted), is_wanted);
+    }
+}
