@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     fn small() -> MemoryBudget {
-        MemoryBudget::new(800).in_process_of(4000)
+        MemoryBudget::new(800).in_process_of(5000, 1000)
     }
 
     async fn heavy(budget: &MemoryBudget) -> ImportMemory {
@@ -126,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn in_a_large_process_an_import_holds_nobody_back() {
-        let budget = MemoryBudget::new(800).in_process_of(20_000);
+        let budget = MemoryBudget::new(800).in_process_of(20_000, 1000);
         let _memory = budget.admit_import(budget.imports.reservation(), 1900).await;
         assert!(budget.requests.reservation().try_resize(1) && budget.answers.reservation().try_resize(1));
     }

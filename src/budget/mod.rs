@@ -40,10 +40,12 @@ impl MemoryBudget {
         Self { requests, answers, imports, comparisons: Pool::new(bytes_max / 8), import_bytes_max: usize::MAX }
     }
 
-    /// The same budget in a process that may have `process_bytes`. Zero means that this is unknown.
-    pub(crate) fn in_process_of(self, process_bytes: u64) -> Self {
-        let half = usize::try_from(process_bytes / 2).ok().filter(|half| *half > 0);
-        Self { import_bytes_max: half.unwrap_or(usize::MAX), ..self }
+    /// The same budget in a process that may have `process_bytes`, of which the store takes `store_bytes`. Zero means that the
+    /// first is unknown.
+    pub(crate) fn in_process_of(self, process_bytes: u64, store_bytes: u64) -> Self {
+        // The other half is for threads, connections, copies in work, and what the allocator keeps.
+        let half = process_bytes.saturating_sub(store_bytes).max(process_bytes / 4) / 2;
+        Self { import_bytes_max: usize::try_from(half).ok().filter(|half| *half > 0).unwrap_or(usize::MAX), ..self }
     }
 
     fn pools(&self) -> [&Pool; 3] {

@@ -92,8 +92,8 @@ impl<'a> Importer<'a> {
         }
         if weight > weight_max {
             let reason = format!(
-                "needs more than {weight_max} bytes of memory, which is half of what the server may have. If it has a \
-                 set or map, that can go on in further lines with \"continued\": true"
+                "needs more than {weight_max} bytes of memory, which is half of what the server has beside \
+                 store_memory_bytes_max. If it has a set or map, that can go on in further lines with \"continued\": true"
             );
             return Err(self.refuse(reason).await);
         }

@@ -37,7 +37,7 @@ pub fn store_memory_bytes(config: &Config) -> u64 {
 
 /// The memory for large requests and answers.
 pub(super) fn budget(config: &Config) -> MemoryBudget {
-    MemoryBudget::new(config.buffered_bytes_max).in_process_of(memory_bytes())
+    MemoryBudget::new(config.buffered_bytes_max).in_process_of(memory_bytes(), store_memory_bytes(config))
 }
 
 /// The store's options. A new data directory gets the identity `actor`.

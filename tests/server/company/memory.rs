@@ -70,7 +70,7 @@ fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
     let start = r#"{"bucket":"b","key":"k","siblings":[{"value":"v"}]}
 {"bucket_type":"sets","bucket":"b","key":"k","type":"set","value":[""#;
     let refused = import(&server, format!("{start}{}\"]}}\n", "1234567\",\"".repeat(5_000_000)));
-    assert!(text(&refused.stderr).contains("line 2: needs more than 536870912 bytes of memory"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("line 2: needs more than 402653184 bytes of memory"), "{refused:?}");
 
     let mut command = ombak();
     command.arg("--data-dir").arg(&server.data_dir).args(["import", "jsonl", "-"]);
@@ -89,7 +89,7 @@ fn heavy_lines_are_imported_beside_large_reads_and_writes() {
     let server = capped(dir.path());
     put_bytes(&server, ("default", "b", "k"), noise(0, 45 * MIB));
     let body = format!(r#"{{"value":{{"base64":"{}"}}}}"#, "AQID".repeat(15 * MIB));
-    let members = "1234567\",\"".repeat(3_000_000);
+    let members = "1234567\",\"".repeat(2_300_000);
     let line = format!(r#"{{"bucket_type":"sets","bucket":"b","key":"k","type":"set","value":["{members}"]}}"#);
     let (begun, is_done) = (Barrier::new(7), AtomicBool::new(false));
     std::thread::scope(|scope| {
