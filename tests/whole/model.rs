@@ -35,6 +35,12 @@ impl Shape {
             Self::Set { members, member_bytes, .. } => (members * (member_bytes + 64)) as u64,
         }
     }
+
+    /// Whether a data type can be larger than the 50 MiB of an object in Riak.
+    pub fn outgrows_riak(&self) -> bool {
+        let updates = if let Self::Set { updates, .. } = self { *updates } else { 1 };
+        u64::from(updates) * self.write_bytes_max() > 50 * MIB as u64
+    }
 }
 
 /// A key after a number of writes.

@@ -171,14 +171,31 @@ pub fn checkpoint(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
 pub fn migrate(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let bucket_type = round.any_ledger(random, |_| true).unwrap().family.bucket_type;
     let ledgers = round.ledgers.iter().filter(|one| !one.is_atomix() && one.family.bucket_type == bucket_type);
+    let mut refused = Vec::new();
     let import = |dir: &Path| {
         let (server, other) = program::start(&dir.join("data"), &dir.join("log")).unwrap();
         other.create_types();
         let from = place.pbc.to_string();
         let imported = other.run(&["import", "riak", "--from", &from, "--type", bucket_type, "--retries", "0"]);
         program::expect_peak_under_cap(&server);
-        imported.map(drop)
+        imported.map(drop).or_else(|failure| {
+            refused = refused_for_size(round, &failure.text).ok_or(failure)?;
+            Ok(())
+        })
     };
-    Copy::make(round, ledgers, false, import)?.compare_server(|_| {});
+    let mut copy = Copy::make(round, ledgers, false, import)?;
+    copy.parts.retain(|(ledger, _)| !refused.contains(&ledger.path()));
+    copy.compare_server(|_| {});
     Ok(())
+}
+
+/// The buckets with objects that no Riak could hold, if the import has named these and has had no other problem.
+fn refused_for_size(round: &Round, complaint: &str) -> Option<Vec<String>> {
+    let problems: Vec<_> = complaint.lines().skip(1).take_while(|line| !line.contains(" keys, ")).collect();
+    let bucket_of = |problem: &&str| {
+        let ledger = round.ledgers.iter().find(|ledger| problem.starts_with(&(ledger.path() + "/")))?;
+        (ledger.family.shape.outgrows_riak() && problem.contains("object_size_bytes_max")).then(|| ledger.path())
+    };
+    let is_all = complaint.contains(&format!(" {0} failed; {0} problem", problems.len()));
+    problems.iter().map(bucket_of).collect::<Option<_>>().filter(|_| is_all)
 }

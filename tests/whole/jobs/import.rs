@@ -29,8 +29,12 @@ fn content(key: Key) -> Option<Json> {
     })
 }
 
+/// Whether its line may need more than half of the memory that the store leaves.
 fn is_heavy(key: Key) -> bool {
-    (4 * key.size_bytes() + 200 * key.member_count()) as u64 > SETTINGS.cap_bytes / 2
+    let store_bytes = if SETTINGS.memory_bytes == 0 { SETTINGS.cap_bytes / 4 } else { SETTINGS.memory_bytes };
+    // In base64, a member is an object.
+    let member_bytes = if key.has_text() { 160 } else { 640 };
+    (4 * key.size_bytes() + member_bytes * key.member_count()) as u64 > (SETTINGS.cap_bytes - store_bytes) / 2
 }
 
 /// The values are like those of one of the round's families. They replace those of earlier runs, or are deleted.
@@ -50,7 +54,6 @@ pub fn import(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         keys.push(key);
     }
     match round.weigh(weight, || place.run_with_input(&["import", "jsonl", "-"], lines.as_bytes())) {
-        // A line may not need more than half of the server's memory.
         Err(failure) if failure.text.contains("bytes of memory") && keys.iter().any(|key| is_heavy(*key)) => {
             return Ok(());
         }
