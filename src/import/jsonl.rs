@@ -191,7 +191,9 @@ impl<'a> Importer<'a> {
             self.receipt.absorb(receipt);
             if let Err(error) = written {
                 engine.sync(self.receipt.clone()).await?;
-                return Err(ImportError::Line { number, reason: error.to_string(), objects: self.objects });
+                let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
+                let reason = format!("{error}{key}. Its object may be partly replaced");
+                return Err(ImportError::Line { number, reason, objects: self.objects });
             }
             self.objects += u64::from(!is_continued);
         }
