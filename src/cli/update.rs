@@ -89,10 +89,11 @@ pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
 }
 
 /// Asks the server for the data type of the bucket type. The reply to a fetch has it even if the object does not exist.
+/// So this asks for an unlikely key: the object itself may be too large for an answer, or wait for its memory.
 async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType, CliError> {
     let request = DtFetchReq {
         bucket: Some(name.bucket.clone()),
-        key: Some(name.key.clone()),
+        key: Some(Bytes::from_static(b"\xff")),
         r#type: Some(name.bucket_type.clone()),
         include_context: Some(false),
         ..DtFetchReq::default()

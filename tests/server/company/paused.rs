@@ -44,10 +44,14 @@ fn paused_gets_of_large_values_hold_up_no_write_and_no_modest_read() {
     for (key, size_bytes) in [("read", 20 * MIB), ("deleted", 5 * MIB), ("modest", 100_000)] {
         put_bytes(&server, ("default", "b", key), noise(0, size_bytes));
     }
+    let members: Vec<_> = (0..50).map(|member| format!("{member:04}").repeat(25_000)).collect();
+    let set = json!({"bucket_type": "sets", "bucket": "b", "key": "k", "type": "set", "value": members});
+    imported(&server, set.to_string());
     let mut paused = Connection::open(server.http.unwrap());
     paused.send(b"GET /buckets/b/keys/read HTTP/1.1\r\nHost: localhost\r\n\r\n");
     paused.stream.peek(&mut [0]).unwrap();
     let mut client = Client::of(&server);
+    server.printed(&["update", "sets/b", "k", r#"{"add":"more"}"#]);
     assert_eq!(client.text("DELETE", "/buckets/b/keys/deleted", "").0, 204);
     assert!(bytes_of(&client.get(&key("default", "modest"))["siblings"][0]["value"]) == noise(0, 100_000));
 }

@@ -106,6 +106,8 @@ fn a_bucket_is_exported_after_a_write_to_it_has_failed() {
     server.connect().refused(&put("default", "b", "later", "v"));
     assert!(server.connect().refused(&put("default", "b", "k", "w")).contains("read-only"));
     assert_eq!(exported(&server, &["b"])[0]["siblings"][0]["value"], "v");
+    let refused = text(&import(&server, GOOD).stderr);
+    assert!(refused.contains("read-only") && refused.contains("may be partly replaced"), "{refused}");
 }
 
 #[test]
