@@ -99,13 +99,17 @@ impl Feed {
         let told = watch::Sender::new(Ok(Bytes::new()));
         let mut stamp = None;
         let mut props_changes = self.engine.inner.buckets.changes();
+        let mut last_props = None;
         loop {
-            props_changes.mark_unchanged();
+            // The last state may be of another moment than its stamp: the object may have expired in between. So with
+            // other properties, the same stamp can mean news.
+            let is_noted = props_changes.borrow_and_update().has_changed();
             let props = self.engine.inner.buckets.props(&self.name.bucket);
+            let has_new_props = std::mem::replace(&mut last_props, props.clone()) != props || is_noted;
             let joining = std::mem::take(&mut *self.mailbox.joining());
             let has_watchers = told.receiver_count() > 0;
             // The future is large, and a feed mostly rests.
-            let news = Box::pin(self.news(&mut stamp, &told, !joining.is_empty())).await;
+            let news = Box::pin(self.news(&mut stamp, &told, has_new_props || !joining.is_empty())).await;
             let news = news.map_err(|error| WatchError::Engine(Arc::new(error))).transpose();
             let must_pause = has_watchers && news.is_some();
             if let Some(news) = news {
@@ -160,6 +164,11 @@ impl Feed {
         props: Option<Arc<BucketProps>>,
     ) -> bool {
         let (inner, mailbox) = (&self.engine.inner, &self.mailbox);
+        // The look may have seen properties that are gone again. The note of one change comes before the next change.
+        if inner.buckets.props(&self.name.bucket) != props || props_changes.has_changed().unwrap_or(false) {
+            props_changes.mark_changed();
+            return true;
+        }
         let mut interval = pin!(sleep(self.interval));
         loop {
             tokio::select! {
@@ -167,6 +176,7 @@ impl Feed {
                 () = mailbox.wake.notified() => return true,
                 Ok(()) = props_changes.changed() => {
                     if inner.buckets.props(&self.name.bucket) != props {
+                        props_changes.mark_changed();
                         return true;
                     }
                     continue;
@@ -177,6 +187,51 @@ impl Feed {
             let is_shared = inner.store.record_changes().is_some() && inner.store.write_budget().is_none();
             if is_shared || inner.age_max_in(&self.name.bucket).is_some() {
                 return true;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+    use crate::domain::content::Content;
+    use crate::domain::dot::ActorId;
+    use crate::domain::key::BucketName;
+    use crate::domain::props::{EXPIRE_AFTER_MS, Property, PropsChange};
+    use crate::domain::replacement::Replacement;
+    use crate::engine::{EngineOptions, ExpiryOptions};
+    use crate::store::memory::MemoryStore;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_object_comes_back_at_whichever_step_of_a_look_it_has_expired() {
+        for age_max_s in 1..8 {
+            let seconds = AtomicU64::new(1_000_000);
+            let wall_clock = Arc::new(move || Duration::from_secs(seconds.fetch_add(1, Ordering::Relaxed)));
+            let expiry = ExpiryOptions { sweeps: false, wall_clock, ..ExpiryOptions::default() };
+            let store = Arc::new(MemoryStore::new(ActorId(1)));
+            let engine = Engine::start_with(store, EngineOptions::default(), expiry).await.unwrap();
+            let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
+            let set_age_max = async |seconds: u32| {
+                let properties = vec![Property::Other(EXPIRE_AFTER_MS.into(), (1000 * seconds).to_string())];
+                engine.buckets().set_props(name.bucket.clone(), PropsChange { properties }).await.unwrap();
+            };
+            let (siblings, (operation, updated, registers)) = (vec![Content::default()], Default::default());
+            let object =
+                Replacement { name: name.clone(), siblings, operation, updated, registers, is_continued: false };
+            engine.replace(engine.check_replacement(object).unwrap(), &mut Receipt::default()).await.unwrap();
+            set_age_max(age_max_s).await;
+
+            let encode: Encode =
+                |_, state| Bytes::from(if matches!(state, State::Absent) { "absent" } else { "there" });
+            let options = WatchOptions::new(Duration::from_secs(3600), 1);
+            let mut watch = engine.watch(&name, &options, encode).await.unwrap();
+            if watch.next().await.unwrap() == "absent" {
+                set_age_max(0).await;
+                let told = tokio::time::timeout(Duration::from_secs(60), watch.next()).await;
+                assert_eq!(told.expect("no event").unwrap(), "there", "{age_max_s}");
             }
         }
     }
