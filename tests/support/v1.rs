@@ -19,6 +19,15 @@ impl Client {
         Client(BufReader::new(Connection::open(server.http.unwrap()).stream))
     }
 
+    /// A client that waits longer than the server's own timeouts.
+    #[allow(dead_code, reason = "not every test binary uses it")]
+    pub fn patient(server: &Server) -> Client {
+        let (client, patience) = (Client::of(server), Some(10 * crate::support::PATIENCE));
+        client.0.get_ref().set_read_timeout(patience).unwrap();
+        client.0.get_ref().set_write_timeout(patience).unwrap();
+        client
+    }
+
     fn line(&mut self) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).unwrap();

@@ -37,7 +37,7 @@ fn many_readers_of_large_objects_wait_for_their_memory() {
         std::thread::scope(|scope| {
             for _ in 0..16 {
                 scope.spawn(|| {
-                    let (status, body) = Client::of(&server).text("GET", &key(bucket_type, "k"), "");
+                    let (status, body) = Client::patient(&server).text("GET", &key(bucket_type, "k"), "");
                     assert!((status == 200 && body.len() > size_bytes) || status == 503, "{status}");
                 });
             }
@@ -98,7 +98,7 @@ fn heavy_lines_are_imported_beside_large_reads_and_writes() {
             scope.spawn(move || {
                 begun.wait();
                 while !is_done.load(Ordering::Relaxed) {
-                    let (status, _) = Client::of(server).text(method, &key("default", "k"), body);
+                    let (status, _) = Client::patient(server).text(method, &key("default", "k"), body);
                     assert!([200, 204, 503].contains(&status), "{method} {status}");
                 }
             });
