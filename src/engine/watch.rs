@@ -207,6 +207,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_object_comes_back_at_whichever_step_of_a_look_it_has_expired() {
+        let mut expired = 0;
         for age_max_s in 1..8 {
             let seconds = AtomicU64::new(1_000_000);
             let wall_clock = Arc::new(move || Duration::from_secs(seconds.fetch_add(1, Ordering::Relaxed)));
@@ -229,10 +230,12 @@ mod tests {
             let options = WatchOptions::new(Duration::from_secs(3600), 1);
             let mut watch = engine.watch(&name, &options, encode).await.unwrap();
             if watch.next().await.unwrap() == "absent" {
+                expired += 1;
                 set_age_max(0).await;
                 let told = tokio::time::timeout(Duration::from_secs(60), watch.next()).await;
                 assert_eq!(told.expect("no event").unwrap(), "there", "{age_max_s}");
             }
         }
+        assert!((1..7).contains(&expired), "the ages must reach from before the look until after it: {expired}");
     }
 }
