@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use super::long_line::LongLine;
 use crate::budget::{ImportMemory, Reservation};
 use crate::domain::key::{BucketName, ObjectName, quoted};
-use crate::domain::object::ObjectError;
 use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
 use crate::json::line::{self, LINE_BYTES_MAX, Weight};
 use crate::receipt::{Receipt, StoreError};
@@ -215,11 +214,10 @@ fn refusal(error: &EngineError, bucket: &BucketName) -> String {
         EngineError::Index(_) => {
             "the name of an index must end in _bin, or in _int if its value is an integer".to_owned()
         }
-        EngineError::Object(ObjectError::TooLarge(_)) => format!("{error}: see object_size_bytes_max"),
         EngineError::NoDataType => format!("the bucket type `{bucket_type}` has no data type"),
         EngineError::DataTypeMismatch { operation, bucket } => {
             format!("it has a {}, but the bucket type `{bucket_type}` is for a {}", operation.name(), bucket.name())
         }
-        error => error.to_string(),
+        error => super::with_setting(error),
     }
 }

@@ -13,7 +13,7 @@ use fastrand::Rng;
 use crate::clients::{Door, Outcome};
 use crate::disk::Disk;
 use crate::ledger::{Family, Ledger, Rhythm};
-use crate::model::{Key, Shape};
+use crate::model::Key;
 use crate::program::Place;
 
 pub const TICK: Duration = Duration::from_millis(20);
@@ -148,11 +148,6 @@ impl Round {
         let began = Instant::now();
         match self.place().map(|place| ask(&place)) {
             Some(Ok(answer)) => return Some(answer),
-            // Long names have a limit, against which deleted ones count until a compaction. A writer that is refused even
-            // after that never ends, and so fails the round.
-            Some(Err(failure)) if failure.text.contains("have used up their memory") && self.has_long_names() => {
-                let _ = self.place().map(|place| place.run(&["compact"]));
-            }
             Some(Err(failure)) => {
                 let is_crowded_out = is_large && failure.is_timeout() && self.slow_readers.any_since(began);
                 let is_excused = self.restarts.any_since(began) || self.full_disk.any_since(began) || is_crowded_out;
@@ -162,10 +157,6 @@ impl Round {
         }
         thread::sleep(TICK);
         None
-    }
-
-    fn has_long_names(&self) -> bool {
-        self.ledgers.iter().any(|one| matches!(one.family.shape, Shape::Set { member_bytes: 1024.., .. }))
     }
 
     /// Counts a write for [`crate::jobs::health`].

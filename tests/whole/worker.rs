@@ -109,9 +109,13 @@ impl<'a> Worker<'a> {
             let sent = round.attempt(|place| {
                 let send = |client: &mut dyn Client| client.write(ledger, key, &write);
                 let outcome = round.weigh(write.weight_bytes(), || self.call(place, key, send));
-                outcome.inspect_err(|failure| is_unwritten = failure.is_unwritten)
+                match outcome.inspect_err(|failure| is_unwritten = failure.is_unwritten) {
+                    // A writer that is refused for good never ends, and so fails the round.
+                    Err(failure) if failure.is_limit_of(key.shape) => Ok(false),
+                    outcome => outcome.map(|()| true),
+                }
             });
-            if sent.is_some() || self.has_taken_effect(key, is_unwritten) {
+            if sent == Some(true) || self.has_taken_effect(key, is_unwritten) {
                 ledger.end_write(id);
                 break;
             }

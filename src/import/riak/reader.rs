@@ -21,8 +21,8 @@ use crate::client::RpbGetResp;
 use crate::domain::datatype::DataType;
 use crate::domain::imported::{Arrival, Verdict};
 use crate::domain::key::ObjectName;
-use crate::domain::object::ObjectError;
 use crate::engine::{Engine, EngineError};
+use crate::import::with_setting;
 use crate::receipt::Receipt;
 use crate::telemetry::task::{self, Panicked};
 
@@ -118,7 +118,7 @@ impl Reader {
         });
         for (outcome, name, receipt) in join_all(taken).await {
             self.receipt.absorb(receipt);
-            let (fate, problem) = outcome.unwrap_or_else(|error| (Fate::Failed, Some(refusal(&error))));
+            let (fate, problem) = outcome.unwrap_or_else(|error| (Fate::Failed, Some(with_setting(&error))));
             *job.tally().fates.entry(fate).or_default() += 1;
             if let Some(problem) = problem {
                 job.problem(&object_text(&name), &problem).await;
@@ -237,16 +237,4 @@ impl Shared {
             Verdict::Conflict(conflict) => (Fate::Conflict, Some(format!("{conflict}, so it stays as it is here"))),
         })
     }
-}
-
-/// The reason for a refusal, with the key of the configuration that it comes from.
-fn refusal(error: &EngineError) -> String {
-    let key = match error {
-        EngineError::Object(ObjectError::TooManySiblings(_)) => "siblings_max",
-        EngineError::Object(ObjectError::TooLarge(_)) => "object_size_bytes_max",
-        EngineError::KeyTooLarge { .. } | EngineError::BucketTooLarge { .. } => "key_size_bytes_max",
-        EngineError::TooManyActors(_) => "context_actors_max",
-        _ => return error.to_string(),
-    };
-    format!("{error}: see {key}")
 }

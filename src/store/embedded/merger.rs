@@ -21,6 +21,9 @@ const RETRY_AFTER_MIN: Duration = Duration::from_secs(60);
 const SWEEP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const SWEEP_WAIT_MAX: Duration = Duration::from_secs(30);
 
+/// After a compaction for long keys, the next one waits so many times as long as it took.
+const LONG_KEYS_PAUSE_TIMES: u32 = 3;
+
 /// The thread's state.
 pub(super) struct Merger<'a> {
     commits: &'a Commits,
@@ -31,6 +34,8 @@ pub(super) struct Merger<'a> {
     retry: Option<Retry>,
     /// The same for a merge that drops deleted data.
     reclaim_retry: Option<Retry>,
+    /// After a compaction for long keys: the number of rows deleted before it, and the earliest time for the next.
+    long_keys_compacted: Option<(u64, Instant)>,
     /// Whether writes are refused, because a merge lacks room.
     lacks_room: bool,
     /// Whether readers still hold tables that were replaced.
@@ -40,7 +45,17 @@ pub(super) struct Merger<'a> {
 impl<'a> Merger<'a> {
     pub(super) fn new(commits: &'a Commits) -> Self {
         let (reclaimer, reclaim_at) = (Reclaimer::default(), Instant::now() + reclaim::INTERVAL);
-        Self { commits, reclaimer, reclaim_at, retry: None, reclaim_retry: None, lacks_room: false, is_held: false }
+        let (retry, reclaim_retry, long_keys_compacted) = (None, None, None);
+        Self {
+            commits,
+            reclaimer,
+            reclaim_at,
+            retry,
+            reclaim_retry,
+            long_keys_compacted,
+            lacks_room: false,
+            is_held: false,
+        }
     }
 
     /// Runs until the store closes or fails.
@@ -140,6 +155,21 @@ impl<'a> Merger<'a> {
         compacted.err().filter(|error| !is_harmless(error)).map_or(Ok(()), Err)
     }
 
+    /// Whether a write was refused for its long key, and a compaction might drop deleted ones.
+    fn are_long_keys_in_the_way(&self) -> bool {
+        let may_gain = |(deleted, due)| Instant::now() >= due && deleted != self.commits.tree.counts().deleted;
+        self.long_keys_compacted.is_none_or(may_gain) && self.commits.long_keys.take_refusal()
+    }
+
+    fn compact_for_long_keys(&mut self) -> Result<bool, StoreError> {
+        let (began, deleted) = (Instant::now(), self.commits.tree.counts().deleted);
+        let is_merged = self.compact(Priority::Ordered)?;
+        if is_merged {
+            self.long_keys_compacted = Some((deleted, Instant::now() + LONG_KEYS_PAUSE_TIMES * began.elapsed()));
+        }
+        Ok(is_merged)
+    }
+
     /// Gives back what deleted data takes, if it is worth the work.
     fn reclaim(&mut self) -> Result<(), StoreError> {
         let began = Instant::now();
@@ -150,6 +180,7 @@ impl<'a> Merger<'a> {
             return Ok(());
         }
         let reclaimed = match self.reclaimer.decide(&self.commits.tree) {
+            None if self.are_long_keys_in_the_way() => self.compact_for_long_keys(),
             None => Ok(true),
             Some(Reclaim::Flush) => Ok(self.commits.flush_now()),
             Some(Reclaim::Compact) => self.compact(Priority::Optional),

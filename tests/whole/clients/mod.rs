@@ -39,6 +39,12 @@ impl Failure {
         Self { text: format!("{what}: {}", self.text), ..self }
     }
 
+    /// Whether it is the limit for long names, and a write of this shape has them. Deleted ones count until the compaction
+    /// that the refusal starts.
+    pub fn is_limit_of(&self, shape: &Shape) -> bool {
+        matches!(shape, Shape::Set { member_bytes: 1024.., .. }) && self.text.contains("have used up their memory")
+    }
+
     pub fn is_timeout(&self) -> bool {
         ["timeout", "memory for answers"].iter().any(|words| self.text.contains(words))
     }

@@ -57,6 +57,7 @@ pub fn import(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         Err(failure) if failure.text.contains("bytes of memory") && keys.iter().any(|key| is_heavy(*key)) => {
             return Ok(());
         }
+        Err(failure) if failure.is_limit_of(&family.shape) => return Ok(()),
         outcome => outcome?,
     };
     let mut client = Pbc::open(place)?;
