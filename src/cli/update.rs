@@ -98,5 +98,10 @@ async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType
         include_context: Some(false),
         ..DtFetchReq::default()
     };
-    Ok(client.fetch_data_type(request).await?.data_type)
+    match client.fetch_data_type(request).await {
+        Err(error) if error.to_string().contains("Permission denied") => {
+            Err(CliError::failed(format!("{error} (with --as DATATYPE, an update needs only riak_kv.put)")))
+        }
+        fetched => Ok(fetched?.data_type),
+    }
 }

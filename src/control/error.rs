@@ -1,5 +1,6 @@
 //! The errors of the control socket.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use super::message::LINE_SIZE_BYTES_MAX;
@@ -47,4 +48,11 @@ pub enum ControlError {
         /// What the parser said.
         reason: String,
     },
+}
+
+impl ControlError {
+    /// Whether the server has ended the connection before its answer was complete.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        matches!(self, Self::Io { cause, .. } if matches!(cause.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset))
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::content::Content;
 use super::datatype::limits::{LimitError, UpdateLimits};
 use super::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
@@ -27,7 +29,8 @@ pub(crate) struct Replacement {
     pub(crate) is_continued: bool,
 }
 
-/// Splits the operation of a replacement into small ones with the same effect.
+/// Splits the operation of a replacement into small ones with the same effect. The first has the longest name, so a store
+/// that takes no long names refuses before the old value is gone.
 ///
 /// # Errors
 /// When a single member or field exceeds a limit.
@@ -41,7 +44,32 @@ pub(crate) fn pieces(operation: Operation, limits: UpdateLimits) -> Result<Vec<O
             None => pieces.push(measured.map(|_| piece)?),
         }
     }
+    if let Some(longest) = (0..pieces.len()).rev().max_by_key(|&index| longest_name_bytes(&pieces[index])) {
+        pieces[..=longest].rotate_right(1);
+    }
     Ok(pieces)
+}
+
+/// The size of the longest member or field, with the names of the fields around it.
+fn longest_name_bytes(operation: &Operation) -> usize {
+    match operation {
+        Operation::Set(SetOperation { adds, .. }) | Operation::GSet(adds) => longest_of(adds),
+        Operation::Map(map) => longest_in(map),
+        Operation::Counter(_) | Operation::Hll(_) => 0,
+    }
+}
+
+fn longest_of(members: &[Bytes]) -> usize {
+    members.iter().map(Bytes::len).max().unwrap_or(0)
+}
+
+fn longest_in(map: &MapOperation) -> usize {
+    let inside = |update: &FieldUpdate| match &update.operation {
+        FieldOperation::Set(set) => longest_of(&set.adds),
+        FieldOperation::Map(map) => longest_in(map),
+        _ => 0,
+    };
+    map.updates.iter().map(|update| update.name.len() + inside(update)).max().unwrap_or(0)
 }
 
 /// Takes the second half out of an operation, if it has two.

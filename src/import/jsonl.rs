@@ -191,7 +191,8 @@ impl<'a> Importer<'a> {
             if let Err(error) = written {
                 engine.sync(self.receipt.clone()).await?;
                 let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
-                let reason = format!("{error}{key}. Its object may be partly replaced");
+                let reason =
+                    format!("its object may be partly replaced, since one of its writes has failed: {error}{key}");
                 return Err(ImportError::Line { number, reason, objects: self.objects });
             }
             self.objects += u64::from(!is_continued);

@@ -49,9 +49,7 @@ impl Source {
     async fn next(&mut self) -> Result<Chunk, CliError> {
         match self {
             Self::Server(backup) => match backup.next().await {
-                Err(ControlError::Io { cause, .. }) if cause.kind() == ErrorKind::UnexpectedEof => {
-                    Err(failed("the backup has failed: the server has stopped"))
-                }
+                Err(error) if error.is_cut_off() => Err(failed("the backup has failed: the server has stopped")),
                 chunk => chunk?.map_err(failed),
             },
             Self::Store(backup) => backup.next().await.map_err(failed),

@@ -26,6 +26,9 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
             Ok((PinReply::Pinned { is_flushed: false }, _)) => (Source::ReadOnly, None),
             Ok((PinReply::Failed { reason }, _)) => return Err(failed(reason)),
             Err(ControlError::NoServer { .. }) => (Source::Stopped, None),
+            Err(error) if error.is_cut_off() => {
+                return Err(failed("the checkpoint has failed: the server has stopped"));
+            }
             Err(error) => return Err(error.into()),
         };
         match checkpoint::make(&store, source, to) {

@@ -447,3 +447,14 @@ fn a_copy_that_was_written_to_is_refused_as_a_standby() {
     original.printed(&["map", "put", "m", "k", "real"]);
     expect_refusal(feed(&original, &copy), "use an empty standby");
 }
+
+#[test]
+fn a_server_that_stops_before_it_answers_is_named() {
+    let (_dir, data, copy) = places();
+    fs::create_dir(&data).unwrap();
+    let socket = std::os::unix::net::UnixListener::bind(data.join("control.sock")).unwrap();
+    let server = thread::spawn(move || drop(socket.accept()));
+    expect_refusal(command(&data, &copy).output().unwrap(), "the checkpoint has failed: the server has stopped");
+    server.join().unwrap();
+    assert!(!copy.exists());
+}

@@ -6,6 +6,8 @@ mod expiry;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
+use serde_json::json;
+
 use self::any_store::{exported, import, imported};
 use crate::support::{Server, broken_pipe, ombak, text};
 
@@ -37,7 +39,7 @@ fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() 
         (line("default", r#""siblings":[{"value":"a"}],"last_modified_us":1"#), "goes into its sibling"),
         (line("sets", r#""type":"counter","value":1"#), "is for a set"),
         (line("sets", r#""type":"set","value":[],"continued":true"#), "does not follow"),
-        (line("sets", &long), "a member may have"),
+        (line("sets", &long), "a member may have 1048576 bytes: see member_size_bytes_max"),
         (line("counters", r#""type":"counter","value":9223372036854775808"#), "integer of 64 bits"),
         (line("maps", r#""type":"map","value":{"m_map":{"f_flag":1}}"#), "`value.m_map.f_flag` must be true"),
         (line("counters", r#""type":"counter","value":1.5"#), "integer of 64 bits"),
@@ -108,6 +110,26 @@ fn a_bucket_is_exported_after_a_write_to_it_has_failed() {
     assert_eq!(exported(&server, &["b"])[0]["siblings"][0]["value"], "v");
     let refused = text(&import(&server, GOOD).stderr);
     assert!(refused.contains("read-only") && refused.contains("may be partly replaced"), "{refused}");
+}
+
+#[test]
+fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
+    let server = Server::start_with(&[("OMBAK_STORE_MEMORY_BYTES_MAX", "32MB")]);
+    let long = || std::iter::repeat_with(fastrand::alphanumeric).take(7000).collect::<String>();
+    let line = |bucket: &str, key: usize, members: Vec<String>| {
+        json!({"bucket_type": "sets", "bucket": bucket, "key": key.to_string(), "type": "set", "value": members})
+            .to_string()
+    };
+    imported(&server, line("kept", 0, vec!["old".to_owned()]));
+    let is_full = |key| {
+        server.printed(&["compact"]);
+        !import(&server, line("long", key, (0..70).map(|_| long()).collect())).status.success()
+    };
+    assert!((0..100).any(is_full));
+    let members = (0..30_000).map(|member| format!("{member:030}")).chain(["z".to_owned() + &long()]).collect();
+    let refused = text(&import(&server, line("kept", 0, members)).stderr);
+    assert!(refused.contains("store_memory_bytes_max"), "{refused}");
+    assert!(exported(&server, &["sets/kept"])[0]["value"] == json!(["old"]));
 }
 
 #[test]

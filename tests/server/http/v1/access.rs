@@ -144,3 +144,18 @@ fn a_watch_ends_with_its_rights() {
     assert!(lines.next().is_none());
     server.warnings();
 }
+
+#[test]
+fn a_user_who_may_only_write_is_told_to_name_the_data_type() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = start_with_https(dir.path());
+    for command in ["add-user bob", "add-source bob 127.0.0.1/32 trust", "grant riak_kv.put on any to bob", "enable"] {
+        security(&server, command);
+    }
+    let authority = dir.path().join("server.pem");
+    let update = ["update", "counters/b", "k", "1", "--user", "bob", "--tls-ca", authority.to_str().unwrap()];
+    let refused = text(&server.ombak(&update).stderr);
+    assert!(refused.contains("'riak_kv.get'") && refused.contains("--as DATATYPE"), "{refused}");
+    server.printed(&[&update[..], &["--as", "counter"]].concat());
+    server.warnings();
+}
