@@ -8,6 +8,7 @@ use crate::client::{DataTypeReply, DtFetchReq};
 use crate::config::Config;
 use crate::domain::datatype::value::Kind;
 use crate::json::Dialect;
+use crate::json::indent::indented;
 use crate::json::value::JsonValue;
 
 #[derive(Debug, Args)]
@@ -41,14 +42,14 @@ pub(super) async fn run(args: &FetchArgs, config: &Config) -> Result<Outcome, Cl
         include_context: Some(!args.no_context),
         ..DtFetchReq::default()
     };
-    print(&client.fetch_data_type(request).await?)
+    print(client.fetch_data_type(request).await?)
 }
 
 /// Prints the type, the value and the context.
-pub(super) fn print(reply: &DataTypeReply) -> Result<Outcome, CliError> {
+pub(super) fn print(reply: DataTypeReply) -> Result<Outcome, CliError> {
     let mut json = JsonValue::new(Kind::Root(reply.data_type), Dialect::Extended, usize::MAX);
     // Without a limit there is always room.
-    let _ = reply.value.as_ref().ok_or(CliError::NotFound)?.write(&mut json);
+    let _ = reply.value.ok_or(CliError::NotFound)?.write(&mut json);
     let text = json.finish_typed(reply.data_type, reply.context.as_deref());
-    Ok(Outcome::json(&serde_json::from_slice(&text).map_err(|_| CliError::UnexpectedReply)?))
+    Ok(Outcome::done(indented(&text).map_err(|_| CliError::UnexpectedReply)? + "\n"))
 }

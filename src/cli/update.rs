@@ -85,7 +85,7 @@ pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
         ..DtUpdateReq::default()
     };
     let updated = client.update_data_type(request, &operation).await?;
-    if args.return_body { print(&updated) } else { Ok(Outcome::default()) }
+    if args.return_body { print(updated) } else { Ok(Outcome::default()) }
 }
 
 /// Asks the server for the data type of the bucket type. The reply to a fetch has it even if the object does not exist.

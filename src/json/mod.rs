@@ -5,6 +5,7 @@
 pub(crate) mod content;
 pub(crate) mod error;
 pub(crate) mod field;
+pub(crate) mod indent;
 pub(crate) mod line;
 pub(crate) mod operation;
 pub(crate) mod shape;

@@ -24,7 +24,7 @@ pub(crate) fn count_elements(code: u8, payload: &[u8], few: usize, max: usize) -
     }
     let request = Code::from_number(code).filter(|code| code.is_served() && code.direction() != Direction::Reply);
     match request.and_then(|request| SCHEMA.iter().find(|(name, _)| *name == request.name())) {
-        Some((_, fields)) => match count(fields, payload, max) {
+        Some((_, fields)) => match count(fields, payload, max, 1) {
             Err(_) if most <= max => Ok(most),
             counted => counted.map_err(|error| MessageError::Malformed { code, reason: error.into() }),
         },
@@ -32,7 +32,15 @@ pub(crate) fn count_elements(code: u8, payload: &[u8], few: usize, max: usize) -
     }
 }
 
-fn count(fields: &'static [Field], payload: &[u8], max: usize) -> Result<usize, DecodeError> {
+/// Whether the payload of a `DtFetchResp` has more than `max` members. A field of a map counts as `field_weight` of them.
+pub(crate) fn has_more_members(payload: &[u8], max: usize, field_weight: usize) -> bool {
+    let reply = SCHEMA.iter().find(|(name, _)| *name == "DtFetchResp");
+    let most = (payload.len() / ELEMENT_BYTES_MIN).saturating_mul(field_weight);
+    most > max && reply.is_none_or(|(_, fields)| count(fields, payload, max, field_weight).unwrap_or(most) > max)
+}
+
+/// An element that is a message counts `message_weight` times.
+fn count(fields: &'static [Field], payload: &[u8], max: usize, message_weight: usize) -> Result<usize, DecodeError> {
     let mut elements = 0;
     // Messages contain themselves only through repeated fields, so `max` bounds this stack too.
     let mut open = vec![(fields, payload)];
@@ -43,7 +51,7 @@ fn count(fields: &'static [Field], payload: &[u8], max: usize) -> Result<usize, 
         }
         let field = fields::Field::take(rest)?;
         let Some(&(_, is_repeated, nested)) = fields.iter().find(|known| known.0 == field.number) else { continue };
-        elements += usize::from(is_repeated);
+        elements += usize::from(is_repeated) * nested.map_or(1, |_| message_weight);
         if elements > max {
             break;
         }

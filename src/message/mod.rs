@@ -14,7 +14,7 @@ mod reply;
 mod request;
 pub mod value;
 
-pub(crate) use self::elements::count_elements;
+pub(crate) use self::elements::{count_elements, has_more_members};
 pub use self::error::{MalformedReason, MessageError};
 pub use self::reply::Reply;
 pub use self::request::{Place, Request};

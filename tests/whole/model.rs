@@ -36,6 +36,10 @@ impl Shape {
         }
     }
 
+    pub fn members_max(&self) -> u64 {
+        if let Self::Set { updates, members, .. } = self { u64::from(*updates) * *members as u64 } else { 0 }
+    }
+
     /// Whether a data type can be larger than the 50 MiB of an object in Riak.
     pub fn outgrows_riak(&self) -> bool {
         let updates = if let Self::Set { updates, .. } = self { *updates } else { 1 };

@@ -43,6 +43,11 @@ pub fn scaled<T>(small: T, full: T) -> T {
 }
 
 impl Settings {
+    /// Half of the memory that the store leaves.
+    pub fn import_bytes_max(&self) -> u64 {
+        (self.cap_bytes - if self.memory_bytes == 0 { self.cap_bytes / 4 } else { self.memory_bytes }) / 2
+    }
+
     /// The command that plays the round of a seed again.
     pub fn command_for(&self, seed: u64) -> String {
         let names = ["ACTIVITIES", "CAP_BYTES", "MEMORY_BYTES", "FULL_SIZE", "PYTHON"];

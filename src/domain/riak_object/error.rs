@@ -4,6 +4,10 @@ use thiserror::Error;
 
 use crate::erlang::external::DecodeError;
 
+/// The reason of [`StateError::TooLarge`] in a small process.
+pub(crate) const NO_MEMORY: &str =
+    "it needs more than half of the memory that the server has beside store_memory_bytes_max";
+
 /// Why a state cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -34,9 +38,12 @@ impl Budget {
         Self { left: 64 * 1024 * 1024, exceeded: "it inflates to more than 64 MiB" }
     }
 
-    /// Members, fields and entries of clocks.
-    pub(super) fn items() -> Self {
-        Self { left: 2_000_000, exceeded: "it has more than 2 million members, fields and entries of clocks" }
+    /// Members, fields and entries of clocks. There is memory for so many.
+    pub(super) fn items(fitting: usize) -> Self {
+        match fitting {
+            ..2_000_000 => Self { left: fitting, exceeded: NO_MEMORY },
+            _ => Self { left: 2_000_000, exceeded: "it has more than 2 million members, fields and entries of clocks" },
+        }
     }
 
     /// A merge can take far longer, and give far more, than its states have bytes.

@@ -23,8 +23,10 @@ use super::delta::Delta;
 use super::presence::presence_of;
 use super::selection::LiveCells;
 
+pub(crate) use self::error::NO_MEMORY;
 pub use self::error::StateError;
 pub(crate) use self::parse::ACTORS_MAX;
+pub(crate) use self::wrapper::MEMBER_BYTES;
 
 /// An object of Riak.
 #[derive(Debug, Default)]
@@ -54,8 +56,18 @@ impl RiakObject {
         data_type: Option<DataType>,
         is_default_type: bool,
     ) -> Result<Self, StateError> {
+        Self::decode_within(contents, data_type, is_default_type, usize::MAX)
+    }
+
+    /// The same, but it also refuses states whose items would take more than so much memory.
+    pub(crate) fn decode_within(
+        contents: Vec<Content>,
+        data_type: Option<DataType>,
+        is_default_type: bool,
+        memory_bytes_max: usize,
+    ) -> Result<Self, StateError> {
         let Some(data_type) = data_type else { return Ok(Self { siblings: contents, ..Self::default() }) };
-        let (mut object, mut decoder) = (Self::default(), Decoder::new(data_type, is_default_type));
+        let (mut object, mut decoder) = (Self::default(), Decoder::new(data_type, is_default_type, memory_bytes_max));
         for content in contents {
             match decoder.take(&content.value) {
                 Ok(true) => object.modified = object.modified.max(content.modified),

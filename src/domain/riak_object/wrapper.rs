@@ -21,6 +21,10 @@ const OLD_COUNTER: u8 = 1;
 const NAMED: u8 = 2;
 /// The tag and version of each half of an old counter.
 const HALF: [u8; 2] = [70, 1];
+/// The memory that a member or an entry of a clock takes until its object is written or compared.
+pub(crate) const MEMBER_BYTES: usize = 320;
+/// The same on average in a map, where a field has several items and some trees.
+const MAP_ITEM_BYTES: usize = 800;
 
 /// The state of one or more siblings.
 #[derive(Debug)]
@@ -47,7 +51,7 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn new(data_type: DataType, is_default_type: bool) -> Self {
+    pub(super) fn new(data_type: DataType, is_default_type: bool, memory_bytes_max: usize) -> Self {
         let (module, tag) = match data_type {
             DataType::Counter => ("riak_dt_pncounter", 71),
             DataType::Set => ("riak_dt_orswot", 75),
@@ -59,7 +63,9 @@ impl Decoder {
             true => vec![WRAPPER, OLD_COUNTER],
             false => [&[WRAPPER, NAMED, 0, 0, 0, module.len() as u8], module.as_bytes()].concat(),
         };
-        let (bytes, items, steps) = (Budget::inflated_bytes(), Budget::items(), Budget::steps());
+        let item_bytes = if data_type == DataType::Map { MAP_ITEM_BYTES } else { MEMBER_BYTES };
+        let (bytes, items, steps) =
+            (Budget::inflated_bytes(), Budget::items(memory_bytes_max / item_bytes), Budget::steps());
         Self { data_type, wrapper, tag, parser: Parser::default(), merged: None, bytes, items, steps }
     }
 

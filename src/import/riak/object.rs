@@ -12,18 +12,26 @@ use crate::domain::imported::Arrival;
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::domain::riak_clock::may_be_riak_clock;
-use crate::domain::riak_object::RiakObject;
+use crate::domain::riak_object::{MEMBER_BYTES, NO_MEMORY, RiakObject, StateError};
 use crate::engine::decode_aside;
+use crate::message::has_more_members;
 use crate::riak::content_message;
 
 /// A compressed state takes about this many times as long as a plain value of its size.
 const DECODING_WEIGHT: usize = 32;
+/// A field in the value of a map takes the memory of so many members.
+const FIELD_WEIGHT: usize = 5;
 
 /// The object in a reply; `None` if there is none.
 ///
 /// # Errors
 /// Why it cannot be copied.
-pub(super) fn arrival(reply: RpbGetResp, bucket: &BucketName, props: &BucketProps) -> Result<Option<Arrival>, String> {
+pub(super) fn arrival(
+    reply: RpbGetResp,
+    bucket: &BucketName,
+    props: &BucketProps,
+    memory_bytes_max: usize,
+) -> Result<Option<Arrival>, String> {
     if reply.unchanged() {
         return Err("its vclock is empty, so the source does not show it".to_owned());
     }
@@ -41,8 +49,11 @@ pub(super) fn arrival(reply: RpbGetResp, bucket: &BucketName, props: &BucketProp
         });
         let contents = contents.collect();
         let object = match data_type {
-            Some(data_type) if !vclock.is_empty() && !may_be_riak_clock(&vclock) => of_ombak(contents, data_type)?,
-            _ => RiakObject::decode(contents, data_type, bucket.is_default_type()).map_err(|it| it.to_string())?,
+            Some(data_type) if !vclock.is_empty() && !may_be_riak_clock(&vclock) => {
+                of_ombak(contents, data_type, memory_bytes_max)?
+            }
+            _ => RiakObject::decode_within(contents, data_type, bucket.is_default_type(), memory_bytes_max)
+                .map_err(|it| it.to_string())?,
         };
         Ok(Some(Arrival { object, vclock, digest }))
     })
@@ -57,9 +68,12 @@ fn content(message: RpbContent) -> Content {
 }
 
 /// An Ombak shows the data type first.
-fn of_ombak(mut contents: Vec<Content>, data_type: DataType) -> Result<RiakObject, String> {
+fn of_ombak(mut contents: Vec<Content>, data_type: DataType, memory_bytes_max: usize) -> Result<RiakObject, String> {
     let media_type = format!("application/riak_{}", data_type.name());
     let first = contents.first().filter(|first| first.content_type.as_deref() == Some(media_type.as_bytes()));
+    if first.is_some_and(|first| has_more_members(&first.value, memory_bytes_max / MEMBER_BYTES, FIELD_WEIGHT)) {
+        return Err(StateError::TooLarge(NO_MEMORY).to_string());
+    }
     let Some(value) = first.and_then(|first| opaque_value(data_type, first.value.clone())) else {
         return RiakObject::decode(contents, None, false).map_err(|error| error.to_string());
     };

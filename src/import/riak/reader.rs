@@ -185,11 +185,13 @@ impl Shared {
     ) -> Result<Outcome, EngineError> {
         let (job, of_type) = (&*self.job, &self.type_of(name).props);
         let size_bytes = answer.as_ref().map_or(0, Message::encoded_len) + name.key.len();
-        let mut arrival = match answer.and_then(|reply| object::arrival(reply, &name.bucket, of_type)) {
+        let engine = job.target.engine.as_ref();
+        let memory_bytes_max = engine.map_or(usize::MAX, |engine| engine.budget().import_bytes_max);
+        let mut arrival = match answer.and_then(|reply| object::arrival(reply, &name.bucket, of_type, memory_bytes_max))
+        {
             Ok(arrival) => arrival,
             Err(reason) => return Ok((Fate::Failed, Some(reason))),
         };
-        let engine = job.target.engine.as_ref();
         if let Some(Arrival { object, .. }) = &mut arrival {
             let here = engine.and_then(|engine| engine.buckets().props(&name.bucket));
             if job.plan.mode == Mode::DryRun {

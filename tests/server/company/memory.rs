@@ -84,6 +84,30 @@ fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
 }
 
 #[test]
+fn a_set_of_millions_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
+    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (source, target) = (capped(dir.path()), capped(other.path()));
+    let line = |number: u32| {
+        let members = (0..100_000).map(|member| format!(r#"{{"base64":"////{:08}"}}"#, 100_000 * number + member));
+        let (members, is_continued) = (members.collect::<Vec<_>>().join(","), number > 0);
+        format!(
+            r#"{{"bucket_type":"sets","bucket":"b","key":"k","type":"set","continued":{is_continued},"value":[{members}]}}"#
+        ) + "\n"
+    };
+    imported(&source, (0..16).map(line).collect::<String>());
+    source.printed(&["update", "sets/b", "small", r#"{"add":"m"}"#]);
+    let from = source.address.to_string();
+    let fetched = after_shell(CAP, ombak().args(["fetch", "sets/b", "k", "--host", &from])).output().unwrap();
+    assert_eq!(text(&fetched.stdout).matches("base64").count(), 1_600_000, "{}", text(&fetched.stderr));
+
+    let refused = target.ombak(&["import", "riak", "--from", &from, "--type", "sets"]);
+    let is_named =
+        text(&refused.stderr).contains("sets/b/k: the data type is too large to import: it needs more than half");
+    assert!(is_named && !refused.status.success(), "{refused:?}");
+    assert_eq!(target.printed(&["keys", "sets/b"]), "small\n");
+}
+
+#[test]
 fn heavy_lines_are_imported_beside_large_reads_and_writes() {
     let dir = tempfile::tempdir().unwrap();
     let server = capped(dir.path());

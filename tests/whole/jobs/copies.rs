@@ -15,6 +15,7 @@ use crate::model::Value;
 use crate::pace::Paced;
 use crate::program::{self, Place};
 use crate::round::{OWN, Round};
+use crate::settings::SETTINGS;
 
 /// The ledgers in a copy, with the positions that it may show.
 struct Copy<'a> {
@@ -189,12 +190,15 @@ pub fn migrate(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     Ok(())
 }
 
-/// The buckets with objects that no Riak could hold, if the import has named these and has had no other problem.
+/// The buckets with objects that no Riak could hold or that need too much memory, if the import has named these and has had no other problem.
 fn refused_for_size(round: &Round, complaint: &str) -> Option<Vec<String>> {
     let problems: Vec<_> = complaint.lines().skip(1).take_while(|line| !line.contains(" keys, ")).collect();
     let bucket_of = |problem: &&str| {
         let ledger = round.ledgers.iter().find(|ledger| problem.starts_with(&(ledger.path() + "/")))?;
-        (ledger.family.shape.outgrows_riak() && problem.contains("object_size_bytes_max")).then(|| ledger.path())
+        let shape = &ledger.family.shape;
+        let is_too_large = shape.outgrows_riak() && problem.contains("object_size_bytes_max");
+        let is_too_heavy = 320 * shape.members_max() > SETTINGS.import_bytes_max() && problem.contains("of the memory");
+        (is_too_large || is_too_heavy).then(|| ledger.path())
     };
     let is_all = complaint.contains(&format!(" {0} failed; {0} problem", problems.len()));
     problems.iter().map(bucket_of).collect::<Option<_>>().filter(|_| is_all)

@@ -31,10 +31,9 @@ fn content(key: Key) -> Option<Json> {
 
 /// Whether its line may need more than half of the memory that the store leaves.
 fn is_heavy(key: Key) -> bool {
-    let store_bytes = if SETTINGS.memory_bytes == 0 { SETTINGS.cap_bytes / 4 } else { SETTINGS.memory_bytes };
     // In base64, a member is an object.
     let member_bytes = if key.has_text() { 160 } else { 640 };
-    (4 * key.size_bytes() + member_bytes * key.member_count()) as u64 > (SETTINGS.cap_bytes - store_bytes) / 2
+    (4 * key.size_bytes() + member_bytes * key.member_count()) as u64 > SETTINGS.import_bytes_max()
 }
 
 /// The values are like those of one of the round's families. They replace those of earlier runs, or are deleted.
