@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use super::pool::MODEST;
 use super::{Pool, Reservation, SMALL_BYTES_MAX};
 
 /// What is read is in memory so many times: as it was read, and in the answer.
 const COPIES: usize = 2;
 /// Room for the metadata of a value whose size is known.
 const SPARE_BYTES: usize = 4096;
+/// A large read that must wait for more asks for so many times what it has taken. Otherwise it would queue for each page.
+const GROWTH_TIMES: usize = 8;
 
 /// The memory has not come in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +25,13 @@ pub(crate) struct Allowance {
     reservation: Reservation,
     taken_bytes: usize,
     pub(crate) patience: Duration,
+    waited: Duration,
 }
 
 impl Allowance {
-    /// An allowance that waits for up to `patience` each time.
+    /// An allowance that waits for up to `patience` in all, until it gives its memory away.
     pub(crate) fn new(pool: &Pool, patience: Duration) -> Self {
-        Self { reservation: pool.reservation(), taken_bytes: 0, patience }
+        Self { reservation: pool.reservation(), taken_bytes: 0, patience, waited: Duration::ZERO }
     }
 
     /// Gives it a pool and a patience, unless it has them.
@@ -61,12 +65,19 @@ impl Allowance {
         if self.try_make_room(bytes) {
             return Ok(());
         }
-        if self.patience.is_zero() {
+        let left = self.patience.saturating_sub(self.waited);
+        if left.is_zero() {
             return Err(NoMemory);
         }
-        let needed = self.needed_with(bytes);
+        let needed = match self.needed_with(bytes) {
+            needed if MODEST.contains(&needed) => needed,
+            needed => needed.max(self.needed_with(0).saturating_mul(GROWTH_TIMES)),
+        };
+        let began = Instant::now();
         // The future is large, and few requests need it.
-        Box::pin(timeout(self.patience, self.reservation.resize(needed))).await.map_err(|_| NoMemory)
+        let resized = Box::pin(timeout(left, self.reservation.resize(needed))).await;
+        self.waited += began.elapsed();
+        resized.map_err(|_| NoMemory)
     }
 
     /// Counts bytes that were read, unless that needs a wait.
@@ -90,13 +101,13 @@ impl Allowance {
 
     /// Gives everything back, since what was read is gone.
     pub(crate) fn release(&mut self) {
-        self.taken_bytes = 0;
+        (self.taken_bytes, self.waited) = (0, Duration::ZERO);
         self.reservation.try_resize(0);
     }
 
     /// Takes the reservation out, for the answer that was made of what was read.
     pub(crate) fn hand_over(&mut self) -> Reservation {
-        self.taken_bytes = 0;
+        (self.taken_bytes, self.waited) = (0, Duration::ZERO);
         self.reservation.take()
     }
 
@@ -126,5 +137,34 @@ mod tests {
         assert_eq!(pool.used_bytes(), COPIES * (SMALL_BYTES_MAX + 1 + SPARE_BYTES));
         let answer = allowance.settle(&pool, 70).await;
         assert_eq!((pool.used_bytes(), answer.bytes()), (70, 70));
+    }
+
+    /// Reads 100 MiB in pages, beside four readers that each hold the whole pool for a second, again and again.
+    async fn read_beside_a_crowd(patience: Duration) -> Result<Reservation, NoMemory> {
+        const MIB: usize = 1024 * 1024;
+        let pool = Pool::new(50 * MIB);
+        let hold = async |_| loop {
+            let _all = pool.reserve(100 * MIB).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        let read = async {
+            let mut allowance = Allowance::new(&pool, patience);
+            for _ in 0..20 {
+                allowance.take(5 * MIB).await?;
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            Ok(allowance.hand_over())
+        };
+        tokio::select! {
+            biased;
+            _ = futures_util::future::join_all((0..4).map(hold)) => unreachable!(),
+            read = read => read,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_in_pages_gets_past_a_crowd_and_its_patience_is_for_all_its_waits() {
+        assert!(read_beside_a_crowd(Duration::from_secs(15)).await.is_ok());
+        assert_eq!(read_beside_a_crowd(Duration::from_secs(6)).await.err(), Some(NoMemory));
     }
 }

@@ -18,7 +18,7 @@ use tokio::sync::{Notify, Semaphore};
 use super::SMALL_BYTES_MAX;
 
 /// The sizes of modest reservations, in bytes. The largest is that for the read of 2 MiB with its metadata.
-const MODEST: RangeInclusive<usize> = SMALL_BYTES_MAX..=2 * (2 * 1024 * 1024 + SMALL_BYTES_MAX);
+pub(super) const MODEST: RangeInclusive<usize> = SMALL_BYTES_MAX..=2 * (2 * 1024 * 1024 + SMALL_BYTES_MAX);
 /// The size of a lane as a part of its pool.
 const LANE_PART: usize = 4;
 

@@ -165,3 +165,21 @@ impl Decoder {
         Ok((cells.cells, self.parser.into_actors()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::NO_MEMORY;
+    use super::*;
+
+    #[test]
+    fn a_state_is_refused_if_its_members_do_not_fit_into_memory() {
+        // A list of the binaries `a` and `b`.
+        let term = b"\x83l\0\0\0\x02m\0\0\0\x01am\0\0\0\x01bj";
+        let take = |memory_bytes_max| {
+            let mut decoder = Decoder::new(DataType::GSet, false, memory_bytes_max);
+            decoder.take(&[&decoder.wrapper[..], &[decoder.tag, 1], term].concat().into())
+        };
+        assert_eq!(take(2 * MEMBER_BYTES), Ok(true));
+        assert_eq!(take(2 * MEMBER_BYTES - 1), Err(StateError::TooLarge(NO_MEMORY)));
+    }
+}
