@@ -44,8 +44,7 @@ impl MemoryBudget {
     /// first is unknown.
     pub(crate) fn in_process_of(self, process_bytes: u64, store_bytes: u64) -> Self {
         // The other half is for threads, connections, copies in work, and what the allocator keeps.
-        let half = process_bytes.saturating_sub(store_bytes).max(process_bytes / 4) / 2;
-        Self { import_bytes_max: usize::try_from(half).ok().filter(|half| *half > 0).unwrap_or(usize::MAX), ..self }
+        Self { import_bytes_max: part_of_rest(process_bytes, store_bytes, 2), ..self }
     }
 
     fn pools(&self) -> [&Pool; 3] {
@@ -59,6 +58,18 @@ impl MemoryBudget {
     pub(crate) fn bytes_max(&self) -> usize {
         self.pools().map(Pool::bytes_max).iter().sum()
     }
+}
+
+/// The largest budget that a process can afford. Most of what its store leaves is for the copies of requests, and for the
+/// overdrafts, which are as large as a value can be.
+pub(crate) fn affordable_bytes(process_bytes: u64, store_bytes: u64) -> usize {
+    part_of_rest(process_bytes, store_bytes, 8)
+}
+
+/// A part of the memory that the store leaves. It has no limit if the memory of the process is unknown.
+fn part_of_rest(process_bytes: u64, store_bytes: u64, part: u64) -> usize {
+    let bytes = process_bytes.saturating_sub(store_bytes).max(process_bytes / 4) / part;
+    usize::try_from(bytes).ok().filter(|bytes| *bytes > 0).unwrap_or(usize::MAX)
 }
 
 impl Default for MemoryBudget {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::machine::memory_bytes;
-use crate::budget::MemoryBudget;
+use crate::budget::{MemoryBudget, affordable_bytes};
 use crate::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings};
 use crate::domain::atomix::Partitions;
 use crate::domain::datatype::limits::UpdateLimits;
@@ -37,7 +37,14 @@ pub fn store_memory_bytes(config: &Config) -> u64 {
 
 /// The memory for large requests and answers.
 pub(super) fn budget(config: &Config) -> MemoryBudget {
-    MemoryBudget::new(config.buffered_bytes_max).in_process_of(memory_bytes(), store_memory_bytes(config))
+    let (process_bytes, store_bytes) = (memory_bytes(), store_memory_bytes(config));
+    let bytes_max = match config.buffered_bytes_max {
+        default if default == Config::default().buffered_bytes_max => {
+            default.min(affordable_bytes(process_bytes, store_bytes))
+        }
+        chosen => chosen,
+    };
+    MemoryBudget::new(bytes_max).in_process_of(process_bytes, store_bytes)
 }
 
 /// The store's options. A new data directory gets the identity `actor`.

@@ -135,6 +135,19 @@ fn heavy_lines_are_imported_beside_large_reads_and_writes() {
 }
 
 #[test]
+fn the_default_budget_shrinks_with_the_cap_and_another_does_not() {
+    let dir = tempfile::tempdir().unwrap();
+    for (configured, expected) in [("256MB", 96 * MIB), ("200MB", 200 * MIB)] {
+        let data = dir.path().join(configured);
+        let mut command = after_shell(CAP, &serve(&data));
+        command.env("OMBAK_BUFFERED_BYTES_MAX", configured);
+        let server = Server::try_spawn(command, &data, &dir.path().join("log")).unwrap();
+        let (_, metrics) = crate::support::http_get(server.http.unwrap(), "/metrics", &[]);
+        assert!(metrics.contains(&format!("\nombak_buffered_max_bytes {expected}\n")), "{configured}");
+    }
+}
+
+#[test]
 fn an_idle_server_leaves_its_cap_to_the_work() {
     let dir = tempfile::tempdir().unwrap();
     let (data, log) = (dir.path().join("data"), dir.path().join("data.log"));
