@@ -20,6 +20,8 @@ use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
 
 /// The pause after a sweep could not end because of other writes.
 const PUT_OFF: Duration = Duration::from_millis(1);
+/// The interval at which the flusher checks whether readers still hold flushed memtables.
+const LET_GO_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The thread's state.
 pub(super) struct Flusher<'a> {
@@ -127,9 +129,16 @@ impl<'a> Flusher<'a> {
                 () => self.wait_before_step(&queue),
             };
             if let Some(wait) = wait {
+                let is_held = commits.tree.has_held_memtables();
+                let wait = if is_held { wait.min(LET_GO_INTERVAL) } else { wait };
                 queue.flusher_waits = true;
                 queue = commits.wake_flusher.wait_timeout(queue, wait).unwrap_or_else(PoisonError::into_inner).0;
                 queue.flusher_waits = false;
+                if is_held {
+                    drop(queue);
+                    commits.tree.free_unread_memtables();
+                    queue = commits.queue();
+                }
                 continue;
             }
             let swept_before = queue.swept_rows;

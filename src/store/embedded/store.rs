@@ -50,6 +50,8 @@ pub(super) const GRANTED_US: u64 = 10_000_000;
 /// answers, since that would make them wait for readers.
 pub(super) const LARGE_REPLACEMENTS_MAX: usize = 2;
 const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
+const HELD: &str =
+    "the disk is full, and a backup or export from an earlier time like that still holds its memory: end it first";
 
 /// The store.
 pub struct EmbeddedStore {
@@ -420,14 +422,18 @@ impl Store for EmbeddedStore {
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async move {
-            let flushed = self.commits.flush_for_copy().await;
-            let view = match flushed {
-                Ok(()) => self.tree().view_of_tables(),
-                Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => self.tree().view(),
+            let is_flushed = match self.commits.flush_for_copy().await {
+                Ok(()) => true,
+                Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => false,
                 Err(error) => return Err(error),
             };
-            let snapshot = spawn_blocking("a snapshot", move || EmbeddedSnapshot::new(&view, None));
-            Ok(Box::new(snapshot.await.map_err(|_| StoreError::Closed)?) as Box<dyn Snapshot>)
+            let tree = self.tree().clone();
+            let snapshot = spawn_blocking("a snapshot", move || {
+                let view = if is_flushed { Some(tree.view_of_tables()) } else { tree.view_of_unflushed() };
+                view.map(|view| EmbeddedSnapshot::new(&view, None))
+            });
+            let snapshot = snapshot.await.map_err(|_| StoreError::Closed)?.ok_or_else(|| StoreError::failed(HELD))?;
+            Ok(Box::new(snapshot) as Box<dyn Snapshot>)
         })
     }
 

@@ -51,7 +51,7 @@ pub(crate) struct Found {
     pub(crate) object: Box<StoredObject>,
 }
 
-/// What was read, or else the size of the plain values that it would have, in bytes.
+/// What was read, or else the size of the values that it would hold, in bytes.
 pub(crate) type Fitting<T> = Result<T, usize>;
 
 /// The object, and its selected live cells if their plain values have at most `room` bytes.
@@ -75,7 +75,8 @@ pub(crate) fn read(
     Ok((object, cells))
 }
 
-/// Opens an object, to read its data type at and under a path, if its plain values have at most `room` bytes.
+/// Opens an object, to read its data type at and under a path. Its plain values, and its large rows in memory, must have at most
+/// `room` bytes.
 ///
 /// # Errors
 /// When a row cannot be read.
@@ -86,10 +87,12 @@ pub(crate) fn open(
     room: usize,
 ) -> Result<Fitting<OpenObject>, StoreError> {
     let header = header_or_empty(view, name)?;
-    if header.values_bytes() > room {
-        Ok(Err(header.values_bytes()))
-    } else {
-        opened(view, &header, path, from).map(Ok)
+    let spread = header.data_type.filter(|_| header.packed.is_none());
+    let large_bytes =
+        |data_type| view.large_bytes(|| row_key::scan_prefix(&row_key::subtree(data_type, &path)).to_vec());
+    match header.values_bytes() + spread.map_or(0, large_bytes) {
+        bytes if bytes > room => Ok(Err(bytes)),
+        _ => opened(view, &header, path, from).map(Ok),
     }
 }
 

@@ -78,7 +78,10 @@ pub(super) fn write_rows(
     }
     for (key, value) in rows.into_iter().chain(last) {
         match &value {
-            Some(value) => counters.note_put(key.len() + value.len()),
+            Some(value) => {
+                counters.note_put(key.len() + value.len());
+                active.large_rows.note(&key, value.len());
+            }
             None => counters.note_deleted(),
         }
         active.write(key, value, sequence, position);
@@ -171,6 +174,12 @@ impl TreeView {
         let scanned = rows.visit(visit);
         self.see(rows.seen);
         scanned.map(drop)
+    }
+
+    /// The size of the [large rows](super::large_rows) under a prefix that a scan would keep in memory, in bytes.
+    pub(crate) fn large_bytes<P: AsRef<[u8]>>(&self, prefix: impl Fn() -> P) -> usize {
+        let with_large = self.layers.unflushed().filter(|memtable| !memtable.large_rows.is_empty());
+        with_large.map(|memtable| memtable.large_rows.bytes_under(prefix().as_ref())).sum()
     }
 
     /// The rows of a range, for a reader who may rest for long between two of them.

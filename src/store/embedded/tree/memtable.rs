@@ -18,6 +18,7 @@ use crossbeam_skiplist::SkipMap;
 use hashbrown::HashTable;
 
 use super::bulk::Bulk;
+use super::large_rows::LargeRows;
 use crate::receipt::watermark::LogPosition;
 use crate::store::embedded::row_key;
 
@@ -54,6 +55,7 @@ pub(crate) struct Memtable {
     delete_marks: AtomicUsize,
     /// The number of deletes in all tables.
     deletes: AtomicUsize,
+    pub(super) large_rows: LargeRows,
 }
 
 /// A place in the ordered list.
@@ -148,6 +150,7 @@ impl Default for Memtable {
             hasher: RandomState::new(),
             in_order: SkipMap::new(),
             bulks: RwLock::default(),
+            large_rows: LargeRows::default(),
             bulk_count: AtomicUsize::new(0),
             written_over: Mutex::default(),
             size_bytes: AtomicUsize::new(0),

@@ -13,6 +13,7 @@ mod deletion;
 mod disk_waits;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;
+mod large_rows;
 pub(crate) mod layers;
 pub(crate) mod links;
 pub(crate) mod memtable;
@@ -180,6 +181,16 @@ impl Tree {
         TreeView::new(Arc::new(layers), SequenceNumber::default())
     }
 
+    /// The current rows for a long reader, when they cannot be flushed. It holds the unflushed memtables until it ends, and so it
+    /// takes the place of the recent ones. `None` if an earlier reader holds more than their share already.
+    pub(crate) fn view_of_unflushed(&self) -> Option<TreeView> {
+        let mut gone = Vec::new();
+        self.begin_generation(|layers| gone = mem::take(&mut layers.recent).iter().cloned().collect());
+        self.retire(gone);
+        self.let_memtables_go();
+        (self.0.held_bytes.load(Ordering::Relaxed) <= self.0.recent_size_bytes_max).then(|| self.view())
+    }
+
     /// Makes all reads of a row fail with an error, for as long as the tree is open.
     pub(crate) fn mark_outdated(&self, row: Bytes, damage: StoreError) {
         if self.layers().outdated.check(&row).is_ok() {
@@ -308,11 +319,21 @@ impl Tree {
             gone = oldest;
         });
         self.0.frozen_bytes.store(0, Ordering::Relaxed);
+        self.retire(gone);
+        Ok(())
+    }
+
+    /// Takes memtables that the current layers no longer have from the resting scans, and keeps them until they can be freed.
+    fn retire(&self, gone: Vec<Arc<Memtable>>) {
         for memtable in gone {
             self.layers().resting.for_each(|scan| scan.detach_from(&memtable));
             self.replaced().memtables.push(memtable);
         }
-        Ok(())
+    }
+
+    /// Whether readers held replaced memtables at the last look.
+    pub(crate) fn has_held_memtables(&self) -> bool {
+        self.0.held_bytes.load(Ordering::Relaxed) > 0
     }
 
     /// Frees the memtables that flushes have replaced, once no request reads them. Whoever has flushed calls this when it
@@ -327,7 +348,7 @@ impl Tree {
     }
 
     /// Returns whether readers still hold any.
-    fn free_unread_memtables(&self) -> bool {
+    pub(crate) fn free_unread_memtables(&self) -> bool {
         // This frees generations without readers first, because they may hold tables and memtables.
         self.begin_generation(|_| {});
         let mut replaced = self.replaced();
@@ -450,5 +471,25 @@ mod tests {
         tree.flush(&tree.freeze(&mut active), |_| BTreeMap::new(), || 0.0).unwrap();
         assert_eq!(tree.new_runs(), 1);
         assert_eq!(tree.view().get(b"z").unwrap().unwrap(), "old");
+    }
+
+    #[test]
+    fn a_long_reader_of_unflushed_rows_holds_no_recent_ones_and_admits_no_later_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let tree = Tree::new(Tables::open(dir.path(), 1).unwrap(), 10_000, tempfile::tempfile().unwrap());
+        let mut active = tree.active();
+        let write = |active: &Memtable, key: &'static str, size_bytes| {
+            tree.write(active, ChangedRows::from([(key.into(), Some(vec![0; size_bytes].into()))]), LogPosition(1))
+        };
+        write(&active, "recent", 5000);
+        tree.flush(&tree.freeze(&mut active), |_| BTreeMap::new(), || 0.0).unwrap();
+        write(&active, "unflushed", 20_000);
+        let view = tree.view_of_unflushed().unwrap();
+        assert!(tree.recent_bytes() == 0 && view.get(b"recent").unwrap().is_some());
+        assert!(tree.view_of_unflushed().is_some());
+        tree.flush(&tree.freeze(&mut active), |_| BTreeMap::new(), || 0.0).unwrap();
+        assert!(tree.view_of_unflushed().is_none());
+        drop(view);
+        assert!(tree.view_of_unflushed().is_some());
     }
 }
