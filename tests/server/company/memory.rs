@@ -6,12 +6,14 @@ use std::process::Stdio;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ombak::client::encode_request;
+use ombak::message::generated::MapUpdate;
 use serde_json::json;
 
 use super::{MIB, QUIET, bytes_of, noise, put_bytes};
 use crate::export::any_store::{import, imported};
-use crate::requests::{in_register, map, update};
-use crate::support::{Server, after_shell, ombak, serve, text};
+use crate::requests::{fetch, in_register, map, update};
+use crate::support::{Connection, Server, after_shell, ombak, serve, text};
 use crate::v1::{Client, key};
 
 const CAP: &str = "ulimit -d 1048576";
@@ -84,9 +86,11 @@ fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
 }
 
 #[test]
-fn a_set_of_millions_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (source, target) = (capped(dir.path()), capped(other.path()));
+fn a_large_set_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
+    const SMALL_CAP: &str = "ulimit -d 262144";
+    let dir = tempfile::tempdir().unwrap();
+    let (source, data) = (capped(dir.path()), dir.path().join("target"));
+    let target = Server::try_spawn(after_shell(SMALL_CAP, &serve(&data)), &data, &dir.path().join("log")).unwrap();
     let line = |number: u32| {
         let members = (0..100_000).map(|member| format!(r#"{{"base64":"////{:08}"}}"#, 100_000 * number + member));
         let (members, is_continued) = (members.collect::<Vec<_>>().join(","), number > 0);
@@ -94,15 +98,15 @@ fn a_set_of_millions_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
             r#"{{"bucket_type":"sets","bucket":"b","key":"k","type":"set","continued":{is_continued},"value":[{members}]}}"#
         ) + "\n"
     };
-    imported(&source, (0..16).map(line).collect::<String>());
+    imported(&source, (0..4).map(line).collect::<String>());
     source.printed(&["update", "sets/b", "small", r#"{"add":"m"}"#]);
     let from = source.address.to_string();
-    let fetched = after_shell(CAP, ombak().args(["fetch", "sets/b", "k", "--host", &from])).output().unwrap();
-    assert_eq!(text(&fetched.stdout).matches("base64").count(), 1_600_000, "{}", text(&fetched.stderr));
+    let fetched = after_shell(SMALL_CAP, ombak().args(["fetch", "sets/b", "k", "--host", &from])).output().unwrap();
+    assert_eq!(text(&fetched.stdout).matches("base64").count(), 400_000, "{}", text(&fetched.stderr));
 
     let refused = target.ombak(&["import", "riak", "--from", &from, "--type", "sets"]);
     let is_named =
-        text(&refused.stderr).contains("sets/b/k: the data type is too large to import: it needs more than half");
+        text(&refused.stdout).contains("sets/b/k: the data type is too large to import: it needs more than half");
     assert!(is_named && !refused.status.success(), "{refused:?}");
     assert_eq!(target.printed(&["keys", "sets/b"]), "small\n");
 }
@@ -132,6 +136,25 @@ fn heavy_lines_are_imported_beside_large_reads_and_writes() {
         is_done.store(true, Ordering::Relaxed);
         assert!(output.status.success(), "{output:?}");
     });
+}
+
+#[test]
+fn fetches_that_wait_for_memory_keep_no_old_values_alive() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = capped(dir.path());
+    put_bytes(&server, ("default", "b", "k"), vec![0; 45 * MIB]);
+    let mut paused = Connection::open(server.http.unwrap());
+    paused.send(b"GET /buckets/b/keys/k HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    paused.stream.peek(&mut [0]).unwrap();
+    let wait_behind_a_new_value = |number: u8| {
+        let register = MapUpdate { register_op: Some(vec![number; 40 * MIB].into()), ..in_register("r", "") };
+        server.connect().ask(&update("maps", "k", map(&[], &[register])));
+        let mut waiting = server.connect();
+        waiting.send(&encode_request(&fetch("maps", "k")).unwrap());
+        waiting
+    };
+    let _waiting: Vec<_> = (0..24).map(wait_behind_a_new_value).collect();
+    server.connect().expect_alive();
 }
 
 #[test]
