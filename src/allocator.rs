@@ -94,9 +94,9 @@ mod mapped {
 
     use libc::{MADV_HUGEPAGE, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 
-    /// The bounds of the size from which blocks are mapped. From the lower one on, mimalloc takes 4 MiB for each size
-    /// and thread.
-    const FROM_BYTES_MIN: usize = 80 * 1024;
+    /// The bounds of the size from which blocks are mapped. The lower one includes the store's pieces of large
+    /// values: in mimalloc, a cache of them takes up to three times its size. From 80 KiB on, it takes 4 MiB for each size and thread.
+    const FROM_BYTES_MIN: usize = 64 * 1024;
     const FROM_BYTES_MAX: usize = 8 * 1024 * 1024;
     /// The system allows four times as many.
     const MAPPINGS_MAX: u64 = 16 * 1024;

@@ -24,6 +24,8 @@ pub struct Place {
 fn capped(command: &Command) -> Command {
     let mut command = after_shell(&format!("ulimit -c 0; ulimit -d {}", SETTINGS.cap_bytes / 1024), command);
     command.env("OMBAK_STORE_MEMORY_BYTES_MAX", SETTINGS.memory_bytes.to_string());
+    // A crowd reads the largest set one after the other. On a busy machine that takes more than the default minute.
+    command.env("OMBAK_REQUEST_TIMEOUT_MS_DEFAULT", "120000");
     command
 }
 

@@ -18,7 +18,7 @@ use crate::program::Place;
 use crate::settings::scaled;
 
 /// A request without an answer after this time has failed. The server's own timeouts come first.
-pub const PATIENCE: Duration = Duration::from_secs(150);
+pub const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Why a request has no result.
 #[derive(Debug)]

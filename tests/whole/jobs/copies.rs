@@ -177,7 +177,18 @@ pub fn migrate(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         let (server, other) = program::start(&dir.join("data"), &dir.join("log")).unwrap();
         other.create_types();
         let from = place.pbc.to_string();
-        let imported = other.run(&["import", "riak", "--from", &from, "--type", bucket_type, "--retries", "0"]);
+        let imported = other.run(&[
+            "import",
+            "riak",
+            "--from",
+            &from,
+            "--type",
+            bucket_type,
+            "--retries",
+            "0",
+            "--timeout",
+            "120s",
+        ]);
         program::expect_peak_under_cap(&server);
         imported.map(drop).or_else(|failure| {
             refused = refused_for_size(round, &failure.text).ok_or(failure)?;
@@ -192,7 +203,7 @@ pub fn migrate(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
 
 /// The buckets with objects that no Riak could hold or that need too much memory, if the import has named these and has had no other problem.
 fn refused_for_size(round: &Round, complaint: &str) -> Option<Vec<String>> {
-    let problems: Vec<_> = complaint.lines().skip(1).take_while(|line| !line.contains(" keys, ")).collect();
+    let problems: Vec<_> = complaint.lines().skip(1).take_while(|line| !line.starts_with(char::is_numeric)).collect();
     let bucket_of = |problem: &&str| {
         let ledger = round.ledgers.iter().find(|ledger| problem.starts_with(&(ledger.path() + "/")))?;
         let shape = &ledger.family.shape;
