@@ -204,7 +204,7 @@ config_keys! {
     requests_in_flight_max: usize = 65_536,
         "Requests of all connections that may be in work or wait for the disk.";
     buffered_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory for requests, answers, exports and imports of more than 64 KiB, over all connections, in bytes. What does not fit waits; what is larger than this runs alone.";
+        "Memory for requests, answers, exports and imports of more than 64 KiB, over all connections, in bytes. What does not fit waits; what is larger than this runs alone. The default value is lowered to an eighth of the memory that the store leaves, if that is less.";
     idle_timeout_ms: u32 = 0,
         "How long a connection may be idle before it is closed; 0 means forever, which connection pools expect.";
     keepalive_ms: u32 = 15_000,
@@ -282,7 +282,7 @@ config_keys! {
     grpc_backup_requests_in_flight_max: usize = 64,
         "Requests of one Backup stream that are in work; further ones wait.";
     request_timeout_ms_default: u32 = 60_000,
-        "How long a write waits for its turn at an object if the request names no timeout.";
+        "How long a write waits for its turn at an object, and a read for its memory, if the request names no timeout.";
     slow_request_ms: u32 = 1000,
         "Requests that take longer than this to answer are logged, with the rows that they read and wrote; 0 means none.";
     shutdown_delay_ms: u32 = 0,
