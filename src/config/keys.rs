@@ -204,7 +204,7 @@ config_keys! {
     requests_in_flight_max: usize = 65_536,
         "Requests of all connections that may be in work or wait for the disk.";
     buffered_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory for requests, answers, exports and imports of more than 64 KiB, over all connections, in bytes. What does not fit waits; what is larger than this runs alone. The default value is lowered to an eighth of the memory that the store leaves, if that is less.";
+        "Memory for requests, answers, exports and imports of more than 64 KiB, over all connections, in bytes. What does not fit waits; what is larger than this runs alone. In a small process, the value 268435456 is lowered to an eighth of the memory that the store leaves. Any other is taken as it is.";
     idle_timeout_ms: u32 = 0,
         "How long a connection may be idle before it is closed; 0 means forever, which connection pools expect.";
     keepalive_ms: u32 = 15_000,

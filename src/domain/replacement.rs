@@ -12,6 +12,8 @@ use super::key::ObjectName;
 
 /// A larger operation is split, so that every store takes it, and other requests get their turn.
 const PIECE_BYTES_MAX: usize = 512 * 1024;
+/// A store may keep an object of up to this size in one row, where no name counts as long.
+const SMALL_BYTES_MAX: usize = 16 * 1024;
 
 /// What an object is to hold, whatever it holds now.
 #[derive(Debug)]
@@ -47,7 +49,20 @@ pub(crate) fn pieces(operation: Operation, limits: UpdateLimits) -> Result<Vec<O
     if let Some(longest) = (0..pieces.len()).rev().max_by_key(|&index| longest_name_bytes(&pieces[index])) {
         pieces[..=longest].rotate_right(1);
     }
+    enlarge_first(&mut pieces);
     Ok(pieces)
+}
+
+/// Joins a small first piece of a map with another one. Only the halves of a map can be that unequal.
+fn enlarge_first(pieces: &mut Vec<Operation>) {
+    let is_small = |piece: &Operation| piece.size_bytes() <= SMALL_BYTES_MAX;
+    if !pieces.first().is_some_and(|first| matches!(first, Operation::Map(_)) && is_small(first)) {
+        return;
+    }
+    let Some(index) = pieces.iter().position(|piece| !is_small(piece)) else { return };
+    if let (Operation::Map(other), Some(Operation::Map(first))) = (pieces.remove(index), pieces.first_mut()) {
+        first.updates.extend(other.updates);
+    }
 }
 
 /// The size of the longest member or field, with the names of the fields around it.

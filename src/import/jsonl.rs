@@ -192,7 +192,7 @@ impl<'a> Importer<'a> {
                 engine.sync(self.receipt.clone()).await?;
                 let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
                 let reason =
-                    format!("its object may be partly replaced, since one of its writes has failed: {error}{key}");
+                    format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}");
                 return Err(ImportError::Line { number, reason, objects: self.objects });
             }
             self.objects += u64::from(!is_continued);

@@ -120,7 +120,10 @@ fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
         json!({"bucket_type": "sets", "bucket": bucket, "key": key.to_string(), "type": "set", "value": members})
             .to_string()
     };
+    let map =
+        |value| json!({"bucket_type": "maps", "bucket": "kept", "key": "k", "type": "map", "value": value}).to_string();
     imported(&server, line("kept", 0, vec!["old".to_owned()]));
+    imported(&server, map(json!({"old_counter": 1})));
     let is_full = |key| {
         server.printed(&["compact"]);
         !import(&server, line("long", key, (0..70).map(|_| long()).collect())).status.success()
@@ -130,6 +133,23 @@ fn a_line_that_is_refused_for_its_long_names_leaves_the_old_value() {
     let refused = text(&import(&server, line("kept", 0, members)).stderr);
     assert!(refused.contains("store_memory_bytes_max"), "{refused}");
     assert!(exported(&server, &["sets/kept"])[0]["value"] == json!(["old"]));
+
+    // Alone, this field would fit into the row of its object.
+    let many: Vec<_> = (0..30_000).map(|member| member.to_string()).collect();
+    assert!(!import(&server, map(json!({"a_set": many, "b_set": ["z".repeat(2000)]}))).status.success());
+    assert!(exported(&server, &["maps/kept"])[0]["value"] == json!({"old_counter": 1}));
+}
+
+#[test]
+fn a_map_whose_halves_are_unequal_is_imported_whole() {
+    let server = Server::start();
+    let many: Vec<_> = (0..30_000).map(|member| format!("{member:05}")).collect();
+    let value = json!({"m_map": {"a_set": many, "b_set": ["z".repeat(2000)], "n_counter": 3}, "n_counter": 5});
+    imported(
+        &server,
+        json!({"bucket_type": "maps", "bucket": "b", "key": "k", "type": "map", "value": value}).to_string(),
+    );
+    assert!(exported(&server, &["maps/b"])[0]["value"] == value);
 }
 
 #[test]
