@@ -81,7 +81,7 @@ fn new_long_keys_are_refused_while_they_take_too_much_memory_and_deletes_make_ro
     assert!(write(200, 7000, Some("v")).unwrap_err().to_string().contains("raise store_memory_bytes_max"));
     assert!(write(200, 1000, Some("v")).is_ok() && write(0, 7000, Some("changed")).is_ok());
     // Beside this, the deleted rows are not worth a compaction for their space.
-    let noise: String = std::iter::repeat_with(fastrand::alphanumeric).take(MIB as usize).collect();
+    let noise: String = std::iter::repeat_with(fastrand::alphanumeric).take(MIB).collect();
     for number in 0..12 {
         commits.write(LogEntry::Record(format!("noise {number}").into(), Some(noise.clone().into()))).unwrap();
     }
