@@ -16,6 +16,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no writes. If its disk is full, free some space."
 
+      - alert: OmbakStoreDamaged
+        expr: ombak_store_damaged_files > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt files. `ombak status` names them."
+
       - alert: OmbakDiskFilling
         expr: ombak_store_disk_free_bytes < 1e9 + clamp_max(ombak_store_tables_bytes, 10e9)
         for: 5m
@@ -28,13 +34,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "On {{ $labels.instance }}, {{ $value | humanize }} writes wait for room at any time."
+          summary: "On {{ $labels.instance }}, {{ $value | humanize }} writes are stalled on average."
 
       - alert: OmbakCertificateEnding
         expr: ombak_tls_certificate_expiration_timestamp_seconds - time() < 14 * 24 * 3600
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}."
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
 
       - alert: OmbakStandbyBehind
         expr: ombak_standby_connected == 0 or ombak_standby_changes_behind > 10000
@@ -56,7 +62,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} finds that the member {{ $labels.member }} of its group is away or behind."
+          summary: "{{ $labels.instance }} finds that the member {{ $labels.member }} of its group is down or behind."
 
       - alert: OmbakBackupOld
         expr: time() - ombak_last_backup_timestamp_seconds > 26 * 3600
