@@ -17,7 +17,9 @@ mod large;
 mod limits;
 mod load;
 mod marks;
-mod nodes;
+#[path = "../support/released.rs"]
+mod released;
+mod releases;
 #[path = "../support/requests.rs"]
 mod requests;
 mod setup;

@@ -18,6 +18,10 @@ mod journal;
 mod load;
 mod operations;
 mod proxy;
+#[path = "../support/released.rs"]
+mod released;
+#[path = "../server/releases/group.rs"]
+mod releases;
 mod security;
 #[path = "../support/mod.rs"]
 mod support;
