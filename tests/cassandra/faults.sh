@@ -22,8 +22,11 @@ fi
 cd "$HERE/../.."
 apart=(unshare --map-root-user --net --pid --fork --kill-child --mount-proc)
 if ! why=$("${apart[@]}" ip link add name one type veth peer name other 2>&1); then
-    echo "skipped: the faults of a cluster, since this user cannot make network namespaces: $why"
-    exit 0
+    die "these tests need the program ip, and a user who may make user and network namespaces: $why"
+fi
+if [ $# = 0 ] && [ -z "${OMBAK_EARLIER_PROGRAM:-}" ]; then
+    echo "skipped: the upgrade, since OMBAK_EARLIER_PROGRAM names no program"
+    set -- --skip servers_of_an_earlier_release_are_upgraded
 fi
 CASSANDRA_FAULTS_DIR=$(mktemp -d)
 export CASSANDRA_FAULTS_DIR

@@ -1,5 +1,16 @@
 //! Servers over three nodes, of which some are killed or stopped. `OMBAK_TEST_NODES` names the directory of a cluster from
-//! `start.sh`, and only one of these tests may run at a time. `tests/long.sh nodes` runs them.
+//! `start.sh`, and only one of these tests may run at a time. They are a program of their own, so that a run with one node
+//! does not count them. `tests/long.sh nodes` runs them.
+
+#[path = "../support/dumps.rs"]
+mod dumps;
+#[path = "../support/large.rs"]
+#[allow(dead_code, reason = "this test uses its part")]
+mod large;
+#[path = "../support/requests.rs"]
+mod requests;
+#[path = "../support/mod.rs"]
+mod support;
 
 use std::process::Command;
 use std::thread::sleep;
@@ -7,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use ombak::message::{Reply, Request};
 
+use crate::dumps::done;
 use crate::large::{change, members};
-use crate::limits::{done, fetched};
 use crate::requests::{fetch, get, put, set, update};
 use crate::support::{Server, cluster_env, ombak, text};
 
@@ -19,10 +30,9 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn of(test: &str) -> Option<Self> {
-        let dir =
-            std::env::var("OMBAK_TEST_NODES").inspect_err(|_| println!("skipped: {test}, which needs three nodes"));
-        Some(Self { dir: dir.ok()?, keyspace: format!("{test}_{}", std::process::id()) })
+    fn of(test: &str) -> Self {
+        let dir = std::env::var("OMBAK_TEST_NODES").expect("this needs three nodes: run it with tests/long.sh nodes");
+        Self { dir, keyspace: format!("{test}_{}", std::process::id()) }
     }
 
     fn control(&self, verb: &str, node: u32, more: &[&str]) -> String {
@@ -91,7 +101,7 @@ fn says(reply: &Reply, error: &str) -> bool {
 
 #[test]
 fn servers_and_commands_start_just_after_a_node_has_died() {
-    let Some(nodes) = Nodes::of("a_dead_node") else { return };
+    let nodes = Nodes::of("a_dead_node");
     let first = nodes.server();
     first.create_type("two", r#"{"n_val":2}"#);
     nodes.control("kill", 3, &[]);
@@ -108,7 +118,7 @@ fn servers_and_commands_start_just_after_a_node_has_died() {
 
 #[test]
 fn no_request_fails_and_servers_start_while_a_node_says_nothing() {
-    let Some(nodes) = Nodes::of("a_silent_node") else { return };
+    let nodes = Nodes::of("a_silent_node");
     let server = nodes.server();
     nodes.control("stop", 1, &[]);
     std::thread::scope(|scope| {
@@ -132,7 +142,7 @@ fn no_request_fails_and_servers_start_while_a_node_says_nothing() {
 #[test]
 fn no_refused_write_is_made_when_all_nodes_say_nothing() {
     const SETS: usize = 150;
-    let Some(nodes) = Nodes::of("silent_nodes") else { return };
+    let nodes = Nodes::of("silent_nodes");
     let mut server = nodes.server();
     let add = |key: usize, member| update("sets", &key.to_string(), set(&[member], &[]));
     let connections: Vec<_> = (0..SETS).map(|_| server.connect()).collect();
@@ -165,7 +175,7 @@ fn no_refused_write_is_made_when_all_nodes_say_nothing() {
 
 #[test]
 fn a_set_of_20_megabytes_is_read_with_a_replica_that_has_missed_it() {
-    let Some(nodes) = Nodes::of("a_stale_node") else { return };
+    let nodes = Nodes::of("a_stale_node");
     let (server, large) = (nodes.server(), members(0..200, 100_000));
     let tell_others = |order| [1, 2].map(|node| nodes.control("tool", node, &[order]));
     tell_others("disablehandoff");
@@ -178,6 +188,6 @@ fn a_set_of_20_megabytes_is_read_with_a_replica_that_has_missed_it() {
     tell_others("enablehandoff");
     nodes.control("stop", 1, &[]);
     let begun = Instant::now();
-    assert!(fetched(&server).0 == large);
+    assert!(dumps::members(&server, "k").0 == large);
     println!("the fetch took {:.1?}", begun.elapsed());
 }

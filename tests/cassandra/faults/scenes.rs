@@ -203,9 +203,7 @@ fn a_clock_is_off_by_2_s() {
 /// The earlier release creates a keyspace and fills it. Then its servers are replaced one by one, under load.
 #[test]
 fn servers_of_an_earlier_release_are_upgraded() {
-    let Some(program) = std::env::var_os("OMBAK_EARLIER_PROGRAM") else {
-        return println!("skipped: the upgrade, since OMBAK_EARLIER_PROGRAM names no program");
-    };
+    let program = std::env::var_os("OMBAK_EARLIER_PROGRAM").expect("OMBAK_EARLIER_PROGRAM must name a program");
     let earlier = Build::Released(program.into());
     rounds(|round, site| {
         site.network.mend();
