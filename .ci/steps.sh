@@ -83,7 +83,7 @@ case $1 in
     faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
     # tests/long.sh makes the optimised builds for these two.
     first-start) tests/first_start.sh ;;
-    fuzz) FUZZ_DEBUG=1 fuzz/run.sh 10 ;;
+    fuzz) FUZZ_DEBUG=1 tests/fuzz/run.sh 10 ;;
     # These three check only that the benches run. The speed does not matter.
     bench)
         new_server

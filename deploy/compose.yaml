@@ -3,7 +3,7 @@ name: ombak
 services:
   ombak:
     image: ombak
-    build: ..
+    build: { context: .., dockerfile: deploy/Dockerfile }
     # No registry has this image.
     pull_policy: never
     # Without TLS and users, only this machine should connect.

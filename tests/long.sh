@@ -81,7 +81,7 @@ nodes() (
     trap 'tests/cassandra/stop.sh "$OMBAK_TEST_NODES" --delete' EXIT
     OMBAK_CASSANDRA_CONTACT_POINTS=$(tests/cassandra/start.sh 3 "$OMBAK_TEST_NODES") || exit
     export OMBAK_TEST_NODES OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_REPLICATION="'datacenter1': 3"
-    tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 nodes::
+    tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra_nodes -- --nocapture --test-threads 1
 )
 faults() {
     local earlier=$PWD/target/1b90bd7
@@ -108,7 +108,7 @@ import() {
     tests/cassandra/with.sh tests/support/cargo_test.sh --release --test server -- --test-threads 1 migration::any_store::
 }
 readme() { OMBAK='' tests/first_start.sh; }
-fuzz() { fuzz/run.sh 60; }
+fuzz() { tests/fuzz/run.sh 60; }
 # A server would take the variables of the other parts for its configuration.
 of_release() (unset "${!OMBAK_@}"; "$@")
 openapi() {

@@ -1,28 +1,43 @@
-//! Reads the JSON of rustdoc, and prints a line for each thing that a program may rely on. A compatible change only adds
-//! lines. They name no modules, because items may move: `tests/house/released_paths.rs` holds the paths.
+//! Reads the JSON of rustdoc, and prints a line for each thing that a program may rely on.
+//!
+//! An item has a line for each of its public paths. Elsewhere a type goes by the first of them, so it may move among
+//! private modules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 
 use public_api::tokens::Token;
 use public_api::{Builder, PublicItem};
 use serde_json::Value;
 
+/// Each public path of a type or a trait, with the first path of the same item.
+type Names = BTreeMap<String, String>;
+
 fn main() -> Result<(), Box<dyn Error>> {
     let path = std::env::args().nth(1).ok_or("name a JSON file of rustdoc")?;
     let json: Value = serde_json::from_slice(&std::fs::read(&path)?)?;
     let index = &json["index"];
+    let api = Builder::from_rustdoc_json(path).omit_blanket_impls(true).build()?;
+    let raw = |item: &PublicItem| &index[item.id().0.to_string()];
+    let is_type = |item: &&PublicItem| {
+        ["struct", "enum", "trait", "type_alias"].iter().any(|kind| !raw(item)["inner"][kind].is_null())
+    };
+    let names = names(api.items().filter(is_type));
+
     let mut lines = BTreeSet::new();
-    for item in Builder::from_rustdoc_json(path).omit_blanket_impls(true).build()?.items() {
+    for item in api.items() {
         let parent = item.parent_id().map_or(&Value::Null, |id| &index[id.0.to_string()]);
-        let raw = &index[item.id().0.to_string()];
         // The line of an implementation stands for the methods of its trait.
-        if parent["inner"]["impl"]["trait"].is_null() || raw["inner"]["function"].is_null() {
-            let signature = signature(item);
+        if parent["inner"]["impl"]["trait"].is_null() || raw(item)["inner"]["function"].is_null() {
+            let is_member =
+                ["struct", "enum", "variant", "trait", "impl"].iter().any(|kind| !parent["inner"][kind].is_null());
+            let signature = signature(item, &names, is_member);
             // A constant function is a function too.
             lines.insert(signature.replacen("const fn ", "fn ", 1));
             lines.insert(signature);
-            lines.extend(closed_list(raw, index));
+            lines.extend(
+                closed_list(raw(item), index).map(|list| format!("{} needs: {list}", named(&own_path(item), &names))),
+            );
         }
     }
     // Nobody can rely on a missing trait, or on an unstable one.
@@ -32,21 +47,46 @@ fn main() -> Result<(), Box<dyn Error>> {
             .any(|name| line.contains(name))
     });
     for line in lines {
-        println!("{line}");
+        println!("{}", line.replace("ombak::", ""));
     }
     Ok(())
 }
 
-fn signature(item: &PublicItem) -> String {
-    let mut text = String::new();
-    let mut tokens = item.tokens().map(Token::text).peekable();
-    while let Some(token) = tokens.next() {
-        let is_module = token.starts_with(char::is_lowercase) && tokens.next_if_eq(&"::").is_some();
-        if !is_module {
-            text.push_str(token);
+/// The tokens of an item. A path counts as one.
+fn words(item: &PublicItem) -> Vec<String> {
+    let mut words: Vec<String> = Vec::new();
+    for token in item.tokens().map(Token::text) {
+        match words.last_mut() {
+            Some(last) if token == "::" || last.ends_with("::") => last.push_str(token),
+            _ => words.push(token.to_owned()),
         }
     }
-    text
+    words
+}
+
+fn own_path(item: &PublicItem) -> String {
+    words(item).into_iter().find(|word| word.starts_with("ombak")).unwrap_or_default()
+}
+
+fn names<'a>(types: impl Iterator<Item = &'a PublicItem>) -> Names {
+    let mut paths = BTreeMap::<u32, BTreeSet<String>>::new();
+    types.for_each(|item| _ = paths.entry(item.id().0).or_default().insert(own_path(item)));
+    paths.values().flat_map(|all| all.iter().cloned().zip(all.first().into_iter().cycle().cloned())).collect()
+}
+
+/// The name of a type or of its member. Those of other crates, and those without a public path, lose their modules.
+fn named(path: &str, names: &Names) -> String {
+    let parts: Vec<_> = path.split("::").collect();
+    let modules = parts.iter().take(parts.len() - 1).take_while(|part| part.starts_with(char::is_lowercase)).count();
+    match names.get(&parts[..=modules].join("::")) {
+        Some(first) => [&[first.as_str()], &parts[modules + 1..]].concat().join("::"),
+        None => parts[modules..].join("::"),
+    }
+}
+
+fn signature(item: &PublicItem, names: &Names, is_member: bool) -> String {
+    let own = Some(own_path(item)).filter(|_| !is_member);
+    words(item).into_iter().map(|word| if Some(&word) == own.as_ref() { word } else { named(&word, names) }).collect()
 }
 
 /// The names that a literal, a `match` or an implementation must list completely, so that a new one is a break.
@@ -72,5 +112,5 @@ fn closed_list(item: &Value, index: &Value) -> Option<String> {
     if kind != "enum" {
         names.sort_unstable();
     }
-    Some(format!("{kind} {} needs: {}", item["name"].as_str()?, names.join(" ")))
+    Some(names.join(" "))
 }

@@ -10,7 +10,7 @@ use super::call::call;
 use super::outcome::FAILED;
 use super::target::read_text;
 use super::{CliError, Outcome};
-use crate::control::{self, BucketTypeEntry, BucketTypeState, Call, ControlReply, ControlRequest, PropsProblem};
+use crate::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, PropsProblem, Request};
 use crate::domain::printable::line;
 
 #[derive(Debug, Clone, Subcommand)]
@@ -63,7 +63,7 @@ pub enum BucketTypeCommand {
     },
 }
 
-pub(super) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     let mut warning = None;
     let mut read =
         |given: String| read_text("JSON", given.as_ref()).inspect(|props| warning = control::unknown_properties(props));
@@ -71,19 +71,19 @@ pub(super) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<
         BucketTypeCommand::Create { name, props_json } => {
             // As in Riak, an empty argument means no properties.
             let props_json = props_json.filter(|json| !json.is_empty()).map(read).transpose()?;
-            ControlRequest::BucketTypeCreate { name, props_json }
+            Request::BucketTypeCreate { name, props_json }
         }
-        BucketTypeCommand::Activate { name } => ControlRequest::BucketTypeActivate { name },
+        BucketTypeCommand::Activate { name } => Request::BucketTypeActivate { name },
         BucketTypeCommand::Update { name, props_json } => {
-            ControlRequest::BucketTypeUpdate { name, props_json: read(props_json)? }
+            Request::BucketTypeUpdate { name, props_json: read(props_json)? }
         }
         BucketTypeCommand::Status { name, json: true } => {
-            return Ok(Outcome::json(&call(data_dir, &Call::TypeProps { name }).await?));
+            return Ok(Outcome::json(&call(data_dir, &Request::TypeProps { name }).await?));
         }
-        BucketTypeCommand::Status { name, json: false } => ControlRequest::BucketTypeStatus { name },
-        BucketTypeCommand::List { .. } => ControlRequest::BucketTypeList,
+        BucketTypeCommand::Status { name, json: false } => Request::BucketTypeStatus { name },
+        BucketTypeCommand::List { .. } => Request::BucketTypeList,
     };
-    let outcome = print(command, control::request(data_dir, &request).await?)?;
+    let outcome = print(command, control::ask(data_dir, &request).await?)?;
     Ok(Outcome { warning: warning.filter(|_| outcome.exit_code == 0), ..outcome })
 }
 

@@ -5,10 +5,10 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 
 use super::CliError;
-use crate::control::{self, Call, CallReply};
+use crate::control::{self, CallReply, Request};
 
-pub(super) async fn call<T: DeserializeOwned>(data_dir: &Path, call: &Call) -> Result<T, CliError> {
-    result(control::call(data_dir, call).await?)
+pub(super) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, CliError> {
+    result(control::ask(data_dir, request).await?)
 }
 
 pub(super) fn result<T>(reply: CallReply<T>) -> Result<T, CliError> {

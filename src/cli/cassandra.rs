@@ -1,4 +1,4 @@
-//! `ombak cassandra`: commands for the operator of a cluster that several servers share. `server` carries them out.
+//! `ombak cassandra`: commands for the operator of a cluster that several servers share. `maintenance` carries them out.
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
@@ -10,9 +10,10 @@ use super::Outcome;
 pub enum CassandraCommand {
     /// Create the tables that servers need, or print the statements that create them
     Schema(SchemaArgs),
-    /// List the slots of the servers, or retire one
+    /// List the actors and their leases, or retire one
     ///
-    /// A server needs a slot to write. There are as many slots as servers ran at the same time.
+    /// A server leases an actor to write, and a slot is the number of an actor. There are as many as servers ran at the
+    /// same time.
     Slots(SlotsArgs),
     /// Find objects and index entries that failed writes have left incomplete, and repair them
     ///
@@ -23,7 +24,7 @@ pub enum CassandraCommand {
 /// The arguments of `ombak cassandra slots`.
 #[derive(Debug, Args)]
 pub struct SlotsArgs {
-    /// Retire a slot of this datacenter, so that no server takes it again; a server that has it takes another one
+    /// Retire the actor in this slot of this datacenter, so that no server leases it again; its holder leases another one
     #[arg(long, value_name = "SLOT", conflicts_with = "json")]
     pub retire: Option<u32>,
     /// Print JSON

@@ -37,7 +37,7 @@ impl ConfigCommand {
 }
 
 /// For programs that have only an [`Effective`].
-pub(super) fn run(command: &ConfigCommand, effective: &Effective) -> Result<Outcome, CliError> {
+pub(crate) fn run(command: &ConfigCommand, effective: &Effective) -> Result<Outcome, CliError> {
     let text = match command {
         ConfigCommand::Show => effective.to_toml(),
         ConfigCommand::Check => "The keys are valid. The files that they name were not read\n".to_owned(),

@@ -24,7 +24,7 @@ pub struct DelArgs {
     vclock: Option<Bytes>,
 }
 
-pub(super) async fn run(args: &DelArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &DelArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let mut client = args.target.connect(config).await?;
     let request = RpbDelReq {

@@ -15,7 +15,7 @@ use crate::json::value::JsonValue;
 #[command(after_help = "\
 Prints {\"type\": \"map\", \"value\": {...}, \"context\": \"...\"}. Give the context to `update` with removes,
 so that they remove only what was read. The fields of a map carry their type in their name, as in
-`visits_counter`. Bytes that are no UTF-8 are printed as {\"base64\": \"...\"}.
+`visits_counter`. Bytes that are not UTF-8 are printed as {\"base64\": \"...\"}.
 
 Examples:
   ombak fetch maps/users alice
@@ -31,7 +31,7 @@ pub struct FetchArgs {
     r: Option<u32>,
 }
 
-pub(super) async fn run(args: &FetchArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &FetchArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let mut client = args.target.connect(config).await?;
     let request = DtFetchReq {

@@ -20,7 +20,7 @@ use crate::json::value::{base64, bytes};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints {\"siblings\": [...], \"vclock\": \"...\"}; give the vclock to `put` or `del` to replace what was read.
-Bytes that are no UTF-8 are printed as {\"base64\": \"...\"}.
+Bytes that are not UTF-8 are printed as {\"base64\": \"...\"}.
 
 Examples:
   ombak get users alice
@@ -43,7 +43,7 @@ pub struct GetArgs {
     r: Option<u32>,
 }
 
-pub(super) async fn run(args: &GetArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &GetArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let mut client = args.target.connect(config).await?;
     let request = RpbGetReq {

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::call::call;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::control::{Call, GroupStatus};
+use crate::control::{GroupStatus, Request};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -35,16 +35,16 @@ pub enum GroupCommand {
 pub(super) async fn run(command: &GroupCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     match command {
         GroupCommand::Status { json } => {
-            let status: GroupStatus = call(data_dir, &Call::GroupStatus).await?;
+            let status: GroupStatus = call(data_dir, &Request::GroupStatus).await?;
             let outcome = if *json { Outcome::json(&json!(status)) } else { Outcome::done(table(&status)) };
             Ok(Outcome { exit_code: if status.problem.is_some() { FAILED } else { 0 }, ..outcome })
         }
         GroupCommand::Remove { member } => {
-            call::<()>(data_dir, &Call::GroupRemove { member: member.clone() }).await?;
+            call::<()>(data_dir, &Request::GroupRemove { member: member.clone() }).await?;
             Ok(Outcome::done(format!("{member} is removed\n")))
         }
         GroupCommand::Recover { force } => {
-            let loss: String = call(data_dir, &Call::GroupRecover { is_forced: *force }).await?;
+            let loss: String = call(data_dir, &Request::GroupRecover { is_forced: *force }).await?;
             Ok(match force {
                 true => Outcome::done(loss + "The recovery is made: this member takes over.\n"),
                 false => {

@@ -4,6 +4,19 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
+pub(crate) const ABOUT: &str = "A server that Riak clients connect to unchanged, and the commands to look after it";
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  ombak serve
+  ombak update maps/users alice '{\"update\": {\"visits_counter\": 1, \"name_register\": \"Alice\"}}'
+  ombak fetch maps/users alice
+  ombak bucket-type create carts '{\"props\": {\"datatype\": \"set\"}}'
+  ombak bucket-type activate carts
+
+Every key of the configuration can also be set in the environment, as OMBAK_ and the key in capitals.
+`ombak config show` lists them with their meaning.";
+
 /// The headings, each with its commands. A command that is not named here comes under the last one.
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Run a server", &["serve", "stop", "status", "ping", "test", "ringready", "wait-for-service"]),
@@ -14,7 +27,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Other commands", &[]),
 ];
 
-pub(super) fn grouped(program: Command) -> Command {
+pub(crate) fn grouped(program: Command) -> Command {
     let place = |command: &Command| {
         let within = |(group, (_, names)): (usize, &(&str, &[&str]))| {
             Some((group, names.iter().position(|name| *name == command.get_name())?))

@@ -11,8 +11,8 @@ use serde_json::{Value as Json, json};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
 use crate::control::{
-    self, ControlReply, ControlRequest, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState,
-    Inspection, Question, WireBytes,
+    self, ControlReply, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState, Inspection, Question,
+    Request, WireBytes,
 };
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::value::{Kind, Part, ValueSink};
@@ -25,8 +25,8 @@ Asks the server of the data directory, through its control socket. Every questio
 however large the object is; `count` reads all of it, in the memory of a page.
 
 With --field the question is about a field of a map. Fields carry their type in their name, as in `visits_counter`;
-each further --field goes one map deeper. Bytes that are no UTF-8 are printed as {\"base64\": \"...\"}, and a field
-name that is none is given as `base64:...` before its type.
+each further --field goes one map deeper. Bytes that are not UTF-8 are printed as {\"base64\": \"...\"}, and a field
+name that is not UTF-8 is given as `base64:...` before its type.
 
 Examples:
   ombak inspect sets/b followers is-member alice
@@ -68,9 +68,9 @@ enum QuestionName {
     State,
 }
 
-pub(super) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let request = ControlRequest::Inspect { inspection: inspection(args)? };
-    let found = match control::request(data_dir, &request).await? {
+pub(crate) async fn run(args: &InspectArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+    let request = Request::Inspect { inspection: inspection(args)? };
+    let found = match control::ask(data_dir, &request).await? {
         ControlReply::Inspected { found } => found,
         other => return Err(CliError::of_reply(other)),
     };

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 
-use super::entry::ServerArgs;
+use super::connection::ServerArgs;
 use super::output::ListPrinter;
 use super::target::{BucketArgs, parse_timeout};
 use super::{CliError, Outcome};
@@ -83,15 +83,15 @@ fn raw(text: &OsString) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(super) async fn buckets(args: &BucketsArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn buckets(args: &BucketsArgs, config: &Config) -> Result<Outcome, CliError> {
     print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, config).await
 }
 
-pub(super) async fn keys(args: &KeysArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn keys(args: &KeysArgs, config: &Config) -> Result<Outcome, CliError> {
     print("keys", Listing::Keys(args.bucket.name()?), &args.list, config).await
 }
 
-pub(super) async fn index(args: &IndexArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn index(args: &IndexArgs, config: &Config) -> Result<Outcome, CliError> {
     let query = IndexQuery {
         bucket: args.bucket.name()?,
         index: raw(&args.index),

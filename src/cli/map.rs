@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -11,17 +11,18 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::call;
-use super::entry::password;
+use super::connection::SecurityArgs;
 use super::group::{self, GroupCommand};
 use super::output::{ListPrinter, warn};
 use super::target::read_value;
 use super::{CliError, Outcome};
 use crate::control::{
-    self, Call, ControlReply, ControlRequest, MapChange, MapKeyPage, MapPlace, MapValue, StandbyLogin, StandbyPhase,
+    self, ControlReply, MapChange, MapKeyPage, MapPlace, MapValue, Request, StandbyLogin, StandbyPhase,
     StandbyProgress, StandbyRequest, WireBytes,
 };
 use crate::domain::printable;
 use crate::json::value::bytes;
+use crate::tls::TlsClientFiles;
 
 /// How long `backup --once` tries to reach a standby after a failure.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -60,9 +61,9 @@ pub enum MapCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Copy all maps to another server, and keep the copy up to date
+    /// Replicate all Atomix maps to a standby
     Backup(BackupArgs),
-    /// Show and change the group that replicates the maps
+    /// Show and change the group that replicates the Atomix maps, with automatic failover
     #[command(subcommand)]
     Group(GroupCommand),
 }
@@ -104,7 +105,7 @@ pub struct RemoveArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The standby is another Ombak server. All partitions are copied, and then it follows what changes, for as long as the command
-runs. Started again it goes on where it was; a standby that is new, or was away for longer than removals are remembered
+runs. Started again it resumes; a standby that is new, or was down for longer than tombstones are kept
 (map_tombstone_retention_ms), is compared key by key first: keys that only the standby has are removed there.
 
 Examples:
@@ -112,53 +113,37 @@ Examples:
   ombak map backup --to standby.example:5678 --once
   ombak map backup --to https://standby.example:5678 --tls-ca ca.pem --user feeder --password-file feeder.password")]
 pub struct BackupArgs {
-    /// gRPC address of the standby: HOST:PORT, or a URL with http or https
+    /// gRPC address of the standby: HOST:PORT, or a URL with http or https; https implies --tls
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
-    /// Exit when the standby has everything; fail if it stays out of reach for 3 seconds
+    /// Exit when the standby has everything; fail if it stays unreachable for 3 seconds
     #[arg(long)]
     once: bool,
     /// Compare all keys, even if the standby is known
     #[arg(long)]
     compare_all: bool,
-    /// Use TLS with the standby; each of the other options implies it, and so does a URL with https
-    #[arg(long, help_heading = "Security")]
-    tls: bool,
-    /// Authorities that may sign the standby's certificate [default: the server's tls_ca_file, or those of the system]
-    #[arg(long, value_name = "FILE", help_heading = "Security")]
-    tls_ca: Option<PathBuf>,
-    /// Client certificate for the standby
-    #[arg(long, value_name = "FILE", requires = "tls_key", help_heading = "Security")]
-    tls_cert: Option<PathBuf>,
-    /// Key of the client certificate
-    #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = "Security")]
-    tls_key: Option<PathBuf>,
-    /// User to log in as at the standby
-    #[arg(long, value_name = "NAME", help_heading = "Security")]
-    user: Option<String>,
-    /// File with the user's password in its first line
-    #[arg(long, value_name = "FILE", requires = "user", help_heading = "Security")]
-    password_file: Option<PathBuf>,
+    #[command(flatten)]
+    security: SecurityArgs,
 }
 
-pub(super) async fn run(command: &MapCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &MapCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     match command {
         MapCommand::Get(args) => {
-            let reply = control::request(data_dir, &ControlRequest::MapGet { place: place(args) }).await?;
+            let reply = control::ask(data_dir, &Request::MapGet { place: place(args) }).await?;
             value(reply)
         }
         MapCommand::Put(PutArgs { key, value, version }) => {
             let value = WireBytes(read_value(value)?.into());
             let change = MapChange::Put { value, version: *version };
-            let request = ControlRequest::MapChange { place: place(key), change };
-            match control::request(data_dir, &request).await? {
+            let request = Request::MapChange { place: place(key), change };
+            match control::ask(data_dir, &request).await? {
                 ControlReply::MapPut { version } => Ok(Outcome::json(&json!({ "version": version }))),
                 other => Err(CliError::of_reply(other)),
             }
         }
         MapCommand::Remove(RemoveArgs { key, version }) => {
             let change = MapChange::Remove { version: *version };
-            value(control::request(data_dir, &ControlRequest::MapChange { place: place(key), change }).await?)
+            value(control::ask(data_dir, &Request::MapChange { place: place(key), change }).await?)
         }
         MapCommand::List { json } => list(*json, data_dir).await,
         MapCommand::Keys { map, protocol, json } => {
@@ -180,7 +165,7 @@ pub(super) async fn run(command: &MapCommand, data_dir: &Path) -> Result<Outcome
 async fn scan(data_dir: &Path, mut take: impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>) -> Result<(), CliError> {
     let mut at = None;
     loop {
-        let MapKeyPage { keys, next } = call(data_dir, &Call::MapKeys { at }).await?;
+        let MapKeyPage { keys, next } = call(data_dir, &Request::MapKeys { at }).await?;
         if !take(keys)? || next.is_none() {
             return Ok(());
         }
@@ -229,33 +214,18 @@ fn value(reply: ControlReply) -> Result<Outcome, CliError> {
     }
 }
 
-/// Builds the request. The server itself reads the certificates, and may run in another directory, so paths must be
-/// absolute.
 fn standby(args: &BackupArgs) -> Result<StandbyRequest, CliError> {
-    let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
-    let login = match &args.user {
-        Some(user) => {
-            let password = password(args.password_file.as_deref())?.to_string();
-            Some(StandbyLogin { user: user.clone(), password })
-        }
-        None => None,
-    };
-    let tls_ca = args.tls_ca.as_ref().map(absolute);
-    let tls_certificate = args.tls_cert.as_ref().map(absolute).zip(args.tls_key.as_ref().map(absolute));
-    Ok(StandbyRequest {
-        to: args.to.clone(),
-        compare_all: args.compare_all,
-        tls: args.tls || tls_ca.is_some() || tls_certificate.is_some() || login.is_some(),
-        tls_ca,
-        tls_certificate,
-        login,
-    })
+    let login = args.security.login()?.map(|it| StandbyLogin { user: it.user, password: it.password.to_string() });
+    let (to, compare_all, files) = (args.to.clone(), args.compare_all, args.security.tls_files());
+    let tls = files.is_some();
+    let TlsClientFiles { authorities: tls_ca, certificate: tls_certificate } = files.unwrap_or_default();
+    Ok(StandbyRequest { to, compare_all, tls, tls_ca, tls_certificate, login })
 }
 
 /// Shows the progress until the copying ends.
 async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let standby = standby(args)?;
-    let mut replies = control::request_stream(data_dir, &ControlRequest::MapBackup { standby }).await?;
+    let mut replies = control::send(data_dir, &Request::MapBackup { standby }).await?;
     let bar = ProgressBar::new(0).with_style(style());
     bar.enable_steady_tick(Duration::from_millis(200));
     // Since when the standby is lost, and the last reason.

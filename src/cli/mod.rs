@@ -4,201 +4,58 @@
 //! Must not know: the engine, stores.
 
 mod advice;
-mod bench;
-mod bucket_type;
+pub(crate) mod bench;
+pub(crate) mod bucket_type;
 mod call;
 mod cassandra;
-mod completions;
+pub(crate) mod completions;
 mod config_convert;
-mod config_show;
-mod del;
-mod entry;
+pub(crate) mod config_show;
+mod connection;
+pub(crate) mod del;
 mod error;
-mod fetch;
-mod get;
+pub(crate) mod fetch;
+pub(crate) mod get;
 mod group;
-mod help;
-mod inspect;
-mod list;
-mod map;
-mod node;
+pub(crate) mod help;
+pub(crate) mod inspect;
+pub(crate) mod list;
+pub(crate) mod map;
+pub(crate) mod node;
 mod outcome;
 mod output;
-mod props;
-mod put;
+pub(crate) mod props;
+pub(crate) mod put;
 mod riak_names;
-mod security;
-mod status;
+pub(crate) mod security;
+mod serve;
+pub(crate) mod status;
 mod target;
-mod tools;
-mod update;
-mod watch;
-
-use std::ffi::OsString;
-use std::path::PathBuf;
-
-use clap::{Args, CommandFactory, Parser, Subcommand};
-
-use crate::config::{Effective, Flags, Sources};
+pub(crate) mod update;
+pub(crate) mod watch;
 
 pub use self::cassandra::{CassandraCommand, DatabaseArg, SchemaArgs, SlotLine, print_check, print_slots};
-pub use self::completions::completions;
 pub use self::config_show::ConfigCommand;
-pub(crate) use self::entry::password;
+pub(crate) use self::connection::SecurityArgs;
 pub use self::error::CliError;
 pub use self::outcome::Outcome;
 pub use self::output::{escaped, print, warn};
 pub use self::riak_names::translate_arguments;
+pub use self::serve::ServeArgs;
 pub(crate) use self::target::{parse_bucket, parse_quorum, parse_timeout};
-pub use self::tools::ToolCommand;
+pub use crate::compat::cli::*;
 pub use crate::json::error::OperationError;
-
-/// A server that Riak clients connect to unchanged, and the commands to look after it
-#[derive(Debug, Parser)]
-#[command(name = "ombak", version, after_help = EXAMPLES, max_term_width = 100)]
-pub struct Cli {
-    /// Directory of the store and of the control socket [default: ./ombak-data]
-    #[arg(long, value_name = "DIR", global = true, help_heading = "Global options")]
-    pub data_dir: Option<PathBuf>,
-    /// Configuration file [default: OMBAK_CONFIG, or ombak.toml in the current directory, if there is one]
-    #[arg(long, value_name = "FILE", global = true, help_heading = "Global options")]
-    pub config: Option<PathBuf>,
-    /// What to do
-    #[command(subcommand)]
-    pub command: Command,
-}
-
-const EXAMPLES: &str = "\
-Examples:
-  ombak serve
-  ombak update maps/users alice '{\"update\": {\"visits_counter\": 1, \"name_register\": \"Alice\"}}'
-  ombak fetch maps/users alice
-  ombak bucket-type create carts '{\"props\": {\"datatype\": \"set\"}}'
-  ombak bucket-type activate carts
-
-Every key of the configuration can also be set in the environment, as OMBAK_ and the key in capitals.
-`ombak config show` lists them with their meaning.";
-
-/// What to do
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    /// Run the server until SIGTERM
-    Serve(ServeArgs),
-    /// Set up and check the Cassandra cluster that several servers share
-    #[command(subcommand)]
-    Cassandra(CassandraCommand),
-    /// Everything that talks to a server or looks at its configuration
-    #[command(flatten)]
-    Ask(Box<AskCommand>),
-}
-
-/// A command that ends with something to print.
-#[derive(Debug, Subcommand)]
-pub enum AskCommand {
-    /// Create, activate, change and list bucket types of the running server
-    #[command(subcommand)]
-    BucketType(bucket_type::BucketTypeCommand),
-    /// Put load on a server that speaks the protocol, and measure it
-    Bench(bench::BenchArgs),
-    /// Look at the configuration
-    #[command(subcommand)]
-    Config(config_show::ConfigCommand),
-    /// Say who may log in and what they may do, in the words of `riak admin security`
-    #[command(subcommand)]
-    Security(security::SecurityCommand),
-    /// Say whether a server is running on the data directory: exit code 0 if so, 1 if not, 3 if its store takes no writes
-    Status(status::StatusArgs),
-    /// Read an object and print its siblings
-    Get(get::GetArgs),
-    /// Store an object
-    Put(put::PutArgs),
-    /// Delete an object
-    Del(del::DelArgs),
-    /// Read a counter, set, gset, hll or map
-    Fetch(fetch::FetchArgs),
-    /// Change a counter, set, gset, hll or map
-    Update(update::UpdateArgs),
-    /// Read and change Atomix maps, and keep a copy of them on another server
-    #[command(subcommand)]
-    Map(map::MapCommand),
-    /// Read a part of a data type: a member, a field, a count, a range; or an object's causal state
-    Inspect(inspect::InspectArgs),
-}
-
-/// Flags of `serve`. They take precedence over the environment and the file.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  ombak serve
-  ombak --data-dir /var/lib/ombak serve --pbc 0.0.0.0:8087
-  OMBAK_LOG=debug ombak serve --pbc 127.0.0.1:8087 --pbc '[::1]:8087'")]
-pub struct ServeArgs {
-    /// Address to serve Riak clients on; may be given more than once [default: 127.0.0.1:8087]
-    #[arg(long = "pbc", value_name = "ADDR")]
-    pub pbc_listen: Vec<String>,
-    /// Address to serve Riak clients on over HTTP, or off [default: 127.0.0.1:8098]
-    #[arg(long = "http", value_name = "ADDR|off")]
-    pub http_listen: Option<String>,
-    /// Address to serve maps over gRPC on, or off [default: 127.0.0.1:5678]
-    #[arg(long = "grpc", value_name = "ADDR|off")]
-    pub grpc_listen: Option<String>,
-    /// `--node-name`; its help is no doc comment because rustdoc would read a link in it.
-    #[arg(long, value_name = "NAME", help = "The node name that clients are told [default: riak@127.0.0.1]")]
-    pub node_name: Option<String>,
-    /// What is logged: a level or directives [default: info, and warnings of the storage engine]
-    #[arg(long, value_name = "FILTER")]
-    pub log: Option<String>,
-}
-
-impl Cli {
-    /// The layers of the configuration that come from these arguments and this environment.
-    pub fn sources(&self, current_dir: PathBuf, env: Vec<(OsString, OsString)>) -> Sources {
-        let mut flags = Flags { data_dir: self.data_dir.clone(), ..Flags::default() };
-        if let Command::Serve(serve) = &self.command {
-            flags.pbc_listen = serve.pbc_listen.clone();
-            flags.http_listen = serve.http_listen.clone();
-            flags.grpc_listen = serve.grpc_listen.clone();
-            flags.node_name = serve.node_name.clone();
-            flags.log = serve.log.clone();
-        }
-        Sources { file: self.config.clone(), current_dir, env, flags }
-    }
-}
-
-/// The whole command line, with its help. `augment` adds the commands of other rooms.
-pub fn program(augment: impl FnOnce(clap::Command) -> clap::Command) -> clap::Command {
-    let program = Cli::command();
-    // Each enum of commands would replace this by its own comment.
-    let about = program.get_about().cloned().unwrap_or_default();
-    help::grouped(augment(ToolCommand::augment_subcommands(program)).subcommand(completions::command()).about(about))
-}
-
-/// Runs a command that ends with something to print.
-pub async fn run(command: &AskCommand, effective: &Effective) -> Result<Outcome, CliError> {
-    let config = &effective.config;
-    match command {
-        AskCommand::Bench(args) => bench::run(args, config).await,
-        AskCommand::BucketType(command) => bucket_type::run(command, &config.data_dir).await,
-        AskCommand::Config(command) => config_show::run(command, effective),
-        AskCommand::Security(command) => security::run(command, &config.data_dir).await,
-        AskCommand::Status(args) => status::run(args, &config.data_dir).await,
-        AskCommand::Get(args) => get::run(args, config).await,
-        AskCommand::Put(args) => put::run(args, config).await,
-        AskCommand::Del(args) => del::run(args, config).await,
-        AskCommand::Fetch(args) => fetch::run(args, config).await,
-        AskCommand::Update(args) => update::run(args, config).await,
-        AskCommand::Map(command) => map::run(command, &config.data_dir).await,
-        AskCommand::Inspect(args) => inspect::run(args, &config.data_dir).await,
-    }
-}
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
+
+    use clap::Parser;
     use serde_json::json;
 
     use super::*;
     use crate::client::test_server::*;
-    use crate::config::Origin;
+    use crate::config::{Effective, Origin};
 
     fn parse(line: &[&str]) -> Result<Cli, clap::Error> {
         Cli::try_parse_from([&["ombak"], line].concat())
@@ -232,6 +89,7 @@ mod tests {
     #[test]
     fn the_arguments_are_consistent() {
         program(|program| program).debug_assert();
+        crate::program::definition().debug_assert();
     }
 
     #[test]

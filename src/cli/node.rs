@@ -8,14 +8,14 @@ use clap::Args;
 use tokio::time::{sleep, timeout};
 
 use super::call::{call, result};
-use super::entry::ServerArgs;
+use super::connection::ServerArgs;
 use super::outcome::FAILED;
 use super::output::warn;
 use super::target::parse_timeout;
 use super::{CliError, Outcome};
 use crate::client::ClientError;
 use crate::config::Config;
-use crate::control::{self, Call, ControlError, NodeState};
+use crate::control::{self, ControlError, NodeState, Request};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -47,7 +47,7 @@ pub struct WaitArgs {
     service: String,
     /// Name of the node, as Riak takes it; it has no effect
     node: Option<String>,
-    /// Fail after this time [default: wait for ever]
+    /// Fail after this time [default: wait forever]
     #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -64,24 +64,24 @@ impl TimeoutArgs {
 /// Reaches the server. Returns why it is not ready, if it says so.
 async fn probe(server: &ServerArgs, config: &Config) -> Result<Option<String>, CliError> {
     if *server == ServerArgs::default() {
-        return Ok(call::<NodeState>(&config.data_dir, &Call::Node).await?.problem);
+        return Ok(call::<NodeState>(&config.data_dir, &Request::Node).await?.problem);
     }
     server.server(config)?.connect().await?.ping().await?;
     Ok(None)
 }
 
-pub(super) async fn ping(args: &PingArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn ping(args: &PingArgs, config: &Config) -> Result<Outcome, CliError> {
     args.limit.bound(probe(&args.server, config)).await?;
     Ok(Outcome::done("pong\n"))
 }
 
-pub(super) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
-    let NodeState { node, .. } = limit.bound(call(&config.data_dir, &Call::Test)).await?;
+pub(crate) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
+    let NodeState { node, .. } = limit.bound(call(&config.data_dir, &Request::Test)).await?;
     Ok(Outcome::done(format!("Successfully completed 1 read/write cycle to {node}\n")))
 }
 
-pub(super) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
-    let NodeState { node, problem } = limit.bound(call(&config.data_dir, &Call::Node)).await?;
+pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
+    let NodeState { node, problem } = limit.bound(call(&config.data_dir, &Request::Node)).await?;
     Ok(match problem {
         None => Outcome::done(format!("TRUE All nodes agree on the ring [{node}]\n")),
         Some(problem) => {
@@ -90,7 +90,7 @@ pub(super) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Ou
     })
 }
 
-pub(super) async fn wait_for_service(args: &WaitArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn wait_for_service(args: &WaitArgs, config: &Config) -> Result<Outcome, CliError> {
     let service = &args.service;
     let waiting = async {
         let mut told = String::new();
@@ -126,7 +126,10 @@ fn is_transient(error: &CliError) -> bool {
     }
 }
 
-pub(super) async fn stop(config: &Config) -> Result<Outcome, CliError> {
-    result(control::request_stop(&config.data_dir).await?)?;
+pub(crate) async fn stop(config: &Config) -> Result<Outcome, CliError> {
+    let mut replies = control::send(&config.data_dir, &Request::Stop).await?;
+    result::<()>(replies.next_of_kind().await?)?;
+    // The connection ends with the server's process.
+    let _ = replies.next().await;
     Ok(Outcome::done("ok\n"))
 }

@@ -9,7 +9,7 @@ use super::CliError;
 use crate::domain::printable;
 use crate::json::value::bytes;
 
-/// The text in one line, with escapes for control characters and for bytes that are no UTF-8. JSON keeps its meaning.
+/// The text in one line, with escapes for control characters and for bytes that are not UTF-8. JSON keeps its meaning.
 pub fn escaped(text: &[u8]) -> String {
     printable::line(text)
 }

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use super::call::call;
 use super::target::{BucketArgs, read_text};
 use super::{CliError, Outcome};
-use crate::control::{Call, WireBytes};
+use crate::control::{Request, WireBytes};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -33,15 +33,15 @@ pub enum PropsCommand {
     Reset(BucketArgs),
 }
 
-pub(super) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outcome, CliError> {
     let (PropsCommand::Get(bucket) | PropsCommand::Set { bucket, .. } | PropsCommand::Reset(bucket)) = command;
     let bucket = bucket.name().map(|name| (WireBytes(name.bucket_type), WireBytes(name.bucket)))?;
     let change = match command {
-        PropsCommand::Get(_) => return Ok(Outcome::json(&call(data_dir, &Call::BucketProps { bucket }).await?)),
+        PropsCommand::Get(_) => return Ok(Outcome::json(&call(data_dir, &Request::BucketProps { bucket }).await?)),
         PropsCommand::Set { props_json, .. } => {
-            Call::SetBucketProps { bucket, props_json: read_text("JSON", props_json)? }
+            Request::SetBucketProps { bucket, props_json: read_text("JSON", props_json)? }
         }
-        PropsCommand::Reset(_) => Call::ResetBucketProps { bucket },
+        PropsCommand::Reset(_) => Request::ResetBucketProps { bucket },
     };
     call(data_dir, &change).await.map(|()| Outcome::default())
 }

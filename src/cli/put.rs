@@ -50,7 +50,7 @@ pub struct PutArgs {
     if_none_match: bool,
 }
 
-pub(super) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let value = read_value(&args.value)?;
     let mut client = args.target.connect(config).await?;

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use zeroize::Zeroizing;
 
-use super::entry::read_password;
+use super::connection::read_password;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::control::{self, ControlReply, ControlRequest, SecurityWords};
+use crate::control::{self, ControlReply, Request, SecurityWords};
 
 #[derive(Debug, Clone, Subcommand)]
 #[command(after_help = "\
@@ -188,9 +188,9 @@ fn ask_twice<P: PartialEq>(mut ask: impl FnMut(&str) -> io::Result<P>) -> io::Re
     }
 }
 
-pub(super) async fn run(command: &SecurityCommand, data_dir: &Path) -> Result<Outcome, CliError> {
-    let request = ControlRequest::Security { words: SecurityWords::new(words(command)?) };
-    let mut replies = control::request_stream(data_dir, &request).await?;
+pub(crate) async fn run(command: &SecurityCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+    let request = Request::Security { words: SecurityWords::new(words(command)?) };
+    let mut replies = control::send(data_dir, &request).await?;
     let mut printed = String::new();
     loop {
         match replies.next().await? {

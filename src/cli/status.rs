@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::outcome::STORE_FAILED;
 use super::{CliError, Outcome};
-use crate::control::{self, ControlReply, ControlRequest};
+use crate::control::{self, ControlReply, Request};
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -17,8 +17,8 @@ pub struct StatusArgs {
     json: bool,
 }
 
-pub(super) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let reply = control::request(data_dir, &ControlRequest::Status).await?;
+pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
+    let reply = control::ask(data_dir, &Request::Status).await?;
     let data_dir = data_dir.display();
     let ControlReply::Status { version, process_id, uptime_ms, doors, writes, syncs, measures, metrics, failure } =
         reply

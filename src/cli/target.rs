@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::CliError;
-use super::entry::ServerArgs;
+use super::connection::ServerArgs;
 use crate::client::Client;
 use crate::config::{Config, parse_duration};
 use crate::domain::key::BucketName;

@@ -26,7 +26,7 @@ Operations:
               \"remove\": [\"old_register\"]}
 A field's name ends in its type: _register, _counter, _flag, _set or _map.
 The changes of a set apply in the order in which they are written. A map's removes come before its updates.
-Bytes that are no UTF-8 are written as {\"base64\": \"...\"}, and in a field's name as `base64:...` before its type.
+Bytes that are not UTF-8 are written as {\"base64\": \"...\"}, and in a field's name as `base64:...` before its type.
 The forms of Riak's HTTP API work too: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
 outermost object. `-` reads the operation from standard input.
 
@@ -61,7 +61,7 @@ fn data_type_names() -> impl TypedValueParser<Value = DataType> {
         .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is no data type"))
 }
 
-pub(super) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let text = &read_text("OPERATION", &args.operation)?;
     // If the data type is given, a malformed operation is refused before the connection is opened.

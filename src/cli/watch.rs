@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::entry::{Server, ServerArgs};
+use super::connection::{Server, ServerArgs};
 use super::output::{escaped, warn, write};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
@@ -71,7 +71,7 @@ fn problem(json: &[u8]) -> Option<Break> {
     Some(if problem["status"].as_u64()? >= 500 { Break::Lost(detail) } else { Break::Refused(detail) })
 }
 
-pub(super) async fn run(args: &WatchArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &WatchArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.object.object()?;
     let [bucket_type, bucket, key] = [&name.bucket_type, &name.bucket, &name.key].map(|name| segment(name));
     let mut watcher = Watcher {

@@ -125,11 +125,15 @@ pub(super) fn file_layer(sources: &Sources) -> Result<Layer, ConfigError> {
             path
         }
     };
-    let text = match text_file::read(&path) {
-        Ok(text) => text,
-        Err(cause) => return Err(ConfigError::FileUnreadable { path, cause }),
-    };
-    let table = text.parse::<toml::Table>().map_err(|error| file_syntax(&path, &text, &error))?;
+    match text_file::read(&path) {
+        Ok(text) => text_layer(path, &text),
+        Err(cause) => Err(ConfigError::FileUnreadable { path, cause }),
+    }
+}
+
+/// Parses the text of a file. `path` is for errors.
+pub(super) fn text_layer(path: PathBuf, text: &str) -> Result<Layer, ConfigError> {
+    let table = text.parse::<toml::Table>().map_err(|error| file_syntax(&path, text, &error))?;
     let mut values = to_dict(&table).map_err(|error| ConfigError::BadValue {
         key: error.path.join("."),
         origin: Origin::File(path.clone()),

@@ -1,7 +1,7 @@
 //! Job: load the configuration. The file overrides the defaults, the environment (`OMBAK_…`) overrides the file, and
 //! flags override the environment. For each value it is known which layer set it.
 //! Knows: the keys, their types and their ranges.
-//! Must not know: any room but `text_file`. `server` turns the configuration into the options of each room.
+//! Must not know: any module but `text_file`. `server` turns the configuration into the options of each module.
 
 mod bucket_types;
 mod check;
@@ -25,7 +25,7 @@ use serde::de::DeserializeOwned;
 
 use self::check::{check, check_extra};
 use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
-use self::layers::{Layer, env_layer, file_layer, flag_layer, to_dict};
+use self::layers::{Layer, env_layer, file_layer, flag_layer, text_layer, to_dict};
 use self::normalize::normalize;
 
 pub(crate) use self::bucket_types::{Declaration, declarations};
@@ -76,6 +76,12 @@ impl Settings {
     /// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
     pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
         Self::of_layers([file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?], sources)
+    }
+
+    /// The text of a file over some defaults, without the environment.
+    pub(crate) fn of_text(text: &str, defaults: &Flags) -> Result<Self, ConfigError> {
+        let text = text.trim_start_matches('\u{feff}');
+        Self::of_layers([flag_layer(defaults)?, text_layer(FILE_NAME_DEFAULT.into(), text)?], &Sources::default())
     }
 
     /// Merges these layers over the defaults. `sources` only tells where paths begin.

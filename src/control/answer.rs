@@ -1,16 +1,30 @@
-//! Calls `admin` for a request, and words its result.
+//! Carries out a request, and words its result.
 
+use std::io;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use super::bucket_types;
-use super::message::{ControlReply, ControlRequest};
-use crate::admin::types::inspection::Inspected;
-use crate::admin::types::map::MapChange;
-use crate::admin::{Admin, AdminError};
+use futures_util::future::BoxFuture;
+use rustix::process::{Signal, getpid, kill_process};
+use serde::Serialize;
+use serde_json::{Value as Json, json};
+
+use super::admin::types::inspection::Inspected;
+use super::admin::types::map::MapChange;
+use super::admin::types::wire_bytes::WireBytes;
+use super::admin::{Admin, AdminError};
+use super::connection::{Connection, Served};
+use super::message::{ControlReply, MapKeyPage, NodeState};
+use super::request::Request;
+use super::security::administer;
+use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, riak, standby};
+use crate::domain::key::BucketName;
+use crate::domain::props::BucketProps;
 use crate::door::Door;
-use crate::engine::InspectError;
+use crate::engine::{EngineError, InspectError, TypeError};
+use crate::erlang::print;
 use crate::receipt::Receipt;
+use crate::riak::{property_json, props_reasons};
 use crate::telemetry::measure::{DurableCounts, Measure, Value};
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
 use crate::telemetry::requests::{Meter, Outcome, RequestKinds};
@@ -19,59 +33,156 @@ use crate::telemetry::work::counted;
 use crate::telemetry::{exposition, metrics};
 
 /// The names of the requests in metrics.
-static KINDS: LazyLock<RequestKinds> = LazyLock::new(|| RequestKinds::new(Door::Control.name(), ControlRequest::NAMES));
+static KINDS: LazyLock<RequestKinds> =
+    LazyLock::new(|| RequestKinds::new(Door::Control.name(), Request::NAMES.iter().copied()));
 
-/// Answers a request, and traces it.
-pub(super) async fn answer(admin: &Admin, request: ControlRequest) -> ControlReply {
+/// Long work that has the rest of a connection to itself.
+type Job = Box<dyn for<'a> FnOnce(&'a Served, &'a mut Connection) -> BoxFuture<'a, io::Result<()>> + Send>;
+
+/// What the connection does next.
+pub(super) enum Answer {
+    Replies(Vec<ControlReply>),
+    /// The result for a `CallReply`.
+    Done(Json),
+    /// The process is about to end.
+    Stopping,
+    /// A job that sends only replies. So one more can tell that the server stops.
+    Progress(Job),
+    /// A job with a protocol of its own.
+    Stream(Job),
+}
+
+impl Answer {
+    fn reply(reply: ControlReply) -> Self {
+        Self::Replies(vec![reply])
+    }
+
+    fn done(result: impl Serialize) -> Self {
+        Self::Done(json!(result))
+    }
+
+    pub(super) fn failed(reason: impl ToString) -> Self {
+        Self::reply(ControlReply::failed(reason))
+    }
+}
+
+/// Answers a request of a user, and traces it.
+pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answer {
     let request_name = request.name();
     let info = || RequestInfo { request: request_name.into(), door: Door::Control.name(), ..RequestInfo::default() };
     let trace = RequestTrace::begin(RequestLog::default(), 0, info);
     let meter = Meter::begin(KINDS.named(request_name), trace.began());
-    let answer = caught("a control request", settled_answer(admin, request));
-    let (reply, work) = counted(trace.span(), Some(trace.began()), answer).await;
-    let reply = reply.unwrap_or_else(ControlReply::failed);
-    let outcome = Outcome::of(!matches!(reply, ControlReply::Failed { .. }));
+    let answer = caught("a control request", settled_answer(served, uid, request));
+    let (answer, work) = counted(trace.span(), Some(trace.began()), answer).await;
+    let answer = answer.unwrap_or_else(Answer::failed);
+    let outcome = Outcome::of(match &answer {
+        Answer::Replies(replies) => !matches!(replies[..], [ControlReply::Failed { .. }]),
+        Answer::Done(_) | Answer::Stopping => true,
+        // The work is still to come.
+        Answer::Progress(_) | Answer::Stream(_) => return answer,
+    });
     let now = Instant::now();
     let _answered = meter.answered(now, outcome, &work);
     drop(trace.answered(now, 0, outcome.name(), work, info));
-    reply
+    answer
 }
 
 /// Answers a request after everything that the reply depends on is durable. This holds for errors too.
-async fn settled_answer(admin: &Admin, request: ControlRequest) -> ControlReply {
+async fn settled_answer(served: &Served, uid: u32, request: Request) -> Answer {
     let mut receipt = Receipt::default();
-    let reply = carry_out(admin, request, &mut receipt).await.unwrap_or_else(ControlReply::failed);
-    receipt.await.map_or_else(ControlReply::failed, |()| reply)
+    let answer = carry_out(served, uid, request, &mut receipt).await.unwrap_or_else(|error| match error {
+        AdminError::Engine(EngineError::Props(error)) => Answer::failed(props_reasons(&error).join("; ")),
+        error => Answer::failed(error),
+    });
+    receipt.await.map_or_else(Answer::failed, |()| answer)
 }
 
-async fn carry_out(admin: &Admin, request: ControlRequest, receipt: &mut Receipt) -> Result<ControlReply, AdminError> {
+async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Receipt) -> Result<Answer, AdminError> {
+    let admin = &*served.admin;
+    let named = |(WireBytes(bucket_type), WireBytes(bucket))| BucketName { bucket_type, bucket };
+    let group = || served.group.as_ref().ok_or(AdminError::NoGroup);
     Ok(match request {
-        ControlRequest::BucketTypeCreate { name, props_json } => {
-            bucket_types::create(admin, &name, props_json.as_deref()).await
+        Request::Status => Answer::reply(server_status(admin)),
+        Request::BucketTypeCreate { name, props_json } => {
+            Answer::reply(bucket_types::create(admin, &name, props_json.as_deref()).await)
         }
-        ControlRequest::BucketTypeActivate { name } => bucket_types::activate(admin, &name).await,
-        ControlRequest::BucketTypeUpdate { name, props_json } => bucket_types::update(admin, &name, &props_json).await,
-        ControlRequest::BucketTypeStatus { name } => bucket_types::status(admin, &name),
-        ControlRequest::BucketTypeList => ControlReply::BucketTypeList { types: admin.bucket_types() },
-        ControlRequest::Status => server_status(admin),
-        ControlRequest::MapGet { place } => ControlReply::MapValue { value: admin.map_get(place, receipt).await? },
-        ControlRequest::MapChange { place, change: MapChange::Put { value, version } } => {
-            ControlReply::MapPut { version: admin.map_put(place, value.0, version, receipt).await? }
+        Request::BucketTypeActivate { name } => Answer::reply(bucket_types::activate(admin, &name).await),
+        Request::BucketTypeUpdate { name, props_json } => {
+            Answer::reply(bucket_types::update(admin, &name, &props_json).await)
         }
-        ControlRequest::MapChange { place, change: MapChange::Remove { version } } => {
-            ControlReply::MapValue { value: admin.map_remove(place, version, receipt).await? }
+        Request::BucketTypeStatus { name } => Answer::reply(bucket_types::status(admin, &name)),
+        Request::BucketTypeList => Answer::reply(ControlReply::BucketTypeList { types: admin.bucket_types() }),
+        Request::MapGet { place } => {
+            Answer::reply(ControlReply::MapValue { value: admin.map_get(place, receipt).await? })
         }
-        // This request has many replies: see `feed`.
-        ControlRequest::MapBackup { .. } => ControlReply::failed("a standby is fed on a connection of its own"),
-        // This request may have several replies: see `converse`.
-        ControlRequest::Security { .. } => ControlReply::failed("a command is answered where it is read"),
-        ControlRequest::Inspect { inspection } => match admin.inspect(inspection, receipt).await {
+        Request::MapChange { place, change: MapChange::Put { value, version } } => {
+            Answer::reply(ControlReply::MapPut { version: admin.map_put(place, value.0, version, receipt).await? })
+        }
+        Request::MapChange { place, change: MapChange::Remove { version } } => {
+            Answer::reply(ControlReply::MapValue { value: admin.map_remove(place, version, receipt).await? })
+        }
+        Request::Inspect { inspection } => match admin.inspect(inspection, receipt).await {
             Err(AdminError::Inspect(error @ (InspectError::NotFound | InspectError::NoSuchField))) => {
-                ControlReply::Inspected { found: Inspected::NotFound { reason: error.to_string() } }
+                Answer::reply(ControlReply::Inspected { found: Inspected::NotFound { reason: error.to_string() } })
             }
-            found => ControlReply::Inspected { found: found? },
+            found => Answer::reply(ControlReply::Inspected { found: found? }),
         },
+        Request::Security { words } => {
+            let printed = administer(&admin.security, &words, &format!("uid {uid}")).await;
+            printed.map_or_else(Answer::failed, |printed| Answer::Replies(printed.into_replies()))
+        }
+
+        Request::Node => node_state(admin),
+        Request::Test => admin.self_test(receipt).await.map(|()| node_state(admin))?,
+        Request::Stop => stop(served),
+        Request::TypeProps { name } => {
+            let found = admin.engine.buckets().created_type(name.as_bytes()).ok_or(TypeError::Undefined)?;
+            Answer::Done(json!({ "name": name, "active": found.active, "props": shown(&found.props) }))
+        }
+        Request::BucketProps { bucket } => {
+            Answer::Done(json!({ "props": shown(&*admin.bucket_props(&named(bucket))?) }))
+        }
+        Request::SetBucketProps { bucket, props_json } => {
+            admin.set_bucket_props(named(bucket), &props_json).await.map(Answer::done)?
+        }
+        Request::ResetBucketProps { bucket } => admin.reset_bucket_props(&named(bucket)).await.map(Answer::done)?,
+        Request::MapKeys { at } => {
+            admin.map_keys(at).await.map(|(keys, next)| Answer::done(MapKeyPage { keys, next }))?
+        }
+        Request::GroupStatus => Answer::done(group()?.status()),
+        Request::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
+        Request::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,
+
+        Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
+        Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
+        Request::Backup { format, without_security } => {
+            Answer::Stream(Box::new(move |on, to| Box::pin(dump_stream::serve(format, without_security, on, to))))
+        }
+        Request::PinTables => Answer::Stream(Box::new(|on, to| Box::pin(checkpoint::serve(on, to)))),
+        Request::Export { bucket } => Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_export(bucket, on, to)))),
+        Request::ImportJsonl => Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_import(on, to)))),
+        Request::ImportRiak { plan } => Answer::Stream(Box::new(|on, to| Box::pin(riak::serve(*plan, on, to)))),
     })
+}
+
+/// The server signals itself, because a command in another container cannot.
+fn stop(served: &Served) -> Answer {
+    if served.is_embedded {
+        return Answer::failed("this server runs inside another program, and only that can stop it");
+    }
+    // A second signal would cut off the requests in flight.
+    let is_first = served.admin.report.health.begin_stop();
+    let signalled = if is_first { kill_process(getpid(), Signal::TERM) } else { Ok(()) };
+    signalled.map_or_else(Answer::failed, |()| Answer::Stopping)
+}
+
+fn node_state(admin: &Admin) -> Answer {
+    let problem = admin.report.health.check().into_iter().find_map(|checked| checked.problem);
+    Answer::done(NodeState { node: print::atom(&admin.node_name), problem })
+}
+
+fn shown(props: &BucketProps) -> Json {
+    props.properties().iter().map(|property| (property.name(), property_json(property))).collect()
 }
 
 fn server_status(admin: &Admin) -> ControlReply {

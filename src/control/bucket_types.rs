@@ -1,9 +1,9 @@
 //! Words the answers about bucket types. The texts are those of Riak's own command.
 
+use super::admin::bucket_types::change_of;
+use super::admin::types::bucket_type::BucketTypeState;
+use super::admin::{Admin, AdminError};
 use super::message::ControlReply;
-use crate::admin::bucket_types::change_of;
-use crate::admin::types::bucket_type::BucketTypeState;
-use crate::admin::{Admin, AdminError};
 use crate::domain::datatype::DataType;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::props::{BucketProps, Property, PropsChange};

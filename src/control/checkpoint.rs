@@ -5,22 +5,15 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufRead, AsyncBufReadExt};
-use tokio::net::unix::OwnedWriteHalf;
+use tokio::io::AsyncBufReadExt;
 
 use super::client::{Replies, send};
+use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::message::decode;
+use super::request::Request;
 use super::socket::write_reply;
-use crate::engine::Engine;
 use crate::receipt::StoreError;
 use crate::telemetry::task::spawn_blocking;
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "request", rename_all = "snake_case")]
-enum PinRequest {
-    PinTables,
-}
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "snake_case")]
@@ -39,20 +32,12 @@ pub(crate) enum PinReply {
 /// # Errors
 /// When no server runs there, or the connection fails.
 pub(crate) async fn pin_tables(data_dir: &Path) -> Result<(PinReply, Replies), ControlError> {
-    let mut replies = send(data_dir, &PinRequest::PinTables).await?;
+    let mut replies = send(data_dir, &Request::PinTables).await?;
     Ok((replies.next_of_kind().await?, replies))
 }
 
-pub(super) fn is_request(line: &[u8]) -> bool {
-    decode::<PinRequest>(line).is_ok()
-}
-
-pub(super) async fn serve(
-    engine: &Engine,
-    reader: &mut (impl AsyncBufRead + Unpin),
-    writer: &mut OwnedWriteHalf,
-) -> io::Result<()> {
-    let pinned = engine.pin_tables().await;
+pub(super) async fn serve(served: &Served, Connection { reader, writer }: &mut Connection) -> io::Result<()> {
+    let pinned = served.admin.engine.pin_tables().await;
     let reply = match &pinned {
         Ok(Some(_)) => PinReply::Pinned { is_flushed: true },
         Ok(None) => PinReply::Failed { reason: "the server does not use the embedded store".to_owned() },

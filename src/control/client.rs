@@ -3,32 +3,25 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::error::ControlError;
-use super::message::{ControlReply, ControlRequest, LINE_SIZE_BYTES_MAX, decode, encode, is_map_change};
+use super::message::{ControlReply, LINE_SIZE_BYTES_MAX, decode, encode, is_map_change};
+use super::request::Request;
 use super::socket::{connect, read_reply};
 
 /// Sends a request to the server of a data directory. Returns its reply.
 ///
 /// # Errors
 /// When no server runs there, or the connection fails.
-pub async fn request(data_dir: &Path, request: &ControlRequest) -> Result<ControlReply, ControlError> {
-    request_stream(data_dir, request).await?.next().await
+pub(crate) async fn ask<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, ControlError> {
+    send(data_dir, request).await?.next_of_kind().await
 }
 
-/// Sends a request that has several replies.
-///
-/// # Errors
-/// When no server runs there, or the connection fails.
-pub async fn request_stream(data_dir: &Path, request: &ControlRequest) -> Result<Replies, ControlError> {
-    send(data_dir, request).await
-}
-
-pub(super) async fn send(data_dir: &Path, request: &impl Serialize) -> Result<Replies, ControlError> {
+/// Sends a request that may have several replies.
+pub(crate) async fn send(data_dir: &Path, request: &Request) -> Result<Replies, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let mut line = encode(request).map_err(|error| io(error.into()))?;
     if line.len() > LINE_SIZE_BYTES_MAX && !is_map_change(&line) {
@@ -67,7 +60,7 @@ impl Replies {
         read.map(|_| bytes).map_err(|cause| ControlError::Io { data_dir: self.data_dir.clone(), cause })
     }
 
-    pub(super) async fn next_of_kind<T: DeserializeOwned>(&mut self) -> Result<T, ControlError> {
+    pub(crate) async fn next_of_kind<T: DeserializeOwned>(&mut self) -> Result<T, ControlError> {
         let io = |cause| ControlError::Io { data_dir: self.data_dir.clone(), cause };
         match read_reply(&mut self.reader).await.map_err(io)? {
             Some(line) => decode(&line).map_err(|reason| ControlError::BadReply { reason }),

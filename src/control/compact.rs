@@ -1,20 +1,11 @@
-//! The request to compact the store. It is no [`ControlRequest`](super::ControlRequest), because programs may match
-//! all variants of that.
+//! The request to compact the store.
 
-use std::path::Path;
+use std::io;
 
 use serde::{Deserialize, Serialize};
 
-use super::client::send;
-use super::error::ControlError;
-use super::message::decode;
-use crate::engine::Engine;
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "request", rename_all = "snake_case")]
-enum CompactRequest {
-    Compact,
-}
+use super::connection::{Connection, Served, while_there};
+use super::socket::write_reply;
 
 /// The reply. A failure has the same form as that of other requests.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,21 +20,10 @@ pub(crate) enum CompactReply {
     },
 }
 
-/// Has the server of a data directory compact its store, and waits for the end.
-///
-/// # Errors
-/// When no server runs there, or the connection fails.
-pub(crate) async fn request_compaction(data_dir: &Path) -> Result<CompactReply, ControlError> {
-    send(data_dir, &CompactRequest::Compact).await?.next_of_kind().await
-}
-
-pub(super) fn is_request(line: &[u8]) -> bool {
-    decode::<CompactRequest>(line).is_ok()
-}
-
-pub(super) async fn answer(engine: &Engine) -> CompactReply {
-    match engine.compact().await {
-        Ok(sizes) => CompactReply::Compacted { sizes },
-        Err(error) => CompactReply::Failed { reason: error.to_string() },
+pub(super) async fn serve(served: &Served, Connection { reader, writer }: &mut Connection) -> io::Result<()> {
+    match while_there(reader, served.admin.engine.compact()).await {
+        Some(Ok(sizes)) => write_reply(writer, &CompactReply::Compacted { sizes }).await,
+        Some(Err(error)) => write_reply(writer, &CompactReply::Failed { reason: error.to_string() }).await,
+        None => Ok(()),
     }
 }

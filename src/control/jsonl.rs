@@ -10,27 +10,17 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 
 use super::client::{Replies, send};
+use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::message::{decode, encode};
-use super::socket::{read_on, write_reply};
+use super::message::decode;
+use super::request::Request;
+use super::socket::{read_on, write_reply, write_unhurried};
 use crate::domain::key::BucketName;
-use crate::engine::Engine;
-use crate::export::{LineSink, export};
-use crate::import::jsonl::Importer;
-use crate::json::line::LINE_START;
 use crate::spill::Spill;
+use crate::transfer::jsonl::{Importer, LINE_START, LineSink, export};
 
 /// Lines are read so many bytes at a time. Every reply is shorter.
 const PIECE_BYTES: usize = 1024 * 1024;
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "request", rename_all = "snake_case")]
-pub(super) enum LinesRequest {
-    /// The lines of a type and bucket, or of all, come before the reply.
-    Export { bucket: Option<(Bytes, Bytes)> },
-    /// After `Ready`, the client sends lines, and then closes its sending side.
-    ImportJsonl,
-}
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "snake_case")]
@@ -64,7 +54,7 @@ pub(crate) async fn request_export(
 ) -> Result<Ended, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let bucket = bucket.map(|name| (name.bucket_type, name.bucket));
-    let Replies { mut reader, .. } = send(data_dir, &LinesRequest::Export { bucket }).await?;
+    let Replies { mut reader, .. } = send(data_dir, &Request::Export { bucket }).await?;
     let (mut piece, mut is_at_start) = (Vec::new(), true);
     loop {
         piece.clear();
@@ -91,7 +81,7 @@ pub(crate) async fn request_import(
     data_dir: &Path,
     pieces: &mut impl Iterator<Item = String>,
 ) -> Result<Ended, ControlError> {
-    let mut replies = send(data_dir, &LinesRequest::ImportJsonl).await?;
+    let mut replies = send(data_dir, &Request::ImportJsonl).await?;
     if let LinesReply::Failed { reason } = replies.next_of_kind().await? {
         return Ok(Err(reason));
     }
@@ -125,31 +115,30 @@ impl LineSink for Socket<'_> {
     }
 }
 
-pub(super) async fn serve(
-    request: LinesRequest,
-    engine: &Engine,
-    data_dir: &Path,
-    reader: &mut (impl AsyncBufRead + Unpin),
-    writer: &mut OwnedWriteHalf,
+/// Sends the lines of a type and bucket, or of all, and then the reply.
+pub(super) async fn serve_export(
+    bucket: Option<(Bytes, Bytes)>,
+    served: &Served,
+    to: &mut Connection,
 ) -> io::Result<()> {
-    let ended = match request {
-        LinesRequest::Export { bucket } => {
-            let bucket = bucket.map(|(bucket_type, bucket)| BucketName { bucket_type, bucket });
-            let mut socket = Socket { writer, is_in_line: false };
-            let exported = export(engine, bucket, Spill::in_dir(data_dir), &mut socket).await;
-            if socket.is_in_line {
-                socket.write_lines(b"\n").await?;
-            }
-            exported.map_err(|error| error.to_string())
-        }
-        LinesRequest::ImportJsonl => {
-            write_reply(writer, &LinesReply::Ready).await?;
-            import(Importer::new(engine, Spill::in_dir(data_dir)), reader).await?
-        }
-    };
+    let bucket = bucket.map(|(bucket_type, bucket)| BucketName { bucket_type, bucket });
+    let mut socket = Socket { writer: &mut to.writer, is_in_line: false };
+    let exported = export(&served.admin.engine, bucket, Spill::in_dir(&served.data_dir), &mut socket).await;
+    if socket.is_in_line {
+        socket.write_lines(b"\n").await?;
+    }
+    end(&mut to.writer, exported.map_err(|error| error.to_string())).await
+}
+
+/// After `Ready`, the client sends lines, and then closes its sending side.
+pub(super) async fn serve_import(served: &Served, Connection { reader, writer }: &mut Connection) -> io::Result<()> {
+    write_reply(writer, &LinesReply::Ready).await?;
+    end(writer, import(Importer::new(&served.admin.engine, Spill::in_dir(&served.data_dir)), reader).await?).await
+}
+
+async fn end(writer: &mut OwnedWriteHalf, ended: Ended) -> io::Result<()> {
     let reply = ended.map_or_else(|reason| LinesReply::Failed { reason }, |objects| LinesReply::Done { objects });
-    // The reader of an export may be paused just now.
-    writer.write_all(&[encode(&reply)?, vec![b'\n']].concat()).await
+    write_unhurried(writer, &reply).await
 }
 
 async fn import(mut importer: Importer<'_>, reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Ended> {

@@ -5,22 +5,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufWriter};
-use tokio::net::unix::OwnedWriteHalf;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufWriter};
 
 use super::client::{Replies, send};
+use super::connection::{Connection, Served};
 use super::error::ControlError;
-use super::message::encode;
-use super::socket::{read_on, write_reply};
+use super::request::Request;
+use super::socket::{read_on, write_reply, write_unhurried};
 use crate::domain::key::ObjectName;
-use crate::engine::Engine;
-use crate::import::riak::{self, Event, KEY_LINE_BYTES_MAX, Plan, Spool, Target, object_text, parse_line};
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "request", rename_all = "snake_case")]
-pub(super) enum RiakRequest {
-    ImportRiak { plan: Box<Plan> },
-}
+use crate::transfer::riak::{self, Event, KEY_LINE_BYTES_MAX, Plan, Spool, Target, object_text, parse_line};
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "snake_case")]
@@ -42,7 +35,7 @@ impl RemoteImport {
     /// # Errors
     /// When no server runs there, or the connection fails.
     pub(crate) async fn request(data_dir: &Path, plan: Plan) -> Result<Self, ControlError> {
-        let mut replies = send(data_dir, &RiakRequest::ImportRiak { plan: Box::new(plan) }).await?;
+        let mut replies = send(data_dir, &Request::ImportRiak { plan: Box::new(plan) }).await?;
         match replies.next_of_kind().await? {
             RiakReply::Failed { reason } => Err(ControlError::BadReply { reason }),
             _ => Ok(Self { replies, data_dir: data_dir.to_owned() }),
@@ -77,14 +70,12 @@ impl RemoteImport {
 }
 
 pub(super) async fn serve(
-    RiakRequest::ImportRiak { plan }: RiakRequest,
-    engine: &Engine,
-    data_dir: &Path,
-    reader: &mut (impl AsyncBufRead + Unpin),
-    writer: &mut OwnedWriteHalf,
+    plan: Plan,
+    served: &Served,
+    Connection { reader, writer }: &mut Connection,
 ) -> io::Result<()> {
     write_reply(writer, &RiakReply::Ready).await?;
-    let (mut keys, mut line) = (Spool::new(data_dir), Vec::new());
+    let (mut keys, mut line) = (Spool::new(&served.data_dir), Vec::new());
     loop {
         line.clear();
         // Each byte may be escaped.
@@ -102,14 +93,13 @@ pub(super) async fn serve(
             return write_reply(writer, &RiakReply::Failed { reason }).await;
         }
     };
-    let mut events = riak::start(*plan, keys, Target::of(engine, data_dir.to_owned()));
+    let mut events = riak::start(plan, keys, Target::of(&served.admin.engine, served.data_dir.clone()));
     loop {
         let event = tokio::select! {
             event = events.recv() => event,
             _ = reader.fill_buf() => None,
         };
         let Some(event) = event else { return Ok(()) };
-        // This has no timeout, since the command may be part of a slow pipe.
-        writer.write_all(&[&encode(&RiakReply::Event { event })?[..], b"\n"].concat()).await?;
+        write_unhurried(writer, &RiakReply::Event { event }).await?;
     }
 }

@@ -1,24 +1,20 @@
 //! Serves the control socket: reads requests line by line, and writes the replies.
 
-use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::io::{AsyncBufReadExt, BufReader, Interest};
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::BufReader;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::answer::answer;
+use super::admin::Admin;
+use super::answer::{Answer, answer};
+use super::connection::{Connection, Served, while_there};
 use super::error::ControlError;
-use super::message::{ControlReply, ControlRequest, decode};
-use super::security::{Printed, administer};
+use super::message::{CallReply, ControlReply, decode};
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
-use super::{backup, calls, checkpoint, compact, jsonl, riak, stop};
-use crate::admin::Admin;
-use crate::admin::types::map::StandbyRequest;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 use crate::engine::atomix::MapError;
 use crate::group::Group;
@@ -29,6 +25,9 @@ pub struct ControlServer {
     socket: Socket,
     path: PathBuf,
     pub(crate) connections_max: usize,
+    pub(crate) group: Option<Group>,
+    /// Whether the process belongs to another program.
+    pub(crate) is_embedded: bool,
 }
 
 #[derive(Debug)]
@@ -65,25 +64,22 @@ impl ControlServer {
     /// When the socket cannot be created.
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
-        Ok(Self { socket, path: data_dir.join(SOCKET_NAME), connections_max: Self::CONNECTIONS_MAX })
+        let (path, connections_max) = (data_dir.join(SOCKET_NAME), Self::CONNECTIONS_MAX);
+        Ok(Self { socket, path, connections_max, group: None, is_embedded: false })
     }
 
     /// Answers requests until `shutdown` is cancelled. Then it finishes the requests in progress and removes the
     /// socket.
     pub async fn serve(self, admin: Arc<Admin>, shutdown: CancellationToken) {
-        self.serve_in_group(admin, None, shutdown).await;
-    }
-
-    /// The same, for a server that may be a member of a group.
-    pub(crate) async fn serve_in_group(self, admin: Arc<Admin>, group: Option<Group>, shutdown: CancellationToken) {
+        let data_dir = self.path.with_file_name("");
+        let served = Arc::new(Served { admin, group: self.group, data_dir, is_embedded: self.is_embedded });
         let accepting =
             Accepting { permits: Arc::new(Semaphore::new(self.connections_max)), drain_timeout: IDLE_TIMEOUT };
         let stopping = shutdown.clone();
         let serve = |Accepted { stream, permit, .. }| {
-            let (admin, group, shutdown) = (admin.clone(), group.clone(), shutdown.clone());
-            let data_dir = self.path.with_file_name("");
+            let (served, shutdown) = (served.clone(), shutdown.clone());
             async move {
-                if let Err(error) = converse(stream, &admin, group.as_ref(), &data_dir, &shutdown).await {
+                if let Err(error) = converse(stream, &served, &shutdown).await {
                     tracing::debug!(%error, "control connection ended");
                 }
                 drop(permit);
@@ -97,153 +93,59 @@ impl ControlServer {
 }
 
 /// Serves one connection: answers each line, until the client closes it or sends a line that is too long.
-async fn converse(
-    stream: UnixStream,
-    admin: &Admin,
-    group: Option<&Group>,
-    data_dir: &Path,
-    shutdown: &CancellationToken,
-) -> io::Result<()> {
+async fn converse(stream: UnixStream, served: &Served, shutdown: &CancellationToken) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
     let (reader, mut writer) = stream.into_split();
     if !is_administrator(uid) {
         let reason = "only the server's own user and root may use the control socket";
         return write_reply(&mut writer, &ControlReply::failed(reason)).await;
     }
-    let mut reader = BufReader::new(reader);
-    let bytes_max = admin.maps.as_ref().map_or(0, |admin| admin.maps.value_size_bytes_max());
-    loop {
+    let mut connection = Connection { reader: BufReader::new(reader), writer };
+    let bytes_max = served.admin.maps.as_ref().map_or(0, |admin| admin.maps.value_size_bytes_max());
+    let last = loop {
         let line = tokio::select! {
             () = shutdown.cancelled() => return Ok(()),
-            line = tokio::time::timeout(IDLE_TIMEOUT, read_request(&mut reader, bytes_max)) => line??,
+            line = tokio::time::timeout(IDLE_TIMEOUT, read_request(&mut connection.reader, bytes_max)) => line??,
         };
-        let (reply, last) = match line {
+        let answer = match line {
             Line::Closed => return Ok(()),
-            Line::TooLong => (ControlReply::failed(ControlError::LineTooLong), true),
-            Line::ValueTooLong => (ControlReply::failed(MapError::ValueTooLarge { bytes_max }), true),
+            Line::TooLong => break ControlReply::failed(ControlError::LineTooLong),
+            Line::ValueTooLong => break ControlReply::failed(MapError::ValueTooLarge { bytes_max }),
             Line::Whole(line) => match decode(&line) {
-                Ok(ControlRequest::MapBackup { standby }) => {
-                    return feed(&mut reader, &mut writer, admin, standby, shutdown).await;
-                }
-                Ok(ControlRequest::Security { words }) => {
-                    let by = format!("uid {uid}");
-                    let administered = administer(&admin.security, &words, &by);
-                    let Some(printed) = while_there(&mut reader, administered).await else { return Ok(()) };
-                    let replies = printed.map(Printed::into_replies);
-                    for reply in replies.unwrap_or_else(|reason| vec![ControlReply::failed(reason)]) {
-                        write_reply(&mut writer, &reply).await?;
-                    }
-                    continue;
-                }
-                Ok(request) => match while_there(&mut reader, answer(admin, request)).await {
-                    Some(reply) => (reply, false),
-                    None => return Ok(()),
-                },
-                Err(_) if let Ok(request) = decode(&line) => {
-                    let answering =
-                        while_there(&mut reader, backup::answer(&admin.engine, data_dir, request, &mut writer));
-                    return shutdown.run_until_cancelled(answering).await.flatten().unwrap_or(Ok(()));
-                }
-                Err(_) if let Ok(request) = decode(&line) => {
-                    let serving = jsonl::serve(request, &admin.engine, data_dir, &mut reader, &mut writer);
-                    return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
-                }
-                Err(_) if let Ok(request) = decode(&line) => {
-                    let serving = riak::serve(request, &admin.engine, data_dir, &mut reader, &mut writer);
-                    return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
-                }
-                Err(_) if checkpoint::is_request(&line) => {
-                    let serving = checkpoint::serve(&admin.engine, &mut reader, &mut writer);
-                    return shutdown.run_until_cancelled(serving).await.unwrap_or(Ok(()));
-                }
-                Err(_) if compact::is_request(&line) => {
-                    let compacting = while_there(&mut reader, compact::answer(&admin.engine));
-                    let Some(Some(reply)) = shutdown.run_until_cancelled(compacting).await else {
-                        return write_reply(&mut writer, &ControlReply::failed("the server is stopping")).await;
-                    };
-                    write_reply(&mut writer, &reply).await?;
-                    continue;
-                }
-                Err(_) if stop::is_request(&line) => {
-                    write_reply(&mut writer, &stop::answer(&admin.report.health)).await?;
-                    // The connection closes with the process. So the command knows when the directory is free.
-                    std::mem::forget(writer);
-                    return Ok(());
-                }
-                Err(_) if let Ok(call) = decode(&line) => {
-                    let Some(reply) = while_there(&mut reader, calls::answer(admin, group, call)).await else {
-                        return Ok(());
-                    };
-                    write_reply(&mut writer, &reply).await?;
-                    continue;
-                }
-                Err(reason) => (ControlReply::failed(format!("request not understood: {reason}")), false),
+                Ok(request) => while_there(&mut connection.reader, answer(served, uid, request)).await,
+                Err(reason) => Some(Answer::failed(format!("request not understood: {reason}"))),
             },
         };
-        write_reply(&mut writer, &reply).await?;
-        if last {
-            return Ok(());
+        match answer {
+            None => return Ok(()),
+            Some(Answer::Replies(replies)) => {
+                for reply in replies {
+                    write_reply(&mut connection.writer, &reply).await?;
+                }
+            }
+            Some(Answer::Done(result)) => write_reply(&mut connection.writer, &CallReply::Done { result }).await?,
+            Some(Answer::Stopping) => {
+                write_reply(&mut connection.writer, &CallReply::Done { result: () }).await?;
+                // The connection closes with the process. So the command knows when the directory is free.
+                std::mem::forget(connection.writer);
+                return Ok(());
+            }
+            Some(Answer::Progress(job)) => match shutdown.run_until_cancelled(job(served, &mut connection)).await {
+                Some(ended) => return ended,
+                None => break ControlReply::failed("the server is stopping"),
+            },
+            Some(Answer::Stream(job)) => {
+                return shutdown.run_until_cancelled(job(served, &mut connection)).await.unwrap_or(Ok(()));
+            }
         }
-    }
+    };
+    write_reply(&mut connection.writer, &last).await
 }
 
 /// Whether a user may use the socket. The file mode of the socket should ensure this already, but somebody may change
 /// it.
 fn is_administrator(uid: u32) -> bool {
     uid == 0 || uid == rustix::process::geteuid().as_raw()
-}
-
-/// Works for the client, and returns `None` if it closes the connection meanwhile. A client that only closes its
-/// sending side still waits for the reply. Further requests stay in the reader.
-async fn while_there<T>(reader: &mut BufReader<OwnedReadHalf>, work: impl Future<Output = T>) -> Option<T> {
-    let closed = async {
-        let has_left = match reader.fill_buf().await {
-            Ok(ahead) if !ahead.is_empty() => false,
-            // When the peer closes a Unix socket, both directions are closed.
-            _ => reader.get_ref().ready(Interest::WRITABLE).await.is_ok_and(|ready| ready.is_write_closed()),
-        };
-        if !has_left {
-            std::future::pending().await
-        }
-    };
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        () = closed => None,
-    }
-}
-
-/// Copies the Atomix maps to a standby, and sends the progress to the client. This ends when the client closes the
-/// connection or sends anything, when the copying fails, or when the server stops.
-async fn feed(
-    reader: &mut BufReader<OwnedReadHalf>,
-    writer: &mut OwnedWriteHalf,
-    admin: &Admin,
-    standby: StandbyRequest,
-    shutdown: &CancellationToken,
-) -> io::Result<()> {
-    let (progress, mut told) = watch::channel(None);
-    let standbys = match admin.maps() {
-        Ok(maps) => &maps.standbys,
-        Err(error) => return write_reply(writer, &ControlReply::failed(error)).await,
-    };
-    let feeding = standbys.feed(standby, Box::new(move |now| drop(progress.send_replace(Some(now)))));
-    tokio::pin!(feeding);
-    loop {
-        let reply = tokio::select! {
-            () = shutdown.cancelled() => return write_reply(writer, &ControlReply::failed("the server is stopping")).await,
-            read = reader.fill_buf() => match read {
-                Ok(bytes) if !bytes.is_empty() => return Ok(()),
-                ended => return ended.map(|_| ()),
-            },
-            reason = &mut feeding => return write_reply(writer, &ControlReply::failed(reason)).await,
-            Ok(()) = told.changed() => match told.borrow_and_update().clone() {
-                Some(progress) => ControlReply::MapBackup { progress },
-                None => continue,
-            },
-        };
-        write_reply(writer, &reply).await?;
-    }
 }
 
 #[cfg(test)]
@@ -256,13 +158,13 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
-    use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
-    use crate::admin::types::map::StandbyProgress;
-    use crate::admin::{MapAdmin, StandbyFeeder};
     use crate::config::Config;
+    use crate::control::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
+    use crate::control::admin::types::map::StandbyProgress;
+    use crate::control::admin::{MapAdmin, StandbyFeeder};
     use crate::control::message::{LINE_SIZE_BYTES_MAX, encode};
     use crate::control::socket::read_reply;
-    use crate::control::{request, request_stream};
+    use crate::control::{ControlRequest, StandbyRequest, request, request_stream};
     use crate::domain::dot::ActorId;
     use crate::engine::atomix::Maps;
     use crate::engine::{Engine, EngineOptions};
@@ -414,26 +316,6 @@ mod tests {
             assert!(reason.starts_with("request not understood: "), "{reason}");
         }
         assert!(read_reply(&mut reader).await.unwrap().is_some());
-    }
-
-    #[tokio::test]
-    async fn what_is_done_for_a_peer_ends_when_it_leaves_and_only_then() {
-        let pair = || {
-            let (peer, stream) = UnixStream::pair().unwrap();
-            let (reader, writer) = stream.into_split();
-            (peer, BufReader::new(reader), writer)
-        };
-        let work = async || tokio::time::sleep(Duration::from_millis(100)).await;
-        let (peer, mut reader, _writer) = pair();
-        drop(peer);
-        assert_eq!(while_there(&mut reader, std::future::pending::<()>()).await, None);
-        let (mut peer, mut reader, _writer) = pair();
-        peer.shutdown().await.unwrap();
-        assert_eq!(while_there(&mut reader, work()).await, Some(()));
-        let (mut peer, mut reader, _writer) = pair();
-        peer.write_all(b"ahead").await.unwrap();
-        assert_eq!(while_there(&mut reader, work()).await, Some(()));
-        assert_eq!(reader.fill_buf().await.unwrap(), b"ahead");
     }
 
     #[tokio::test]

@@ -65,9 +65,14 @@ pub(super) enum Line {
 }
 
 pub(super) async fn write_reply(writer: &mut OwnedWriteHalf, reply: &impl Serialize) -> io::Result<()> {
+    tokio::time::timeout(IDLE_TIMEOUT, write_unhurried(writer, reply)).await?
+}
+
+/// Writes a reply without a timeout, for a command that may be part of a slow pipe.
+pub(super) async fn write_unhurried(writer: &mut OwnedWriteHalf, reply: &impl Serialize) -> io::Result<()> {
     let mut line = encode(reply)?;
     line.push(b'\n');
-    tokio::time::timeout(IDLE_TIMEOUT, writer.write_all(&line)).await?
+    writer.write_all(&line).await
 }
 
 /// Reads a reply; `None` if the connection was closed. It is not cancellation safe: bytes that were read are lost.

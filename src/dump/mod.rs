@@ -3,7 +3,6 @@
 //! Must not know: any particular store, sockets, the configuration, front ends.
 #![deny(clippy::indexing_slicing)]
 
-mod backup;
 mod batches;
 mod blocks;
 mod convert;
@@ -13,8 +12,8 @@ mod last_backup;
 mod reader;
 mod restore;
 mod summary;
+mod writer;
 
-pub(crate) use self::backup::{Backup, Chunk, Progress};
 pub use self::blocks::BlockWriter;
 pub(crate) use self::blocks::VERSION;
 pub use self::error::DumpError;
@@ -23,3 +22,4 @@ pub(crate) use self::reader::Reader;
 pub use self::reader::verify;
 pub(crate) use self::restore::{Target, check_empty, restore};
 pub use self::summary::Summary;
+pub(crate) use self::writer::{Backup, Chunk, Progress};

@@ -29,7 +29,7 @@ impl Inner {
         demand: Demand,
         receipt: &mut Receipt,
     ) -> Result<Option<Duration>, StoreError> {
-        Ok(match self.store.ages() {
+        Ok(match self.store.abilities().ages {
             Some(ages) => {
                 let written = ages.last_writes(&name.bucket, &mut [&name.key[..]].into_iter(), receipt);
                 written.await?.pop().flatten()
@@ -59,7 +59,7 @@ impl Inner {
         receipt: &mut Receipt,
     ) -> Result<Vec<T>, StoreError> {
         let Some(age_max) = self.age_max_in(bucket) else { return Ok(results) };
-        let are_alive = match self.store.ages() {
+        let are_alive = match self.store.abilities().ages {
             Some(ages) => {
                 let now = self.clock.wall();
                 let written = ages.last_writes(bucket, &mut results.iter().map(|it| &key_of(it)[..]), receipt);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
+use super::riak_contexts::Use;
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::update::{self, Request};

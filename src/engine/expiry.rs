@@ -83,7 +83,7 @@ impl Inner {
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
         // Where an age costs less than the object, it comes first.
-        if self.store.ages().is_some() {
+        if self.store.abilities().ages.is_some() {
             let written = self.last_write(name, demand, &mut Receipt::default()).await?;
             if written.is_none() || expiry::is_alive(written, age_max, self.clock.wall()) {
                 return Ok(());

@@ -155,6 +155,7 @@ mod tests {
     use crate::domain::dot::ActorId;
     use crate::domain::imported::Conflict;
     use crate::domain::object::PutCondition;
+    use crate::domain::replacement::Replacement;
     use crate::engine::{DeleteMode, DeleteRequest, PutRequest};
     use crate::store::memory::MemoryStore;
 
@@ -163,7 +164,7 @@ mod tests {
         let options = EngineOptions { delete_mode: DeleteMode::After(Duration::ZERO), ..EngineOptions::default() };
         let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), options).await.unwrap();
         let receipt = &mut Receipt::default();
-        for (key, is_overwritten) in [("deleted", false), ("overwritten", true)] {
+        for key in ["deleted", "put", "replaced"] {
             let name = ObjectName {
                 bucket: BucketName { bucket_type: "default".into(), bucket: "b".into() },
                 key: key.into(),
@@ -174,7 +175,12 @@ mod tests {
             };
             assert_eq!(engine.import_object(&name, arrival(), false, receipt).await.unwrap(), Verdict::Copy);
             engine.write_ledger_entry(Topic::Object(&name), None, receipt).await.unwrap();
-            if is_overwritten {
+            if key == "replaced" {
+                let (operation, updated, registers, is_continued) = Default::default();
+                let (name, siblings) = (name.clone(), vec![Content::default()]);
+                let line = Replacement { name, siblings, operation, updated, registers, is_continued };
+                engine.replace(engine.check_replacement(line).unwrap(), receipt).await.unwrap();
+            } else if key == "put" {
                 let (content, indexes, options) = Default::default();
                 let condition = PutCondition::default();
                 let put = PutRequest { content, indexes, context: None, condition, options, return_view: false };

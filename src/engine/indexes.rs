@@ -121,7 +121,7 @@ impl Postings {
         let expires = inner.age_max_in(bucket).is_some();
         let wanted = if expires { self.wanted.max(AGES_TOGETHER) } else { self.wanted };
         let limit = if pattern.is_some() { self.page_max } else { self.page_max.min(wanted) };
-        let (mut page, mut times) = match inner.store.ages().filter(|_| expires) {
+        let (mut page, mut times) = match inner.store.abilities().ages.filter(|_| expires) {
             Some(ages) => ages.dated_postings(bucket, range, after.as_ref(), limit, receipt).await?.into_iter().unzip(),
             None => (inner.store.postings(bucket, range, after.as_ref(), limit, receipt).await?, Vec::new()),
         };

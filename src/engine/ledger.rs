@@ -9,7 +9,7 @@ use crate::domain::content::Content;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::expiry::floors_over;
-use crate::domain::imported::{Generation, Last, Record, put_bytes};
+use crate::domain::imported::{Generation, Last, Record, generation_of, put_bytes};
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
@@ -69,9 +69,29 @@ impl Inner {
         entry.map(|(_, bytes)| Record::decode(bytes).ok_or(unknown)).transpose()
     }
 
-    /// Notes that a client has overwritten or deleted a copy. Otherwise a later import could take the removal for an expiry,
-    /// or know nothing of it if a crash has come between the copy and its record.
-    pub(super) async fn note_written(
+    /// Does the same as [`update`](Self::update) for a write that may replace a copy from Riak, and notes that it has.
+    /// Otherwise a later import could take the removal for an expiry, or know nothing of it if a crash has come between the
+    /// copy and its record.
+    pub(super) async fn overwrite(
+        &self,
+        name: &ObjectName,
+        demand: Demand,
+        receipt: &mut Receipt,
+        resolve: impl FnOnce(LiveCells) -> Result<Option<Delta>, EngineError> + Send,
+    ) -> Result<bool, EngineError> {
+        let mut copy = None;
+        let resolve = |seen: LiveCells| {
+            copy = generation_of(&seen);
+            resolve(seen)
+        };
+        let is_written = self.update(name, Selection::values(), demand, receipt, resolve).await?;
+        if let Some(copy) = copy.filter(|_| is_written) {
+            self.note_written(name, copy, receipt).await?;
+        }
+        Ok(is_written)
+    }
+
+    async fn note_written(
         &self,
         name: &ObjectName,
         copy: Generation,

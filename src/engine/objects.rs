@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use md5::{Digest, Md5};
 
-use super::held::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
+use super::riak_contexts::Use;
 use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
 use crate::budget::Allowance;
 use crate::domain::content::Content;
@@ -17,14 +17,13 @@ use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::dot::Dot;
-use crate::domain::imported;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
 use crate::domain::precondition::{Preconditions, Unmet, Version};
 use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Quorum;
-use crate::domain::selection::{LiveCells, Selection};
+use crate::domain::selection::LiveCells;
 use crate::domain::{base62, index, object_size};
 use crate::receipt::Receipt;
 use crate::store::{Demand, Seen};
@@ -262,7 +261,7 @@ impl Engine {
         let permit = inner.permit(name, &props, size_bytes, demand).await?;
         let deleted = content.deleted;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
-        let (mut unmet, mut copy) = (None, None);
+        let mut unmet = None;
         let resolve = |seen: LiveCells| {
             unmet = self.unmet(name, &props, &seen, guarantees, false)?;
             if unmet.is_some() {
@@ -279,14 +278,10 @@ impl Engine {
             }
             self.note_size(name, &written);
             count_entries(&written);
-            copy = imported::generation_of(&seen);
             Ok(Some(written.delta))
         };
-        let written = large.run(inner.update(name, Selection::values(), demand, receipt, resolve)).await;
+        let written = large.run(inner.overwrite(name, demand, receipt, resolve)).await;
         written.map_err(|error| options.failure(&props, error))?;
-        if let Some(copy) = copy {
-            inner.note_written(name, copy, receipt).await?;
-        }
         if unmet.is_some() || (!return_view && !deleted) {
             return Ok(unmet.map_or(Ok(None), Err));
         }
@@ -408,7 +403,7 @@ impl Engine {
 
         let _permit = inner.permit(name, &props, 0, demand).await?;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
-        let (mut unmet, mut copy) = (None, None);
+        let mut unmet = None;
         let resolve = |seen: LiveCells| {
             unmet = self.unmet(name, &props, &seen, guarantees, true)?;
             if unmet.is_some() {
@@ -425,15 +420,11 @@ impl Engine {
             let dot = inner.clock.draw()?;
             let written = tombstone.resolve(&seen, dot, &props, inner.options.object_limits)?;
             count_entries(&written);
-            copy = imported::generation_of(&seen);
             Ok(Some(written.delta))
         };
-        let written = inner.update(name, Selection::values(), demand, receipt, resolve).await;
+        let written = inner.overwrite(name, demand, receipt, resolve).await;
         if !written.map_err(|error| write.failure(&props, error))? {
             return Ok(unmet.map_or(Ok(()), Err));
-        }
-        if let Some(copy) = copy {
-            inner.note_written(name, copy, receipt).await?;
         }
         let seen = inner.store.inspect(name, demand, receipt).await?.values;
         self.notice_tombstones(name, &seen.cells);

@@ -22,7 +22,7 @@ use crate::domain::object::{self, Put, PutCondition};
 use crate::domain::object_size;
 use crate::domain::props::BucketProps;
 use crate::domain::replacement::{self, Replacement};
-use crate::domain::selection::{LiveCells, Selection};
+use crate::domain::selection::LiveCells;
 use crate::receipt::{Receipt, StoreError};
 
 /// A replacement that its bucket and the limits allow.
@@ -110,19 +110,25 @@ impl Engine {
         let demand = inner.majority_of(&props);
         for (index, write) in writes.into_iter().enumerate() {
             let is_first = index == 0 && !is_continued;
-            let (size_bytes, selections) = match &write {
-                Write::Update(operation, ..) if !is_first => (operation.size_bytes(), operation.plan(false)),
-                Write::Update(operation, ..) => (operation.size_bytes(), Selection::values()),
+            let size_bytes = match &write {
+                Write::Update(operation, ..) => operation.size_bytes(),
                 Write::Put(content) => {
                     let names_bytes = MetadataSize::of(&name, content, &content.indexes).names_bytes;
-                    (object_size::content_bytes(content).saturating_add(names_bytes), Selection::values())
+                    object_size::content_bytes(content).saturating_add(names_bytes)
                 }
+            };
+            let plan = match &write {
+                Write::Update(operation, ..) if !is_first => Some(operation.plan(false)),
+                _ => None,
             };
             let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
             // The first write removes the old object, whether it has expired or not.
             let permit = inner.bare_permit(&name, size_bytes, demand.timeout).await?;
             let resolve = |seen| self.resolve_write(write, is_first, &props, seen).map(Some);
-            large.run(inner.update(&name, selections, demand, receipt, resolve)).await?;
+            match plan {
+                Some(plan) => large.run(inner.update(&name, plan, demand, receipt, resolve)).await?,
+                None => large.run(inner.overwrite(&name, demand, receipt, resolve)).await?,
+            };
             drop(permit);
             tokio::task::yield_now().await;
         }

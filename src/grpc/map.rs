@@ -8,7 +8,6 @@ use tonic::{Request, Response, Status, Streaming};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use super::backup::Backup;
 use super::error::{read_status, refused, settled, status};
 use super::generated::atomix::pb::headers::RequestHeader;
 use super::generated::atomix::pb::map::map_service_server::{MapService, SERVICE_NAME as MAP_SERVICE};
@@ -18,6 +17,7 @@ use super::generated::atomix::pb::map::{
 use super::group::GroupServer;
 use super::login::{permit, sender};
 use super::options::GrpcOptions;
+use super::replication::Backup;
 use super::streams::Streams;
 use super::{header, large_answers};
 use crate::budget::{Allowance, NoMemory, Pool};

@@ -2,7 +2,6 @@
 //! Knows: the operations on maps, the group, TLS, permissions, tonic.
 //! Must not know: Riak's protocol, stores, the control socket.
 
-mod backup;
 mod cluster;
 mod codec;
 mod connection;
@@ -20,6 +19,7 @@ mod map;
 mod member;
 mod options;
 mod partition;
+mod replication;
 mod server;
 mod standby;
 mod streams;

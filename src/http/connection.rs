@@ -13,10 +13,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::cross_origin::Guests;
 use super::options::HttpOptions;
 use super::request::STREAMS_MAX;
 use super::response::{HEADERS_MAX, Response};
-use super::stranger::Guests;
 use super::wire::{Patience, Wire};
 use super::work::{AtWork, InWork};
 use crate::door::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};

@@ -73,7 +73,7 @@ pub(crate) fn parse(parser: &Parser, text: &str) -> Result<(Content, Option<Byte
 }
 
 /// Reads a sibling. Its index entries are unchecked. Without a time, `modified` is zero.
-pub(super) fn read(term: &Term) -> Result<Content, Mismatch> {
+pub(crate) fn read(term: &Term) -> Result<Content, Mismatch> {
     let (mut content, mut value) = (Content::default(), None);
     shape::members(term, |name, term| {
         match name {
@@ -96,7 +96,7 @@ pub(super) fn read(term: &Term) -> Result<Content, Mismatch> {
     Ok(Content { value: value.ok_or("has no `value`")?, ..content })
 }
 
-pub(super) fn time(term: &Term) -> Result<Duration, Mismatch> {
+pub(crate) fn time(term: &Term) -> Result<Duration, Mismatch> {
     let time = u64::try_from(shape::integer(term)?).ok().map(Duration::from_micros);
     // Riak's protocol has 32 bits for the seconds.
     let time = time.filter(|time| u32::try_from(time.as_secs()).is_ok());

@@ -6,7 +6,6 @@ pub(crate) mod content;
 pub(crate) mod error;
 pub(crate) mod field;
 pub(crate) mod indent;
-pub(crate) mod line;
 pub(crate) mod operation;
 pub(crate) mod shape;
 pub(crate) mod text;

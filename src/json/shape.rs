@@ -23,14 +23,14 @@ impl<T: Into<String>> From<T> for Mismatch {
 }
 
 impl Mismatch {
-    pub(super) fn within(mut self, name: &[u8]) -> Self {
+    pub(crate) fn within(mut self, name: &[u8]) -> Self {
         self.place.insert(0, print::text(name));
         self
     }
 }
 
 /// Reads each member of an object. No name may repeat.
-pub(super) fn members<'a>(
+pub(crate) fn members<'a>(
     term: &'a Term,
     mut read: impl FnMut(&'a [u8], &'a Term) -> Result<(), Mismatch>,
 ) -> Result<(), Mismatch> {
@@ -41,26 +41,26 @@ pub(super) fn members<'a>(
     })
 }
 
-pub(super) fn list<T>(term: &Term, read: impl Fn(&Term) -> Result<T, Mismatch>) -> Result<Vec<T>, Mismatch> {
+pub(crate) fn list<T>(term: &Term, read: impl Fn(&Term) -> Result<T, Mismatch>) -> Result<Vec<T>, Mismatch> {
     let Term::List(elements) = term else { return Err("must be a list".into()) };
     let read = |(index, term): (usize, _)| read(term).map_err(|error| error.within(index.to_string().as_bytes()));
     elements.iter().enumerate().map(read).collect()
 }
 
-pub(super) fn bytes(term: &Term) -> Result<Bytes, Mismatch> {
+pub(crate) fn bytes(term: &Term) -> Result<Bytes, Mismatch> {
     Ok(Parser::CLIENT.bytes(term)?)
 }
 
-pub(super) fn bytes_or_null(term: &Term) -> Result<Option<Bytes>, Mismatch> {
+pub(crate) fn bytes_or_null(term: &Term) -> Result<Option<Bytes>, Mismatch> {
     (!term.is_atom("null")).then(|| bytes(term)).transpose()
 }
 
-pub(super) fn boolean(term: &Term) -> Result<bool, Mismatch> {
+pub(crate) fn boolean(term: &Term) -> Result<bool, Mismatch> {
     let is_true = term.is_atom("true");
     if is_true || term.is_atom("false") { Ok(is_true) } else { Err("must be true or false".into()) }
 }
 
-pub(super) fn integer(term: &Term) -> Result<i64, Mismatch> {
+pub(crate) fn integer(term: &Term) -> Result<i64, Mismatch> {
     let number = match *term {
         Term::Integer(number) => i64::try_from(number).ok(),
         // Some tools write 5 as 5.0. A larger float may have been rounded.

@@ -90,12 +90,12 @@ impl JsonValue {
         if self.size_bytes() + more_bytes > self.size_bytes_max { Err(Full) } else { Ok(()) }
     }
 
-    pub(super) fn size_bytes(&self) -> usize {
+    pub(crate) fn size_bytes(&self) -> usize {
         self.moved_bytes + self.written.len()
     }
 
     /// Moves the text that it has so far to the end of another one.
-    pub(super) fn move_to(&mut self, out: &mut Vec<u8>) {
+    pub(crate) fn move_to(&mut self, out: &mut Vec<u8>) {
         self.moved_bytes += self.written.len();
         if self.written.len() > out.len().max(COPIED_BYTES_MAX) {
             *out = enclosed(out, std::mem::take(&mut self.written), b"");

@@ -58,7 +58,7 @@ impl Source {
 }
 
 impl BackupArgs {
-    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
         let outcome = match (&self.to, &self.checkpoint) {
             (Some(to), _) => Outcome::done(self.dump(to, config).await?),
             (None, Some(dir)) => checkpoint::run(dir, config).await?,

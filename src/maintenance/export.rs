@@ -15,9 +15,9 @@ use crate::config::Settings;
 use crate::control::{self, ControlError};
 use crate::domain::key::BucketName;
 use crate::domain::printable;
-use crate::export::{LineSink, export};
 use crate::server::with_engine;
 use crate::spill::Spill;
+use crate::transfer::jsonl::{LineSink, export};
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -53,7 +53,7 @@ impl<W: Write> LineSink for Sink<W> {
 }
 
 impl ExportArgs {
-    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
         let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
         let output = Output::create(&self.to, &settings.config.data_dir).map_err(unwritten)?;

@@ -13,10 +13,10 @@ use crate::cli::{CliError, Outcome};
 use crate::config::Settings;
 use crate::control::{self, ControlError};
 use crate::domain::printable;
-use crate::import::jsonl::{Importer, WITHDRAWN, imported_before};
 use crate::server::with_engine;
 use crate::spill::Spill;
 use crate::text_file::Lines;
+use crate::transfer::jsonl::{Importer, WITHDRAWN, imported_before};
 
 /// The source of an import.
 #[derive(Debug, Subcommand)]
@@ -34,13 +34,13 @@ pub enum ImportCommand {
     /// Copy bucket types, properties and objects from a running Riak, to which nothing is written
     ///
     /// Data types keep their causal state, and clients can go on with the contexts that they hold. What was written or
-    /// removed here stays as it is. An import that was cut off goes on where it was. The exit code is 3 if it has listed
+    /// removed here stays as it is. An import that was interrupted resumes. The exit code is 3 if it has listed
     /// problems, and 1 if it could not go on.
     Riak(Box<RiakArgs>),
 }
 
 impl ImportCommand {
-    pub(super) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let objects = match self {
             Self::Jsonl { file } => jsonl(file, settings).await?,
             Self::Riak(args) => return args.run(settings).await,

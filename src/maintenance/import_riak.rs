@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::os::unix::ffi::OsStrExt;
-use std::path::{self, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,20 +15,22 @@ use indicatif::ProgressBar;
 
 use super::directory::{check_stopped, failed};
 use super::terminal;
-use crate::cli::{self, CliError, Outcome, parse_quorum, parse_timeout, password};
+use crate::cli::{self, CliError, Outcome, SecurityArgs, parse_quorum, parse_timeout};
 use crate::config::Settings;
 use crate::control::{ControlError, RemoteImport};
 use crate::domain::key::ObjectName;
-use crate::import::riak::{self, Access, Event, KEY_LINE_BYTES_MAX, Mode, Plan, Spool, Target, Tls, parse_line};
 use crate::server::options::engine_options;
 use crate::server::with_engine;
 use crate::text_file::Lines;
+use crate::transfer::riak::{self, Access, Event, KEY_LINE_BYTES_MAX, Mode, Plan, Spool, Target, Tls, parse_line};
 
 /// The exit code of an import that has listed problems.
 const INCOMPLETE: u8 = 3;
 
 /// The options of `ombak import riak`.
 #[derive(Debug, Args)]
+#[command(mut_arg("tls", |tls| tls.visible_alias("starttls")))]
+#[command(mut_arg("tls_ca", |ca| ca.help("CAs that may sign Riak's certificate [default: those of the system]")))]
 pub struct RiakArgs {
     /// A node of Riak, with the port of Protocol Buffers
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
@@ -57,7 +59,7 @@ pub struct RiakArgs {
     /// The pause between two passes
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_timeout, requires = "follow")]
     pause: Duration,
-    /// Connections that read side by side, from 1 to 256
+    /// Connections that read in parallel, from 1 to 256
     #[arg(long, value_name = "COUNT", default_value_t = 8, help_heading = "Load")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=256))]
     readers: usize,
@@ -76,24 +78,8 @@ pub struct RiakArgs {
     /// How often a failed request is tried again
     #[arg(long, value_name = "COUNT", default_value_t = 5, help_heading = "Load")]
     retries: u16,
-    /// Ask for TLS, as Riak's clients do; each of the other options implies it
-    #[arg(long, visible_alias = "starttls", help_heading = "Security")]
-    tls: bool,
-    /// Authorities that may sign Riak's certificate [default: those of the system]
-    #[arg(long, value_name = "FILE", help_heading = "Security")]
-    tls_ca: Option<PathBuf>,
-    /// Client certificate
-    #[arg(long, value_name = "FILE", requires = "tls_key", help_heading = "Security")]
-    tls_cert: Option<PathBuf>,
-    /// Key of the client certificate
-    #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = "Security")]
-    tls_key: Option<PathBuf>,
-    /// User to log in as
-    #[arg(long, value_name = "NAME", help_heading = "Security")]
-    user: Option<String>,
-    /// File with the user's password in its first line
-    #[arg(long, value_name = "FILE", requires = "user", help_heading = "Security")]
-    password_file: Option<PathBuf>,
+    #[command(flatten)]
+    security: SecurityArgs,
 }
 
 fn parse_address(text: &str) -> Result<String, &'static str> {
@@ -137,18 +123,11 @@ impl RiakArgs {
             Self { overwrite: true, .. } => Mode::Overwrite,
             _ => Mode::Copy,
         };
-        // The server reads these files, and has another current directory.
-        let absolute = |file: &Option<PathBuf>| file.as_deref().map(path::absolute).transpose().map_err(failed);
-        let certificate = absolute(&self.tls_cert)?.zip(absolute(&self.tls_key)?);
-        let tls = Tls { authorities: absolute(&self.tls_ca)?, certificate };
-        let speaks_tls = self.tls || tls.authorities.is_some() || tls.certificate.is_some() || self.user.is_some();
-        let login = match &self.user {
-            Some(user) => Some((user.clone(), password(self.password_file.as_deref())?.to_string())),
-            None => None,
-        };
+        let tls = self.security.tls_files().map(|it| Tls { authorities: it.authorities, certificate: it.certificate });
+        let login = self.security.login()?.map(|login| (login.user, login.password.to_string()));
         let access = Access {
             address: self.from.clone(),
-            tls: speaks_tls.then_some(tls),
+            tls,
             login,
             quorum: self.quorum,
             timeout: self.timeout,

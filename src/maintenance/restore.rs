@@ -47,7 +47,7 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub(super) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
         let input = self.open().map_err(|error| failed(format!("cannot read {}: {error}", self.from.display())))?;
         let block_bytes_max = config.frame_size_bytes_max.max(config.map_value_size_bytes_max) + BLOCK_MARGIN_BYTES;
         if self.verify {

@@ -1,37 +1,40 @@
-//! Job: builds the rooms, starts them, and stops them in the reverse order.
-//! Knows: every room and the configuration.
+//! Job: build the parts of a server, start them, and stop them in the reverse order.
+//! Knows: every module and the configuration.
 //! Must not know: what requests mean.
 
 pub(crate) mod cassandra;
 mod declared_types;
 mod descriptors;
-mod doors;
 mod error;
+mod front_ends;
 mod group;
 mod guard;
+mod host;
 mod machine;
 mod offline;
 pub mod options;
 mod preflight;
 mod report;
-mod signals;
 mod sockets;
 mod standbys;
 mod stores;
+mod testing;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sd_notify::NotifyState;
+use tokio::runtime::{Builder, Runtime};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use self::declared_types::DeclaredTypes;
-use self::doors::Doors;
+use self::front_ends::FrontEnds;
 use self::guard::Guard;
+use self::host::Host;
 use self::options::{engine_options, map_options};
 use self::preflight::Preflight;
-use self::signals::Signals;
 use self::stores::OpenStore;
 use crate::config::{Config, Effective, Settings};
 use crate::engine::atomix::Maps;
@@ -42,6 +45,7 @@ pub use self::cassandra::{check_cluster, create_schema, retire_slot, schema_scri
 pub use self::error::{ServerError, StartError};
 pub(crate) use self::offline::with_engine;
 pub use self::preflight::check_config;
+pub use self::testing::TestServer;
 pub use crate::store::cassandra::schema::Release;
 pub use crate::store::embedded::Idleness;
 
@@ -54,7 +58,7 @@ pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerEr
     serve(&Effective::of(config).into(), idleness).await.map_err(|error| match error {
         StartError::Server(error) => error,
         // These come from keys that a `Config` does not have.
-        other => ServerError::DataDir { data_dir, cause: std::io::Error::other(other) },
+        other => ServerError::DataDir { data_dir, cause: io::Error::other(other) },
     })
 }
 
@@ -65,9 +69,32 @@ pub async fn run(config: Config, idleness: Arc<Idleness>) -> Result<(), ServerEr
 /// # Errors
 /// When the server cannot start.
 pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), StartError> {
-    let config = &effective.config;
-    let mut signals = Signals::listen().map_err(ServerError::Signals)?;
+    let host = Host::process().map_err(ServerError::Signals)?;
     guard::hide_memory();
+    serve_for(host, effective, idleness).await
+}
+
+/// The threads for a server, which tell the `Idleness` when they rest.
+pub(crate) fn runtime(config: &Config) -> io::Result<(Runtime, Arc<Idleness>)> {
+    let threads = match config.worker_threads {
+        0 => std::thread::available_parallelism().map_or(1, usize::from),
+        threads => threads,
+    };
+    let idleness = Arc::new(Idleness::new(threads));
+    let (resting, rising) = (idleness.clone(), idleness.clone());
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(threads)
+        // With small batches of events, the work is spread over the threads sooner.
+        .max_io_events_per_tick(32)
+        .on_thread_park(move || resting.rest())
+        .on_thread_unpark(move || rising.rise())
+        .enable_all()
+        .build();
+    Ok((runtime.map_err(|error| io::Error::other(format!("cannot start the worker threads: {error}")))?, idleness))
+}
+
+async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>) -> Result<(), StartError> {
+    let config = &effective.config;
     let mut warnings = Vec::from_iter(effective.deprecation_warning());
     let types = DeclaredTypes::read(effective, &mut warnings)?;
     for warning in warnings {
@@ -93,20 +120,20 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     }
     let group = group::open(effective, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
     let logins = guard.logins.clone();
-    let doors = Doors::open(effective, sockets, limits, engine, (maps.clone(), group.clone()), guard)?;
-    doors.announce(group::announcement(effective));
+    let mut front_ends = FrontEnds::open(effective, sockets, limits, engine, (maps.clone(), group.clone()), guard)?;
+    host.announce(&mut front_ends, group::announcement(effective));
 
     let stopping = CancellationToken::new();
-    let health = doors.health();
-    let mut serving = doors.serve(&stopping);
+    let health = front_ends.health();
+    let mut serving = front_ends.serve(&stopping);
     let mut member = group.map(|group| group::run(effective, &group, logins));
-    tell_systemd(NotifyState::Ready);
+    host.tell_systemd(NotifyState::Ready);
     let ended = tokio::select! {
-        () = signals.next() => Ok(()),
+        () = host.stop() => Ok(()),
         error = group::failed(effective, member.as_mut()) => Err(error),
     };
     health.stop();
-    tell_systemd(NotifyState::Stopping);
+    host.tell_systemd(NotifyState::Stopping);
     if let Some(member) = &mut member {
         member.hand_over().await;
     }
@@ -115,14 +142,14 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
         tracing::info!(delay_ms = config.shutdown_delay_ms, "about to stop: the server is no longer ready");
         tokio::select! {
             () = sleep(Duration::from_millis(config.shutdown_delay_ms.into())) => {}
-            () = signals.next() => {}
+            () = host.stop() => {}
         }
     }
     tracing::info!("stopping: no new requests are taken; a second signal stops at once");
     stopping.cancel();
     tokio::select! {
         () = serving.end() => {}
-        () = signals.next() => tracing::warn!("stopped at once"),
+        () = host.stop() => tracing::warn!("stopped at once"),
     }
     drop(member);
     if let Some(maps) = maps {
@@ -130,13 +157,6 @@ pub async fn serve(effective: &Settings, idleness: Arc<Idleness>) -> Result<(), 
     }
     store.close().await;
     ended
-}
-
-/// Does nothing unless `NOTIFY_SOCKET` is set.
-fn tell_systemd(state: NotifyState<'_>) {
-    if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(%error, "cannot write to NOTIFY_SOCKET");
-    }
 }
 
 /// Starts the Atomix maps if the store has any.

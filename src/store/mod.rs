@@ -49,6 +49,7 @@
 //! - A snapshot shows each object at a moment of its own, which comes after the request for the snapshot.
 //! - If a write fails, or its outcome is unknown, other requests go on as before.
 
+mod abilities;
 pub mod cassandra;
 pub mod embedded;
 mod encoding;
@@ -84,6 +85,7 @@ use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::measure::Measure;
 
+pub(crate) use self::abilities::{Abilities, Ages};
 pub use self::grant::Grant;
 
 #[doc(hidden)]
@@ -202,11 +204,11 @@ pub trait Store: StoreBase {
         true
     }
 
-    /// The ability to tell the ages of objects without reading them.
+    /// What only some stores can do. This trait is frozen, so later abilities are there.
     #[doc(hidden)]
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
-    fn ages(&self) -> Option<&dyn Ages> {
-        None
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities::default()
     }
 
     /// Searches a part of the objects for those that have only tombstones. `after` is the place that the last call has
@@ -370,33 +372,6 @@ pub trait Store: StoreBase {
         limit: usize,
         receipt: &'a mut Receipt,
     ) -> StoreFuture<'a, Vec<Posting>>;
-}
-
-/// Tells when objects were written last, at a cost that does not depend on their size.
-pub(crate) trait Ages: Sync {
-    /// For each key, the time of its [last write](crate::domain::expiry::last_write). Keys may repeat.
-    ///
-    /// # Errors
-    /// When an object cannot be read.
-    fn last_writes<'a>(
-        &'a self,
-        bucket: &BucketName,
-        keys: &mut dyn Iterator<Item = &[u8]>,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<Option<Duration>>>;
-
-    /// Does the same as [`Store::postings`]. A posting may come with a time that is not after its object's last write.
-    ///
-    /// # Errors
-    /// When they cannot be read.
-    fn dated_postings<'a>(
-        &'a self,
-        bucket: &'a BucketName,
-        range: &'a IndexRange,
-        after: Option<&'a Posting>,
-        limit: usize,
-        receipt: &'a mut Receipt,
-    ) -> StoreFuture<'a, Vec<(Posting, Option<Duration>)>>;
 }
 
 /// The memory of the plain values among some cells, in bytes.

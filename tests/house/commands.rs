@@ -1,8 +1,7 @@
 //! Generates `commands.md` from the definitions of the commands, and checks that the page is up to date.
 
-use std::collections::BTreeSet;
-
-use clap::{Arg, ArgAction, Command, Subcommand};
+use clap::{Arg, ArgAction, Command, CommandFactory, Subcommand};
+use ombak::cli::Cli;
 use ombak::maintenance::MaintenanceCommand;
 
 use super::source::read;
@@ -11,7 +10,7 @@ const PAGE: &str = "docs/commands.md";
 const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --test house commands";
 
 fn program() -> Command {
-    let mut program = ombak::cli::program(MaintenanceCommand::augment_subcommands).disable_help_subcommand(true);
+    let mut program = ombak::program::definition().disable_help_subcommand(true);
     program.build();
     program
 }
@@ -73,7 +72,7 @@ fn page() -> String {
 
     let mut page = format!("# Commands\n\nThis page is generated from the help texts: `{REGENERATE}`.\n\n");
     page += "| command | purpose |\n|---|---|\n";
-    for command in program.get_subcommands() {
+    for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
         page += &format!("| [{0}](#ombak-{0}) | {1} |\n", command.get_name(), command.get_about().unwrap());
     }
     page += &format!("\n## Global options\n{}{}", table(&global), notes(&program));
@@ -106,12 +105,14 @@ fn the_reference_is_up_to_date() {
     assert!(read(PAGE) == page, "{PAGE} is outdated: run `{REGENERATE}`");
 }
 
-/// The program joins several enums of commands, and so must this file.
+/// A program that was written against 0.2.0 joins the public enums, which have no help of their own.
 #[test]
-fn the_reference_has_all_commands_of_the_program() {
-    let help = std::process::Command::new(env!("CARGO_BIN_EXE_ombak")).arg("-h").output().unwrap().stdout;
-    let help = String::from_utf8(help).unwrap();
-    let lines = help.lines().take_while(|line| *line != "Options:");
-    let names: BTreeSet<_> = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
-    assert_eq!(names, program().get_subcommands().map(Command::get_name).collect());
+fn the_released_enums_show_the_help_of_the_program() {
+    let (program, released) = (program(), ombak::cli::program(MaintenanceCommand::augment_subcommands));
+    assert_eq!(released.get_subcommands().count(), 32);
+    assert_eq!(released.get_about(), program.get_about());
+    let about = |command: &Command| [command.get_about(), command.get_long_about()].map(|text| text.cloned());
+    for command in released.get_subcommands().chain(Cli::command().get_subcommands()) {
+        assert_eq!(about(command), about(program.find_subcommand(command.get_name()).unwrap()));
+    }
 }

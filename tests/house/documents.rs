@@ -117,7 +117,7 @@ fn comments_cite_pages_of_this_repository() {
 /// New readers read both of them whole. More detail belongs in `docs/`.
 #[test]
 fn the_first_documents_are_short() {
-    for (name, lines_max, words_max) in [("README.md", 150, 1800), ("ARCHITECTURE.md", 200, 2400)] {
+    for (name, lines_max, words_max) in [("README.md", 150, 1800), ("ARCHITECTURE.md", 130, 2000)] {
         let text = read(name);
         let (lines, words) = (text.lines().count(), text.split_whitespace().count());
         assert!(lines <= lines_max && words <= words_max, "{name}: {lines} lines, {words} words");

@@ -1,10 +1,9 @@
-//! Checks rules of this repository: which rooms import which, what rooms re-export, circles between modules, the first
-//! lines of rooms, and documents that repeat parts of the code.
+//! Checks rules of this repository: which modules import which, their layers, what they re-export, circles between them,
+//! their first lines, and documents that repeat parts of the code.
 
 mod circles;
 mod commands;
 mod documents;
-mod released_paths;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +11,12 @@ use std::path::PathBuf;
 
 use self::source::{Kind, Mention, PROGRAM, library, mentions, module, read, tokens, without_tests};
 
-/// Reads a table in ARCHITECTURE.md whose header begins with these words. Returns the first cell of each row, with the
-/// names in the second cell.
-fn table(head: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let text = read("ARCHITECTURE.md");
+const IMPORTS: &str = "tests/house/imports.md";
+
+/// Reads the table in a file whose header begins with these words. Returns the first cell of each row, with the names in
+/// the second cell.
+fn table(file: &str, head: &str) -> Vec<(String, BTreeSet<String>)> {
+    let text = read(file).replace("//! ", "").replace(['`', '[', ']', '*'], "");
     let rows = text.lines().skip_while(|line| !line.starts_with(head)).skip(2).take_while(|line| line.starts_with('|'));
     let rows = rows.map(|row| {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
@@ -37,7 +38,7 @@ fn rooms_import_what_the_table_says_and_nothing_else() {
     let rooms =
         of_program.filter(|mention| mention.path[0] == "ombak").filter_map(|mention| mention.path.get(1).cloned());
     found.insert("main".to_owned(), rooms.collect());
-    assert_eq!(found, table("| room | imports |"));
+    assert_eq!(found, BTreeMap::from_iter(table(IMPORTS, "| module | imports |")));
 }
 
 #[test]
@@ -52,7 +53,21 @@ fn rooms_hand_on_of_others_what_the_table_says_and_nothing_else() {
             found.entry(module.room().to_owned()).or_default().extend(names);
         }
     }
-    assert_eq!(found, table("| room | hands on |"));
+    assert_eq!(found, BTreeMap::from_iter(table(IMPORTS, "| module | re-exports |")));
+}
+
+#[test]
+fn each_module_has_a_layer_and_imports_from_none_above_it() {
+    let layers = table("ARCHITECTURE.md", "| layer |");
+    assert_eq!(layers, table("src/lib.rs", "| layer |"));
+    assert_eq!(layers.len(), 5);
+    let depth = |module: &String| layers.iter().position(|(_, modules)| modules.contains(module)).expect(module);
+    let imports = table(IMPORTS, "| module | imports |");
+    let imports: Vec<_> = imports.iter().filter(|(module, _)| module != "main").collect();
+    assert_eq!(layers.iter().map(|(_, modules)| modules.len()).sum::<usize>(), imports.len());
+    for (module, imported) in imports {
+        assert_eq!(imported.iter().find(|other| depth(other) < depth(module)), None, "{module}");
+    }
 }
 
 #[test]
@@ -87,11 +102,14 @@ fn tasks_are_started_in_one_place() {
     assert_eq!(files, [PathBuf::from("src/telemetry/task.rs")]);
 }
 
+/// Only the program prints errors without looking at them.
 #[test]
-fn errors_without_a_type_are_for_the_program_alone() {
+fn errors_have_types_below_the_commands() {
     let library = library();
-    let mut using = library.values().filter(|module| module.tokens.iter().any(|token| token == "anyhow"));
-    assert_eq!(using.next().map(|module| &module.file), None);
+    let is_untyped = |tokens: &[String]| tokens == ["Box", "<", "dyn", "Error", ">"];
+    let using = library.values().filter(|module| module.tokens.windows(5).any(is_untyped));
+    let rooms: BTreeSet<_> = using.map(|module| module.room()).collect();
+    assert_eq!(rooms, ["maintenance", "program"].into());
 }
 
 fn mentioned(text: &str) -> Vec<(Kind, String)> {

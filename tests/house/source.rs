@@ -5,8 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// These files belong to the program, and not to the library.
-pub const PROGRAM: [&str; 6] =
-    ["src/main.rs", "src/allocator.rs", "src/logging.rs", "src/manual.rs", "src/memory.rs", "src/standalone.rs"];
+pub const PROGRAM: [&str; 4] = ["src/main.rs", "src/allocator.rs", "src/memory.rs", "src/standalone.rs"];
 
 /// A source file, without the code that is compiled only for tests. Tests may use anything.
 pub struct Module {
@@ -57,7 +56,7 @@ pub fn library() -> BTreeMap<Vec<String>, Module> {
     let mut files = Vec::new();
     collect(Path::new("src"), &mut files);
     let is_read =
-        |file: &PathBuf| !["src/lib.rs", "src/compat.rs"].iter().chain(&PROGRAM).any(|own| *file == Path::new(own));
+        |file: &PathBuf| !["src/lib.rs", "src/compat"].iter().chain(&PROGRAM).any(|own| file.starts_with(own));
     let is_source =
         |file: &PathBuf| !file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "test_server.rs");
     files

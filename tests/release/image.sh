@@ -114,7 +114,7 @@ mkdir -p "$work/built/src/target"
 cp -a target/stage "$work/built/src/target"
 builder=(buildah --root "$work/storage" --runroot "$work/run" --storage-driver vfs)
 "${builder[@]}" build --quiet --format docker --pull-never --build-context "build=$work/built" --ignorefile /dev/null \
-    --file Dockerfile --tag "docker-archive:$work/built.tar" "$work/empty"
+    --file deploy/Dockerfile --tag "docker-archive:$work/built.tar" "$work/empty"
 settings() { jq -S '.config | {User, Env, WorkingDir, Volumes, ExposedPorts, Healthcheck, Entrypoint, Cmd}'; }
 expect "it gives the same settings" '' \
     "$(diff <(settings <"$work/config.json") <(skopeo inspect --config --raw "docker-archive:$work/built.tar" | settings))"

@@ -6,6 +6,7 @@ mod commands;
 mod company;
 mod crash;
 mod doors;
+mod embedding;
 mod export;
 mod files;
 mod grpc;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use clap::{Command, Subcommand};
+use clap::Command;
 use ombak::grpc::generated::FILE_DESCRIPTORS;
-use ombak::maintenance::MaintenanceCommand;
 use ombak::message::code::{Code, Direction};
 use prost::Message;
 use prost_types::FileDescriptorSet;
@@ -15,7 +14,7 @@ use crate::support::{Server, http_get};
 
 /// What no activity uses, and why. The name of a command includes those below it.
 const EXCEPTIONS: [(&str, &str); 8] = [
-    ("they need no server with an embedded store", "ombak cassandra, ombak config, ombak completions"),
+    ("they need no server with an embedded store", "ombak cassandra, ombak config, ombak completions, ombak man-pages"),
     ("it is a generator of load, whose requests the activities make", "ombak bench"),
     ("it needs a stopped server and a damaged directory", "ombak repair"),
     ("logins come before a request, and tests/server/logins has them", "ombak security, RpbStartTls"),
@@ -77,7 +76,7 @@ fn v1_routes() -> Vec<String> {
 
 #[test]
 fn every_command_and_route_is_an_activity_or_an_exception() {
-    let commands = commands(&ombak::cli::program(MaintenanceCommand::augment_subcommands), "ombak");
+    let commands = commands(&ombak::program::definition(), "ombak");
     let offered = [commands, pbc_requests(), grpc_methods(), riak_routes(), v1_routes()].concat();
     let lists = ACTIVITIES.iter().map(|activity| activity.uses).chain(EXCEPTIONS.map(|(_, names)| names));
     let listed: BTreeSet<_> = lists.flat_map(|names| names.split(", ")).filter(|name| !name.is_empty()).collect();

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 
 use super::numbers::{EachOnce, NUMBERS};
 use crate::cli::CliError;
-use crate::cli::entry::ServerArgs;
+use crate::cli::connection::ServerArgs;
 use crate::config::{parse_duration_in, parse_size};
 
 /// One update stores all members of a set that is to be fetched.
@@ -15,7 +15,7 @@ const STORED_MEMBERS_MAX: u64 = 100_000;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Workloads:
-  ping       nothing but the way there and back
+  ping       nothing but the round trip
   get        plain objects, which are stored first
   put        plain objects, each put replacing what is there
   counter    adds one to a counter of type `counters`
@@ -30,7 +30,7 @@ Workloads:
 Each connection waits for replies before it sends more, so a slow server is asked less. With --rate requests are due at even
 intervals whatever the server does, and count from when they were due.
 
---each-once loads data: it asks for each key (of a bigset: adds each member) once, in an order that jumps about, and ends with
+--each-once loads data: it asks for each key (of a bigset: adds each member) once, in a scattered order, and ends with
 the last. What is in then is measured with --filled, which keeps the reading workloads from storing their objects first.
 
 --series writes a line for each whole second: when it began (milliseconds since 1970), how many requests were answered in it,

@@ -26,12 +26,12 @@ use self::numbers::EachOnce;
 use self::pace::{Pace, paces};
 use self::series::SeriesFile;
 use self::window::Window;
-use super::entry::Server;
+use super::connection::Server;
 use super::{CliError, Outcome};
 use crate::client::{ClientError, Pipeline};
 use crate::config::Config;
 
-pub(super) use self::args::BenchArgs;
+pub(crate) use self::args::BenchArgs;
 
 /// The number of steps of the progress bar.
 const PROGRESS_STEPS: u64 = 1000;
@@ -40,7 +40,7 @@ const FILES_BESIDE_CONNECTIONS: u64 = 50;
 /// The pipeline depth while objects are stored before a run. It is large enough for requests to share fsyncs.
 const FILL_PIPELINE: u32 = 16;
 
-pub(super) async fn run(args: &BenchArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &BenchArgs, config: &Config) -> Result<Outcome, CliError> {
     check(args)?;
     let series = args.series.clone().map(SeriesFile::create).transpose()?;
     let progress = if args.json { ProgressBar::hidden() } else { progress_bar() };

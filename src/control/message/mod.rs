@@ -1,13 +1,13 @@
-//! The requests and replies of the control socket, and their encoding.
+//! The replies of the control socket, and the encoding of all its messages.
 
 pub(super) mod security;
 
 use serde::{Deserialize, Serialize};
 
-use self::security::SecurityWords;
-use crate::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
-use crate::admin::types::inspection::{Inspected, Inspection};
-use crate::admin::types::map::{MapChange, MapPlace, MapValue, StandbyProgress, StandbyRequest};
+use crate::control::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
+use crate::control::admin::types::inspection::Inspected;
+use crate::control::admin::types::map::{MapPlace, MapValue, StandbyProgress};
+use crate::control::admin::types::wire_bytes::WireBytes;
 use crate::riak::PropsProblem;
 
 /// The longest request, in bytes, not counting the value of a map. A peer that sends more does not use this protocol.
@@ -17,102 +17,6 @@ pub const LINE_SIZE_BYTES_MAX: usize = 1024 * 1024;
 /// The version of the protocol. It rises when a message changes its meaning, so that a server and a command of
 /// different releases refuse each other.
 pub(super) const VERSION: u32 = 1;
-
-/// The requests to a running server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "request", rename_all = "snake_case", deny_unknown_fields)]
-pub enum ControlRequest {
-    /// Creates a bucket type, or replaces one that is not active yet.
-    BucketTypeCreate {
-        /// Its name.
-        name: String,
-        /// `{"props":{…}}` as the user has typed it. If it is absent, all properties have their defaults.
-        props_json: Option<String>,
-    },
-    /// Activates a bucket type, so that clients can use it.
-    BucketTypeActivate {
-        /// Its name.
-        name: String,
-    },
-    /// Changes the properties of a bucket type.
-    BucketTypeUpdate {
-        /// Its name.
-        name: String,
-        /// `{"props":{…}}` as the user has typed it.
-        props_json: String,
-    },
-    /// Reads the state and the properties of a bucket type.
-    BucketTypeStatus {
-        /// Its name.
-        name: String,
-    },
-    /// Lists all bucket types except `default`.
-    BucketTypeList,
-    /// Asks whether the server is alive, and for its figures.
-    Status,
-    /// Reads a key of a map.
-    MapGet {
-        /// The map and the key.
-        place: MapPlace,
-    },
-    /// Changes a key of a map.
-    MapChange {
-        /// The map and the key.
-        place: MapPlace,
-        /// The operation.
-        change: MapChange,
-    },
-    /// Copies all maps to another server, and then every change, as long as the connection lasts. The server sends a
-    /// reply whenever there is progress.
-    MapBackup {
-        /// The standby, and the login for it.
-        standby: StandbyRequest,
-    },
-    /// Reads a part of an object.
-    Inspect {
-        /// The object and the part.
-        inspection: Inspection,
-    },
-    /// Runs a command of `ombak security`.
-    Security {
-        /// The command.
-        words: SecurityWords,
-    },
-}
-
-impl ControlRequest {
-    /// The names of all requests.
-    pub(super) const NAMES: [&str; 11] = [
-        "bucket_type_create",
-        "bucket_type_activate",
-        "bucket_type_update",
-        "bucket_type_status",
-        "bucket_type_list",
-        "status",
-        "map_get",
-        "map_change",
-        "map_backup",
-        "inspect",
-        "security",
-    ];
-
-    /// The name of the request, as it is encoded. It is one of [`NAMES`](Self::NAMES).
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Self::BucketTypeCreate { .. } => "bucket_type_create",
-            Self::BucketTypeActivate { .. } => "bucket_type_activate",
-            Self::BucketTypeUpdate { .. } => "bucket_type_update",
-            Self::BucketTypeStatus { .. } => "bucket_type_status",
-            Self::BucketTypeList => "bucket_type_list",
-            Self::Status => "status",
-            Self::MapGet { .. } => "map_get",
-            Self::MapChange { .. } => "map_change",
-            Self::MapBackup { .. } => "map_backup",
-            Self::Inspect { .. } => "inspect",
-            Self::Security { .. } => "security",
-        }
-    }
-}
 
 /// The replies of the server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,6 +129,30 @@ impl ControlReply {
     }
 }
 
+/// The reply with the result of a request. A failure has the same form as in [`ControlReply`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "reply", rename_all = "snake_case")]
+pub(crate) enum CallReply<T> {
+    Done { result: T },
+    Failed { reason: String },
+}
+
+/// The name and the health of a server.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeState {
+    /// Its name, printed as an atom of Erlang.
+    pub(crate) node: String,
+    /// Why it is not ready for requests, if so.
+    pub(crate) problem: Option<String>,
+}
+
+/// Some keys of all Atomix maps.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MapKeyPage {
+    pub(crate) keys: Vec<MapPlace>,
+    pub(crate) next: Option<(u32, WireBytes)>,
+}
+
 /// The envelope of every message.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Envelope<T> {
@@ -243,7 +171,7 @@ pub(super) fn encode<T: Serialize>(body: &T) -> Result<Vec<u8>, serde_json::Erro
     serde_json::to_vec(&Envelope { version: VERSION, body })
 }
 
-/// Whether a line begins like an encoded [`ControlRequest::MapChange`], the only request that may be long.
+/// Whether a line begins like an encoded change of an Atomix map, the only request that may be long.
 pub(super) fn is_map_change(line: &[u8]) -> bool {
     line.starts_with(format!(r#"{{"version":{VERSION},"body":{{"request":"map_change""#).as_bytes())
 }
@@ -260,48 +188,15 @@ pub(super) fn decode<T: for<'de> Deserialize<'de>>(line: &[u8]) -> Result<T, Str
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
-    use crate::admin::types::inspection::{InspectedField, Question};
-    use crate::admin::types::wire_bytes::WireBytes;
-    use crate::control::InspectedKind;
+    use crate::control::Request;
 
+    /// The commands of 0.2.0 send these, and must work with a later server.
     #[test]
-    fn a_request_is_one_line_of_json() {
-        let request = ControlRequest::BucketTypeCreate { name: "a\nb".to_owned(), props_json: None };
-        let line = encode(&request).unwrap();
-        assert_eq!(line, br#"{"version":1,"body":{"request":"bucket_type_create","name":"a\nb","props_json":null}}"#);
-        assert_eq!(decode::<ControlRequest>(&line), Ok(request));
-    }
-
-    #[test]
-    fn every_request_survives_the_round_trip() {
-        let name = || "maps".to_owned();
-        let props = || r#"{"props":{}}"#.to_owned();
-        let bytes = |bytes: &'static [u8]| WireBytes(Bytes::from_static(bytes));
-        for request in [
-            ControlRequest::BucketTypeCreate { name: name(), props_json: Some(props()) },
-            ControlRequest::BucketTypeActivate { name: name() },
-            ControlRequest::BucketTypeUpdate { name: name(), props_json: props() },
-            ControlRequest::BucketTypeStatus { name: name() },
-            ControlRequest::BucketTypeList,
-            ControlRequest::Status,
-            ControlRequest::Inspect {
-                inspection: Inspection {
-                    bucket_type: bytes(b"maps"),
-                    bucket: bytes(b""),
-                    key: bytes(b"\xff\n"),
-                    path: vec![InspectedField { name: bytes(b"\0"), kind: InspectedKind::Map }],
-                    question: Question::Members { from: Some(bytes(b"m")), limit: 1 },
-                },
-            },
-            ControlRequest::Security { words: SecurityWords::new(vec![name(), props()]) },
-        ] {
-            let line = encode(&request).unwrap();
-            assert!(String::from_utf8_lossy(&line).contains(&format!(r#""request":"{}""#, request.name())));
-            assert!(ControlRequest::NAMES.contains(&request.name()));
-            assert_eq!(decode::<ControlRequest>(&line), Ok(request));
+    fn released_requests_keep_their_bytes() {
+        let lines = include_str!("../../../tests/vectors/control_requests.jsonl").lines();
+        for line in lines {
+            assert_eq!(encode(&decode::<Request>(line.as_bytes()).expect(line)).unwrap(), line.as_bytes(), "{line}");
         }
     }
 
@@ -318,7 +213,7 @@ mod tests {
             (r#"{"version":1,"body":{"request":"bucket_type_status","name":"a","force":1}}"#, "unknown field `force`"),
             (r#"{"version":1,"body":{"request":"bucket_type_status"}}"#, "missing field `name`"),
         ] {
-            let reason = decode::<ControlRequest>(line.as_bytes()).unwrap_err();
+            let reason = decode::<Request>(line.as_bytes()).err().unwrap();
             assert!(reason.contains(part), "{line}: {reason}");
         }
     }

@@ -18,7 +18,7 @@ pub struct Numbers {
     pub position: u64,
 }
 
-/// The first term of a server that has never been a backup (`atomix.md#to-take-over`).
+/// The first term of a server that has never been a backup (`atomix.md#fail-over-to-the-standby`).
 const FIRST_TERM: u64 = 1;
 
 impl Default for Numbers {

@@ -1,7 +1,7 @@
 //! The convergent data types: their operations and values.
 //!
 //! [`Operation::plan`] says which cells an operation needs. [`update::resolve`] turns these cells into a delta or an
-//! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#what-each-operation-writes` has the rules.
+//! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#the-model` has the rules.
 
 pub mod limits;
 mod puts;

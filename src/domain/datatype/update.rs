@@ -162,7 +162,7 @@ impl Update<'_> {
     }
 
     /// Assigns a value to a register. If a stored value has a later time, because clocks differ, it wins and is written
-    /// again under the new dot (`ARCHITECTURE.md#what-each-operation-writes`).
+    /// again under the new dot (`ARCHITECTURE.md#the-model`).
     fn assign(&mut self, path: &Path, value: &Option<Bytes>) {
         let key = CellKey { path: path.clone(), element: Element::Register };
         let winner = self.live(&key).filter_map(|cell| match &cell.payload {

@@ -1,14 +1,14 @@
 //! Objects that were copied from Riak, and what a later import may do to them (`migrating.md`).
 
 mod generation;
-mod held;
 mod record;
+mod riak_contexts;
 
 use super::selection::LiveCells;
 
 pub(crate) use self::generation::{Generation, pieces};
-pub(crate) use self::held::Held;
 pub(crate) use self::record::{Arrival, Last, Record, put_bytes, take_bytes};
+pub(crate) use self::riak_contexts::Held;
 
 /// What the store has of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

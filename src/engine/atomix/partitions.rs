@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use super::error::MapError;
 use super::gate::Gate;
-use super::ledger::{Ledger, Marks};
 use super::options::MapOptions;
+use super::partition_state::{Ledger, Marks};
 use super::retention::RetentionClock;
 use crate::domain::atomix::{Condition, Digest, MapEntry, MapKey, Numbers, Partition};
 use crate::receipt::{Receipt, StoreError};

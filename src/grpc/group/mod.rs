@@ -1,7 +1,7 @@
 //! The calls between the members of a group.
 
-mod backup;
 mod primary;
+mod replica;
 
-pub(super) use self::backup::GroupServer;
 pub(crate) use self::primary::dial;
+pub(super) use self::replica::GroupServer;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::clock::later;
-use super::cut::NAME_BYTES_KEPT;
 use super::database::{Bookmark, Change, Mutation, Part, Partition, Row, Slice, Table};
 use super::entries;
+use super::long_names::NAME_BYTES_KEPT;
 use super::milestones;
 use super::reads::is_living;
 use super::requests::{Effort, READ_TIME, SCAN_TIME, Stream, repeated};

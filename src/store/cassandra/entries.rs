@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::cut::{NAME_BYTES_KEPT, beginning, cut, cut_name, end, partition_of, place, shard_of};
 use super::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
+use super::long_names::{NAME_BYTES_KEPT, beginning, cut, cut_name, end, partition_of, place, shard_of};
 use super::milestones;
 use super::names::share_of;
 use super::reads::Reader;

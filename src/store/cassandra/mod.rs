@@ -18,6 +18,7 @@
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
 
+mod admin_statements;
 #[doc(hidden)]
 pub mod attempts;
 mod check;
@@ -25,27 +26,24 @@ mod claims;
 mod cleaner;
 mod clock;
 mod clock_check;
+mod complete_writes;
 mod connection;
 mod counters;
-mod cut;
 pub mod database;
-mod decisions;
 mod driver_errors;
 mod entries;
-mod flights;
-mod known;
 mod lease;
 mod levels;
-mod look;
+mod long_names;
 mod milestones;
 mod names;
 mod page_size;
-mod places;
 mod precautions;
-mod questions;
+mod read_context;
 mod reads;
 mod records;
 mod requests;
+mod reusable_rows;
 mod rows;
 pub mod schema;
 mod sections;
@@ -55,9 +53,11 @@ pub mod setup;
 pub mod slots;
 mod slow_nodes;
 mod snapshot;
+mod spurious_wakeups;
 pub mod statements;
+mod transactions;
+mod write_order;
 mod writes;
-mod yields;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -68,17 +68,17 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::claims::{Claim, Claims};
+use self::complete_writes::Known;
 use self::database::Database;
 use self::entries::postings;
-use self::flights::{Flight, Flights};
-use self::known::Known;
 use self::lease::{LeaseOptions, Leases};
-use self::look::Bounds;
 use self::names::{NameOptions, Names};
+use self::read_context::Bounds;
 use self::reads::{Found, Reader};
 use self::records::RecordKeeper;
 use self::requests::{Effort, READ_TIME, Requests, SCAN_TIME, repeated};
 use self::snapshot::AllObjects;
+use self::write_order::{Flight, Flights};
 use self::writes::{WriteOptions, Writer};
 use super::write_budget::WriteBudget;
 use crate::domain::cell::{CellKey, Path};

@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use quick_cache::sync::Cache;
 
 use super::clock::later;
-use super::cut::{beginning, cut_name, end, partition_of, place, shard_of};
 use super::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
+use super::long_names::{beginning, cut_name, end, partition_of, place, shard_of};
 use super::milestones;
 use super::precautions::Precaution;
 use super::reads::Reader;

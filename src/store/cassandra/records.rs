@@ -9,8 +9,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::cut::{NAME_BYTES_KEPT, cut};
 use super::database::{Database, DatabaseError};
+use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::requests::repeated;
 use crate::receipt::StoreError;
 use crate::store::Records;

@@ -19,10 +19,10 @@ use std::ops::Bound;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::cut::{NAME_BYTES_KEPT, cut, partition_of};
 use super::database::{Change, Column, Part, Partition, Row, RowKey, Slice, Table};
+use super::long_names::{NAME_BYTES_KEPT, cut, partition_of};
 use super::milestones;
-use super::places::Place;
+use super::reusable_rows::Place;
 use super::sections::{CHUNKS, CONTENT, HEADS, SIBLINGS};
 use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path, Payload};
 use crate::domain::content::Content;

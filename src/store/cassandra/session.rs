@@ -23,16 +23,16 @@ use scylla::statement::{Consistency as Level, Statement as Unprepared};
 use scylla::value::CqlTimestamp;
 
 use super::connection::Connection;
-use super::cut::{NAME_BYTES_KEPT, cut};
 use super::database::{
     Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
     Query, Row, Slot, Table,
 };
-use super::decisions::{self, Decisions, is_applied};
 use super::driver_errors::{Witness, strange, told};
+use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::slow_nodes::only;
+use super::spurious_wakeups::without_yields;
 use super::statements::{Statement, Value};
-use super::yields::without_yields;
+use super::transactions::{self, Decisions, is_applied};
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::telemetry::task;
@@ -530,7 +530,7 @@ impl Database for CassandraSession {
     ) -> Answer<'a, bool> {
         Box::pin(async move {
             let Decisions { raise_version, put_record, remove_record, .. } = &self.decisions;
-            let mut batch = decisions::batch(self.datacenters);
+            let mut batch = transactions::batch(self.datacenters);
             batch.append_statement(raise_version.clone());
             let versions = (version.cast_signed(), since.cast_signed());
             let result = match value {

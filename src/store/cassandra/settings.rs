@@ -6,9 +6,9 @@
 use scylla::client::session::Session;
 use scylla::statement::Statement;
 
+use super::admin_statements::{ask, rows};
 use super::connection::{ClusterOptions, Datacenters, SessionError};
-use super::decisions::levels;
-use super::questions::{ask, rows};
+use super::transactions::levels;
 
 /// Whether a keyspace has the table.
 pub(super) async fn exist(session: &Session, keyspace: &str) -> Result<bool, SessionError> {

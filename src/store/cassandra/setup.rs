@@ -7,11 +7,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use scylla::client::session::Session;
 use thiserror::Error;
 
+use super::admin_statements::{self, ask, idempotent, rows};
 use super::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect};
 use super::database::DatabaseError;
 use super::driver_errors::{strange, told};
 use super::lease::RETIRED;
-use super::questions::{self, ask, idempotent, rows};
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
 use super::session::CassandraSession;
 use super::settings;
@@ -199,7 +199,7 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
 
 /// Servers send requests to the nodes of one datacenter only.
 fn check_datacenter(session: &Session, wanted: &str) -> Result<(), SetupError> {
-    let found = questions::datacenters(session);
+    let found = admin_statements::datacenters(session);
     if found.iter().any(|datacenter| datacenter == wanted) {
         return Ok(());
     }
@@ -241,10 +241,10 @@ fn warn_of_replicas(replication: &HashMap<String, String>, options: &ClusterOpti
 
 /// Checks that no server writes in another datacenter.
 async fn check_alone(session: &Session, options: &ClusterOptions) -> Result<(), SetupError> {
-    for datacenter in questions::datacenters(session).into_iter().filter(|other| *other != options.datacenter) {
-        let leases = questions::leases(session, &options.keyspace, &datacenter).await?;
+    for datacenter in admin_statements::datacenters(session).into_iter().filter(|other| *other != options.datacenter) {
+        let leases = admin_statements::leases(session, &options.keyspace, &datacenter).await?;
         let now = microseconds_since_1970();
-        let is_held = |(holder, bound, _): &questions::LeaseRow| {
+        let is_held = |(holder, bound, _): &admin_statements::LeaseRow| {
             holder.as_ref().is_some_and(|holder| *holder != RETIRED.to_be_bytes()) && *bound > now
         };
         if leases.iter().any(is_held) {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use super::admin_statements::{self, LeaseRow};
 use super::database::{Database, Slot};
 use super::lease::RETIRED;
-use super::questions::{self, LeaseRow};
 use super::session::{ClusterOptions, connect};
 use super::setup::{self, SetupError, microseconds_since_1970};
 use crate::domain::dot::Time;
@@ -57,8 +57,8 @@ impl Usage {
 pub async fn slots(options: &ClusterOptions) -> Result<Vec<SlotState>, SetupError> {
     let session = connect(options).await?;
     let mut slots = Vec::new();
-    for datacenter in questions::datacenters(&session) {
-        let leases = questions::leases(&session, &options.keyspace, &datacenter).await?;
+    for datacenter in admin_statements::datacenters(&session) {
+        let leases = admin_statements::leases(&session, &options.keyspace, &datacenter).await?;
         slots.extend((0..).zip(leases).map(|(number, lease)| state(&datacenter, number, lease)));
     }
     let servers: Vec<String> = slots.iter().map(|slot| slot.server.clone()).collect();

@@ -8,7 +8,7 @@ use std::{io, mem};
 
 use super::commit::{Commits, Queue};
 use super::disk_space::Work;
-use super::gathering::{Gathered, Writers};
+use super::group_commit::{Gathered, Writers};
 use super::idleness::Idleness;
 use super::log::{FrameBuilder, KEPT_BUFFER_BYTES_MAX, Log};
 use super::options::Durability;

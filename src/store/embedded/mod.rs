@@ -28,7 +28,7 @@ mod commit;
 mod committer;
 mod disk_space;
 mod flusher;
-mod gathering;
+mod group_commit;
 mod idleness;
 mod log;
 mod log_entry;

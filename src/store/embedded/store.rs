@@ -34,8 +34,8 @@ use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Ages, Demand, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store, StoreBase,
-    StoreFuture, TombstonePage, values_bytes,
+    Abilities, Ages, Demand, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store,
+    StoreBase, StoreFuture, TombstonePage, values_bytes,
 };
 use crate::telemetry::measure::{DurableCounts, Measure};
 use crate::telemetry::metrics;
@@ -347,8 +347,8 @@ impl Store for EmbeddedStore {
     }
 
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
-    fn ages(&self) -> Option<&dyn Ages> {
-        Some(self)
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities { ages: Some(self) }
     }
 
     fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {

@@ -4,6 +4,7 @@ Each server has a name, which Prometheus uses as its instance:
   loaded    gets requests of every kind, and has a certificate that ends tomorrow
   standby   is the standby of `loaded`, and is killed
   failed    cannot write its log
+  damaged   has a corrupt block in a table
   small     has a small disk
   stalled   gets more writes than its slow disk takes
   member    is the primary of a group, and needs a backup that is killed
@@ -33,6 +34,7 @@ SCRAPE_SECONDS = 15
 EXPECTED = {
     ("OmbakDown", "standby"),
     ("OmbakStoreFailed", "failed"),
+    ("OmbakStoreDamaged", "damaged"),
     ("OmbakDiskFilling", "small"),
     ("OmbakWritesStall", "stalled"),
     ("OmbakCertificateEnding", "loaded"),
@@ -119,7 +121,21 @@ def start_servers(work):
     syncs = "fsync,fdatasync"
     slow_disk = f"strace -Df --seccomp-bpf -o /dev/null -e trace={syncs} -e inject={syncs}:delay_enter=100ms"
     stalled = Server(work, "stalled", slow_disk.split(), store_memory_bytes_max=32 << 20)
-    return loaded, standby, failed, small, stalled, start_group(work)
+    return loaded, standby, failed, small, stalled, start_group(work), start_damaged(work)
+
+
+def start_damaged(work):
+    server = Server(work, "damaged")
+    objects = [{"bucket": "b", "key": str(key), "siblings": [{"value": os.urandom(500).hex()}]} for key in range(1000)]
+    (work / "objects.jsonl").write_text("\n".join(map(json.dumps, objects)))
+    assert server.ombak("import", "jsonl", work / "objects.jsonl").wait() == 0
+    assert server.ombak("compact").wait() == 0
+    table = max((server.data / "rows/tables").iterdir(), key=lambda file: (file.stat().st_size, int(file.name)))
+    with table.open("r+b") as file:
+        file.seek(table.stat().st_size // 2)
+        file.write(bytes(64))
+    assert server.ombak("export").wait() == 1
+    return server
 
 
 def start_group(work):
@@ -243,7 +259,7 @@ def check_alerts(work, prometheus, began):
 
 
 def watch(work):
-    servers = loaded, standby, failed, small, stalled, member = start_servers(work)
+    servers = loaded, standby, failed, small, stalled, member, damaged = start_servers(work)
     prometheus = Prometheus(work, servers)
     began = time.time()
     make_causes(loaded, standby, failed, stalled)

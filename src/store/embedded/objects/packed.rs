@@ -311,6 +311,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::option;
     use proptest::prelude::*;
+    use proptest::test_runner::FileFailurePersistence::Direct;
 
     use super::*;
 
@@ -389,6 +390,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_failure_persistence(Direct("tests/vectors/packed_rows.proptest")))]
+
         /// Values grow and shrink across the sizes at which their lengths take another byte.
         #[test]
         fn spliced_rows_are_those_of_a_map(steps in vec((suffix(), option::of(0..300_usize), any::<bool>()), 0..40)) {

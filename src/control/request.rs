@@ -1,0 +1,73 @@
+//! The requests of the control socket.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::admin::types::inspection::Inspection;
+use super::admin::types::map::{MapChange, MapPlace, StandbyRequest};
+use super::admin::types::wire_bytes::WireBytes;
+use super::message::security::SecurityWords;
+use crate::transfer::riak::Plan;
+
+/// Declares each request once, with its name on the socket and in metrics.
+macro_rules! requests {
+    ($($(#[$doc:meta])* $name:literal: $variant:ident $({ $($field:ident: $type:ty),+ })?,)+) => {
+        /// A request. `props_json` is `{"props":{…}}` as the user has typed it. A `bucket` is a type and a name.
+        #[derive(Serialize, Deserialize)]
+        #[serde(tag = "request", deny_unknown_fields)]
+        pub(crate) enum Request {
+            $($(#[$doc])* #[serde(rename = $name)] $variant $({ $($field: $type),+ })?,)+
+        }
+
+        impl Request {
+            pub(super) const NAMES: &[&str] = &[$($name),+];
+
+            pub(super) fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$variant { .. } => $name,)+
+                }
+            }
+        }
+    };
+}
+
+requests! {
+    // These get a `ControlReply`.
+    "status": Status,
+    "bucket_type_create": BucketTypeCreate { name: String, props_json: Option<String> },
+    "bucket_type_activate": BucketTypeActivate { name: String },
+    "bucket_type_update": BucketTypeUpdate { name: String, props_json: String },
+    "bucket_type_status": BucketTypeStatus { name: String },
+    "bucket_type_list": BucketTypeList,
+    "map_get": MapGet { place: MapPlace },
+    "map_change": MapChange { place: MapPlace, change: MapChange },
+    "inspect": Inspect { inspection: Inspection },
+    "security": Security { words: SecurityWords },
+
+    // These get a `CallReply`, whose result may have any type.
+    /// Returns the `NodeState`.
+    "node": Node,
+    /// Writes, reads and deletes an object. Returns the `NodeState`.
+    "test": Test,
+    "stop": Stop,
+    /// Returns the state and the properties of a type, as JSON for users.
+    "type_props": TypeProps { name: String },
+    "bucket_props": BucketProps { bucket: (WireBytes, WireBytes) },
+    "set_bucket_props": SetBucketProps { bucket: (WireBytes, WireBytes), props_json: String },
+    "reset_bucket_props": ResetBucketProps { bucket: (WireBytes, WireBytes) },
+    /// Returns a `MapKeyPage`: the first one, or that at the `next` of another.
+    "map_keys": MapKeys { at: Option<(u32, WireBytes)> },
+    "group_status": GroupStatus,
+    "group_remove": GroupRemove { member: String },
+    /// Returns what may be lost.
+    "group_recover": GroupRecover { is_forced: bool },
+
+    // These take long, and have the rest of the connection to themselves.
+    "map_backup": MapBackup { standby: StandbyRequest },
+    "compact": Compact,
+    "backup": Backup { format: u32, without_security: bool },
+    "pin_tables": PinTables,
+    "export": Export { bucket: Option<(Bytes, Bytes)> },
+    "import_jsonl": ImportJsonl,
+    "import_riak": ImportRiak { plan: Box<Plan> },
+}

@@ -1,0 +1,40 @@
+//! Carries out `ombak cassandra`.
+
+use std::error::Error;
+
+use crate::cli::{CassandraCommand, DatabaseArg, Outcome, SlotLine, print_check, print_slots};
+use crate::config::Config;
+use crate::server::{self, Release};
+
+pub(crate) async fn run(command: &CassandraCommand, config: &Config) -> Result<Outcome, Box<dyn Error>> {
+    Ok(match command {
+        CassandraCommand::Schema(args) if args.print => {
+            let release = match args.database {
+                DatabaseArg::Cassandra4 => Release::Cassandra4,
+                DatabaseArg::Cassandra5 => Release::Cassandra5,
+                DatabaseArg::Scylla => Release::Scylla,
+            };
+            Outcome::done(server::schema_script(config, release)?)
+        }
+        CassandraCommand::Schema(_) => Outcome::done(match server::create_schema(config).await? {
+            true => "The tables have been created\n",
+            false => "The tables exist already\n",
+        }),
+        CassandraCommand::Slots(args) if let Some(slot) = args.retire => match server::retire_slot(config, slot).await?
+        {
+            true => Outcome::done(format!("Slot {slot} is retired\n")),
+            false => return Err(format!("slot {slot} cannot be retired now").into()),
+        },
+        CassandraCommand::Slots(args) => {
+            let lines = server::slots(config).await?.into_iter().map(|slot| SlotLine {
+                datacenter: slot.datacenter,
+                slot: slot.number,
+                state: slot.usage.name(),
+                server: slot.server,
+                ahead_seconds: slot.ahead.as_secs(),
+            });
+            print_slots(&lines.collect::<Vec<_>>(), args.json)
+        }
+        CassandraCommand::Check(args) => print_check(&server::check_cluster(config).await?.counts(), args.json),
+    })
+}

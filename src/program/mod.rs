@@ -1,0 +1,38 @@
+//! Job: be the program `ombak`: parse the arguments, run the command, and print its outcome.
+//! Knows: all commands, and the configuration.
+//! Must not know: what is served, the allocator.
+
+mod command;
+mod logging;
+mod serve;
+
+use std::error::Error;
+use std::iter::successors;
+use std::process::ExitCode;
+
+use clap::FromArgMatches;
+
+use self::command::Arguments;
+use crate::cli::{self, CliError};
+
+pub use self::command::definition;
+
+/// Runs the command of this process. `before_serving` is told the memory of the store in bytes, before a server starts.
+pub fn run(before_serving: fn(u64)) -> ExitCode {
+    if let Some(code) = crate::mapreduce::host_javascript_workers() {
+        return code;
+    }
+    ExitCode::from(exit_code(before_serving).unwrap_or_else(|error| {
+        let causes: Vec<_> = successors(Some(&*error), |&error| error.source()).map(ToString::to_string).collect();
+        cli::warn(causes.join(": "));
+        error.downcast_ref().map_or(1, CliError::exit_code)
+    }))
+}
+
+fn exit_code(before_serving: fn(u64)) -> Result<u8, Box<dyn Error>> {
+    let words = cli::translate_arguments(std::env::args_os().collect())?;
+    let outcome = Arguments::from_arg_matches(&definition().get_matches_from(words))?.run(before_serving)?;
+    cli::print(&outcome.text)?;
+    outcome.warning.inspect(|warning| cli::warn(warning));
+    Ok(outcome.exit_code)
+}

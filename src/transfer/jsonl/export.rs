@@ -1,0 +1,103 @@
+//! Writes the objects of a store as JSON Lines.
+
+use std::{io, mem};
+
+use super::write::{ValueLines, write_plain};
+use crate::budget::Allowance;
+use crate::domain::cell::Payload;
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::value::{Folder, Full};
+use crate::domain::hll::Sketch;
+use crate::domain::key::BucketName;
+use crate::engine::{Engine, EngineError, Scanned, decode_aside, next_page};
+use crate::spill::Spill;
+
+/// Lines are collected until they have this many bytes.
+const BATCH_BYTES: usize = 64 * 1024;
+
+/// Why an export is incomplete.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExportError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Output(#[from] io::Error),
+}
+
+/// Takes the text of lines, in pieces that may end anywhere.
+pub(crate) trait LineSink {
+    async fn write_lines(&mut self, piece: &[u8]) -> io::Result<()>;
+}
+
+/// Writes the objects of a bucket, or of all. Returns their number. After an error, the last line may be cut off.
+///
+/// # Errors
+/// When an object cannot be read, or a line cannot be written.
+pub(crate) async fn export(
+    engine: &Engine,
+    bucket: Option<BucketName>,
+    spill: Spill,
+    sink: &mut impl LineSink,
+) -> Result<u64, ExportError> {
+    let (mut scan, mut batch, mut objects) = (engine.scan(bucket).await?, Vec::new(), 0);
+    let mut output = Output { sink, spill, import_bytes_max: engine.budget().import_bytes_max };
+    while let Some(object) = scan.next().await? {
+        output.add_object(object, &mut batch).await?;
+        objects += 1;
+    }
+    output.sink.write_lines(&batch).await?;
+    Ok(objects)
+}
+
+struct Output<'a, S> {
+    sink: &'a mut S,
+    spill: Spill,
+    import_bytes_max: usize,
+}
+
+impl<S: LineSink> Output<'_, S> {
+    async fn add_object(&mut self, object: Scanned, batch: &mut Vec<u8>) -> Result<(), ExportError> {
+        let Scanned { name, view, expires, mut pages, mut memory } = object;
+        let siblings: Vec<_> = view.siblings.iter().map(|(_, content)| content).collect();
+        let plain_bytes = siblings.iter().map(|content| content.value.len()).sum();
+        let Some(typed) = view.typed else {
+            decode_aside(plain_bytes, || write_plain(&name, &siblings, batch));
+            drop(view);
+            return Ok(self.pass_on(batch, &mut memory).await?);
+        };
+        let (data_type, updated) = (typed.data_type, expires.then_some(typed.dot.time));
+        let mut lines = ValueLines::new((&name, &siblings), (data_type, updated), self.import_bytes_max, batch);
+        drop(view);
+        let (mut folder, mut registers) = (Folder::new(data_type, &mut lines), Vec::new());
+        loop {
+            // A register is written when the next cell shows that it is complete. It keeps its memory until then.
+            if folder.held_bytes() < BATCH_BYTES || folder.sink().out.len() >= BATCH_BYTES {
+                self.pass_on(folder.sink().out, &mut memory).await?;
+            }
+            let Some(page) = next_page(&mut *pages, &mut memory).await.map_err(EngineError::from)? else { break };
+            for cell in page {
+                decode_aside(folder.held_bytes(), || folder.push(&cell)).map_err(|Full| EngineError::ValueTooLarge)?;
+                if let (DataType::Hll, Payload::Hll(of_actor)) = (data_type, cell.payload) {
+                    registers.push(of_actor);
+                }
+            }
+            memory.take(folder.held_bytes()).await.map_err(EngineError::from)?;
+        }
+        decode_aside(folder.held_bytes(), || folder.finish()).map_err(|Full| EngineError::ValueTooLarge)?;
+        lines.finish(Sketch::union(registers.iter()).map(|union| union.pack()).as_ref());
+        Ok(self.pass_on(batch, &mut memory).await?)
+    }
+
+    /// Gives the memory back, and then writes the batch if it is full. So a reader that pauses holds none.
+    async fn pass_on(&mut self, batch: &mut Vec<u8>, memory: &mut Allowance) -> io::Result<()> {
+        let is_full = batch.len() >= BATCH_BYTES;
+        let waiting = is_full.then(|| decode_aside(batch.len(), || self.spill.hold(mem::take(batch))));
+        // Without room on the disk, the batch keeps its memory.
+        let _kept = Some(memory.hand_over()).filter(|_| self.spill.end_round());
+        let Some(waiting) = waiting else { return Ok(()) };
+        for piece in waiting.pieces() {
+            self.sink.write_lines(&piece?).await?;
+        }
+        Ok(())
+    }
+}

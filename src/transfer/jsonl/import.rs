@@ -1,0 +1,225 @@
+//! Imports JSON Lines, as an export writes them. Each line replaces its object, and the first bad line ends the import.
+
+use std::mem;
+
+use futures_util::future::join_all;
+
+use super::long_line::LongLine;
+use super::read::{LINE_BYTES_MAX, parse};
+use super::weight::Weight;
+use crate::budget::{ImportMemory, Reservation};
+use crate::domain::key::{BucketName, ObjectName, quoted};
+use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
+use crate::receipt::{Receipt, StoreError};
+use crate::spill::Spill;
+
+// So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
+const BATCH_LINES_MAX: usize = 32;
+const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// A line of a greater [weight](Weight) takes its memory from the budget.
+const SMALL_WEIGHT_MAX: usize = 1024 * 1024;
+
+/// A sender that cannot read the rest of a line ends the text with this. No text has it.
+pub(crate) const WITHDRAWN: &str = "\0";
+
+/// Why an import has ended early.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ImportError {
+    #[error("line {number}: {reason}. {}", imported_before(*objects))]
+    Line { number: u64, reason: String, objects: u64 },
+    #[error("the lines may not be on disk: {0}")]
+    NotDurable(#[from] StoreError),
+}
+
+/// Says what became of the lines before a bad one.
+pub(crate) fn imported_before(objects: u64) -> &'static str {
+    if objects == 0 { "Nothing was imported before it" } else { "The lines before it are imported" }
+}
+
+/// An import in progress.
+pub(crate) struct Importer<'a> {
+    engine: &'a Engine,
+    /// The number of lines that have ended.
+    lines: u64,
+    /// What has come of the next line.
+    line: LongLine,
+    weight: Weight,
+    /// The memory for what the disk could not take of it.
+    memory: Reservation,
+    objects: u64,
+    last: Option<ObjectName>,
+    /// The lines that wait to be written: their numbers, whether they are continued, and their different objects.
+    batch: Vec<(u64, bool, CheckedReplacement)>,
+    batch_bytes: usize,
+    receipt: Receipt,
+}
+
+impl<'a> Importer<'a> {
+    pub(crate) fn new(engine: &'a Engine, spill: Spill) -> Self {
+        Self {
+            engine,
+            lines: 0,
+            line: LongLine::new(spill),
+            weight: Weight::default(),
+            memory: engine.budget().imports.reservation(),
+            objects: 0,
+            last: None,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            receipt: Receipt::until_synced(),
+        }
+    }
+
+    /// Takes more text, which may end anywhere. Lines end with a line feed, and may be blank.
+    ///
+    /// # Errors
+    /// When a line is bad, or a write fails. The lines before the named one are on disk.
+    pub(crate) async fn push(&mut self, text: &[u8]) -> Result<(), ImportError> {
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', text) {
+            self.extend_line(&text[start..end]).await?;
+            self.end_line().await?;
+            start = end + 1;
+        }
+        self.extend_line(&text[start..]).await
+    }
+
+    async fn extend_line(&mut self, piece: &[u8]) -> Result<(), ImportError> {
+        self.weight.add(piece);
+        let (weight, weight_max) = (self.weight.bytes(), self.engine.budget().import_bytes_max);
+        if self.weight.line_bytes() > LINE_BYTES_MAX {
+            return Err(self.refuse(format!("is longer than {LINE_BYTES_MAX} bytes")).await);
+        }
+        if weight > weight_max {
+            let reason = format!(
+                "needs more than {weight_max} bytes of memory, which is half of what the server has beside \
+                 store_memory_bytes_max. If it has a set or map, that can go on in further lines with \"continued\": true"
+            );
+            return Err(self.refuse(reason).await);
+        }
+        self.line.push(piece);
+        self.memory.resize(self.line.kept_bytes()).await;
+        Ok(())
+    }
+
+    /// The error of the current line, once those before it are on disk.
+    async fn refuse(&mut self, reason: String) -> ImportError {
+        let number = self.lines + 1;
+        self.sync().await.map_or_else(|error| error, |objects| ImportError::Line { number, reason, objects })
+    }
+
+    async fn end_line(&mut self) -> Result<(), ImportError> {
+        let (weight, budget) = (mem::take(&mut self.weight), self.engine.budget());
+        let is_heavy = weight.bytes() > SMALL_WEIGHT_MAX;
+        let _memory = match is_heavy {
+            true => budget.admit_import(self.memory.take(), weight.bytes()).await,
+            false => ImportMemory::default(),
+        };
+        let line = match self.line.take() {
+            Ok(line) => line,
+            Err(error) => return Err(self.refuse(format!("cannot be read from its temporary file: {error}")).await),
+        };
+        let checked = (!line.trim_ascii().is_empty()).then(|| decode_aside(weight.bytes(), || self.check(&line)));
+        drop(line);
+        let checked = match checked.transpose() {
+            Ok(checked) => checked,
+            Err(reason) => return Err(self.refuse(reason).await),
+        };
+        self.lines += 1;
+        if let Some((is_continued, checked)) = checked {
+            self.add_to_batch(is_continued, checked, weight.line_bytes()).await?;
+        }
+        if is_heavy {
+            self.write_batch().await?;
+        }
+        Ok(())
+    }
+
+    async fn add_to_batch(
+        &mut self,
+        is_continued: bool,
+        checked: CheckedReplacement,
+        line_bytes: usize,
+    ) -> Result<(), ImportError> {
+        if self.batch.iter().any(|(.., waiting)| waiting.name == checked.name) {
+            self.write_batch().await?;
+        }
+        self.batch.push((self.lines, is_continued, checked));
+        self.batch_bytes += line_bytes;
+        if self.batch.len() >= BATCH_LINES_MAX || self.batch_bytes >= BATCH_BYTES_MAX {
+            self.write_batch().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all lines are on disk, and returns the number of objects.
+    ///
+    /// # Errors
+    /// When a write fails, or the last line has no end and is not [withdrawn](WITHDRAWN).
+    pub(crate) async fn finish(&mut self) -> Result<u64, ImportError> {
+        if self.line.end().is_empty() || self.line.end().ends_with(WITHDRAWN.as_bytes()) {
+            return self.sync().await;
+        }
+        Err(self.refuse("has no end".to_owned()).await)
+    }
+
+    async fn sync(&mut self) -> Result<u64, ImportError> {
+        self.write_batch().await?;
+        self.engine.sync(self.receipt.clone()).await?;
+        Ok(self.objects)
+    }
+
+    fn check(&mut self, line: &[u8]) -> Result<(bool, CheckedReplacement), String> {
+        let replacement = parse(line).map_err(|mismatch| mismatch.to_string())?;
+        let (is_continued, name) = (replacement.is_continued, replacement.name.clone());
+        if is_continued && self.last.as_ref() != Some(&name) {
+            return Err("it is `continued`, but does not follow a line of its object".to_owned());
+        }
+        let checked = self.engine.check_replacement(replacement).map_err(|error| refusal(&error, &name.bucket))?;
+        self.last = Some(name);
+        Ok((is_continued, checked))
+    }
+
+    async fn write_batch(&mut self) -> Result<(), ImportError> {
+        let engine = self.engine;
+        self.batch_bytes = 0;
+        let writes = self.batch.drain(..).map(|(number, is_continued, checked)| async move {
+            let mut receipt = Receipt::until_synced();
+            (number, is_continued, engine.replace(checked, &mut receipt).await, receipt)
+        });
+        for (number, is_continued, written, receipt) in join_all(writes).await {
+            self.receipt.absorb(receipt);
+            if let Err(error) = written {
+                engine.sync(self.receipt.clone()).await?;
+                let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
+                let reason =
+                    format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}");
+                return Err(ImportError::Line { number, reason, objects: self.objects });
+            }
+            self.objects += u64::from(!is_continued);
+        }
+        Ok(())
+    }
+}
+
+/// The reason for a refusal, with what to do about it.
+fn refusal(error: &EngineError, bucket: &BucketName) -> String {
+    let (bucket_type, bucket) = (quoted(&bucket.bucket_type), quoted(&bucket.bucket));
+    match error {
+        EngineError::NoSuchType => {
+            format!("there is no active bucket type `{bucket_type}`: see `ombak bucket-type create --help`")
+        }
+        EngineError::MustAllowMult => format!(
+            "the bucket `{bucket_type}/{bucket}` must keep siblings for this object: set allow_mult to true, and \
+             last_write_wins to false"
+        ),
+        EngineError::Index(_) => {
+            "the name of an index must end in _bin, or in _int if its value is an integer".to_owned()
+        }
+        EngineError::NoDataType => format!("the bucket type `{bucket_type}` has no data type"),
+        EngineError::DataTypeMismatch { operation, bucket } => {
+            format!("it has a {}, but the bucket type `{bucket_type}` is for a {}", operation.name(), bucket.name())
+        }
+        error => crate::transfer::with_setting(error),
+    }
+}

@@ -1,0 +1,12 @@
+//! Whole objects as JSON Lines (`docs/export.md`).
+
+mod export;
+mod import;
+mod long_line;
+mod read;
+mod weight;
+mod write;
+
+pub(crate) use self::export::{LineSink, export};
+pub(crate) use self::import::{Importer, WITHDRAWN, imported_before};
+pub(crate) use self::write::LINE_START;

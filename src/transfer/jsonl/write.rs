@@ -1,0 +1,202 @@
+//! Writes the lines of an object. The caller may send any part of them as soon as it is written.
+
+use std::mem;
+
+use serde_json::json;
+
+use super::weight::Weight;
+use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::content::Content;
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
+use crate::domain::dot::Time;
+use crate::domain::hll::{Form, Registers};
+use crate::domain::key::ObjectName;
+use crate::json::text::{push_bytes, push_list};
+use crate::json::value::{JsonValue, base64};
+use crate::json::{Dialect, content};
+
+/// Every line that is written begins with this.
+pub(crate) const LINE_START: &str = r#"{"bucket_type":"#;
+
+// After so many members and fields, or bytes, a value goes on in another line. This bounds the memory of both sides.
+pub(super) const LINE_ELEMENTS_MAX: usize = 1024 * 1024;
+const FULL_LINE_BYTES: usize = 32 * 1024 * 1024;
+
+/// Appends the beginning of a line.
+fn push_head(out: &mut Vec<u8>, name: &ObjectName, siblings: &[&Content]) {
+    let parts = [&name.bucket.bucket_type, &name.bucket.bucket, &name.key];
+    for (before, part) in [LINE_START, r#","bucket":"#, r#","key":"#].into_iter().zip(parts) {
+        out.extend_from_slice(before.as_bytes());
+        push_bytes(out, part);
+    }
+    if !siblings.is_empty() {
+        out.extend_from_slice(br#","siblings":"#);
+        push_list(out, siblings.iter().copied(), content::push);
+    }
+}
+
+/// Appends the line of an object without a data type.
+pub(crate) fn write_plain(name: &ObjectName, siblings: &[&Content], out: &mut Vec<u8>) {
+    push_head(out, name, siblings);
+    out.extend_from_slice(b"}\n");
+}
+
+/// Appends the lines of an object with a data type, while its value is read.
+pub(crate) struct ValueLines<'a> {
+    name: &'a ObjectName,
+    data_type: DataType,
+    /// The time of the last update, if each line is to have it.
+    updated: Option<Time>,
+    value: JsonValue,
+    /// The fields around the current position. A register is begun only with its value, whose size counts.
+    open: Vec<FieldName>,
+    register: Option<FieldName>,
+    elements: usize,
+    elements_max: usize,
+    weight: Weight,
+    weight_max: usize,
+    pub(crate) out: &'a mut Vec<u8>,
+}
+
+impl<'a> ValueLines<'a> {
+    /// Begins the first line. Lines are kept so small that `import_bytes_max` of memory are enough to import each.
+    pub(crate) fn new(
+        (name, siblings): (&'a ObjectName, &[&Content]),
+        (data_type, updated): (DataType, Option<Time>),
+        import_bytes_max: usize,
+        out: &'a mut Vec<u8>,
+    ) -> Self {
+        let mut lines = Self {
+            name,
+            data_type,
+            updated,
+            value: empty(data_type),
+            open: Vec::new(),
+            register: None,
+            elements: 0,
+            elements_max: LINE_ELEMENTS_MAX,
+            weight: Weight::default(),
+            weight_max: import_bytes_max / 8 * 7,
+            out,
+        };
+        lines.begin_line(siblings, "");
+        lines
+    }
+
+    /// Ends the last line. A HyperLogLog comes with its registers, since they do not follow from its estimate.
+    pub(crate) fn finish(mut self, registers: Option<&Registers>) {
+        self.end_line(&registers.map_or_else(String::new, |registers| {
+            let form = if registers.form() == Form::Sparse { "sparse" } else { "dense" };
+            let json = json!({ "precision": registers.precision(), form: { "base64": base64(registers.packed()) } });
+            format!(r#","registers":{json}"#)
+        }));
+    }
+
+    fn begin_line(&mut self, siblings: &[&Content], more: &str) {
+        let start = self.out.len();
+        push_head(self.out, self.name, siblings);
+        let updated = self.updated.map_or_else(String::new, |time| format!(r#","last_modified_us":{}"#, time.0));
+        self.out.extend(format!(r#"{more}{updated},"type":"{}","value":"#, self.data_type.name()).bytes());
+        (self.elements, self.weight) = (0, Weight::default());
+        self.weight.add(&self.out[start..]);
+    }
+
+    fn end_line(&mut self, tail: &str) {
+        let rest = mem::replace(&mut self.value, empty(self.data_type)).finish();
+        for part in [&rest, tail.as_bytes(), b"}\n"] {
+            self.out.extend_from_slice(part);
+        }
+    }
+
+    /// Goes on in the next line, if this one has no room for a member or field of this size.
+    fn make_room(&mut self, size_bytes: usize) -> Result<(), Full> {
+        let is_full = self.elements >= self.elements_max || self.value.size_bytes() >= FULL_LINE_BYTES;
+        if is_full || (self.elements > 0 && self.weight.bytes() + Weight::of_element(size_bytes) > self.weight_max) {
+            self.open.iter().try_for_each(|_| self.value.take(Part::FieldEnd))?;
+            self.end_line("");
+            self.begin_line(&[], r#","continued":true"#);
+            self.open.iter().try_for_each(|field| self.value.take(Part::FieldStart(field)))?;
+        }
+        self.elements += 1;
+        Ok(())
+    }
+
+    fn begin_field(&mut self, field: FieldName, value_bytes: usize) -> Result<(), Full> {
+        self.make_room(field.name.len() + value_bytes)?;
+        self.value.take(Part::FieldStart(&field))?;
+        self.open.push(field);
+        Ok(())
+    }
+}
+
+fn empty(data_type: DataType) -> JsonValue {
+    JsonValue::new(Kind::Root(data_type), Dialect::Extended, usize::MAX)
+}
+
+impl ValueSink for ValueLines<'_> {
+    fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
+        if let Some(register) = self.register.take() {
+            self.begin_field(register, if let Part::Register(Some(value)) = part { value.len() } else { 0 })?;
+        }
+        match part {
+            Part::FieldStart(field) if field.kind == FieldKind::Register => self.register = Some(field.clone()),
+            Part::FieldStart(field) => self.begin_field(field.clone(), 0)?,
+            Part::Member(member) => self.make_room(member.len()).and_then(|()| self.value.take(part))?,
+            Part::FieldEnd => self.value.take(part).map(|()| drop(self.open.pop()))?,
+            _ => self.value.take(part)?,
+        }
+        let start = self.out.len();
+        self.value.move_to(self.out);
+        self.weight.add(&self.out[start..]);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::datatype::{FieldValue, Value};
+    use crate::domain::key::BucketName;
+    use crate::json::field;
+
+    #[test]
+    fn a_long_value_goes_on_in_further_lines_inside_its_fields() {
+        let named = |name: &str, value| (field::parse(name.as_bytes(), Dialect::Extended).unwrap(), value);
+        let set = FieldValue::Set(vec!["a".into(), "b".into(), "c".into()]);
+        let inner = FieldValue::Map(vec![named("s_set", set), named("t_counter", FieldValue::Counter(2))]);
+        let value = Value::Map(vec![named("m_map", inner), named("z_flag", FieldValue::Flag(true))]);
+        let name = ObjectName { bucket: BucketName::new(Some("t".into()), "b".into()), key: "k".into() };
+        let mut out = Vec::new();
+        let mut lines = ValueLines::new((&name, &[&Content::default()]), (DataType::Map, None), usize::MAX, &mut out);
+        lines.elements_max = 3;
+        value.write(&mut lines).unwrap();
+        lines.finish(None);
+        let expected = [
+            r#""siblings":[{"value":""}],"type":"map","value":{"m_map":{"s_set":["a"]}}"#,
+            r#""continued":true,"type":"map","value":{"m_map":{"s_set":["b","c"],"t_counter":2}}"#,
+            r#""continued":true,"type":"map","value":{"z_flag":true}"#,
+        ];
+        let expected = expected.map(|rest| format!(r#"{{"bucket_type":"t","bucket":"b","key":"k",{rest}}}"#) + "\n");
+        assert_eq!(String::from_utf8(out).unwrap(), expected.concat());
+    }
+
+    #[test]
+    fn no_line_is_too_heavy_for_the_import_of_the_same_server() {
+        const MAX: usize = 100_000;
+        let members = FieldValue::Set((0..2000_u32).map(|n| [&[0xff][..], &n.to_be_bytes()].concat().into()).collect());
+        let register = FieldValue::Register(Some(vec![0xff; 20_000].into()));
+        let fields = [("a_set", members), ("b_register", register.clone()), ("c_register", register)];
+        let named = |(name, value): (&str, _)| (field::parse(name.as_bytes(), Dialect::Extended).unwrap(), value);
+        let name = ObjectName { bucket: BucketName::new(Some("t".into()), "b".into()), key: "k".into() };
+        let mut out = Vec::new();
+        let mut lines = ValueLines::new((&name, &[]), (DataType::Map, None), MAX, &mut out);
+        Value::Map(fields.map(named).into()).write(&mut lines).unwrap();
+        lines.finish(None);
+        for line in out.split_inclusive(|byte| *byte == b'\n') {
+            let mut weight = Weight::default();
+            weight.add(line);
+            assert!(weight.bytes() <= MAX && crate::transfer::jsonl::read::parse(line).is_ok(), "{}", weight.bytes());
+        }
+    }
+}
