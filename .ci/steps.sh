@@ -30,6 +30,17 @@ tools() {
     fi
 }
 
+# Checks the hosted workflow.
+workflow() {
+    local dir=$PWD/target/actionlint version=1.7.7
+    if [ ! -x "$dir/bin/actionlint" ] && command -v micromamba >/dev/null; then
+        micromamba create -qy -p "$dir" -c conda-forge "actionlint=$version"
+    elif [ ! -x "$dir/bin/actionlint" ]; then
+        GOBIN=$dir/bin go install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
+    fi
+    "$dir/bin/actionlint" .github/workflows/*.yml
+}
+
 new_server() {
     work=$(mktemp -d)
     trap 'kill_server; rm -rf "$work"' EXIT
@@ -49,26 +60,30 @@ client_suite() { # script [argument...]
 cargo_test() { tests/support/cargo_test.sh "$@" -- --show-output; }
 
 case $1 in
-    tools) tools ;;
+    tools | workflow) "$1" ;;
     format) cargo fmt --all --check ;;
     # This package must have the dependencies of the server.
     locks) (cd benches/rocksdb; cargo update --workspace --locked) ;;
-    lint | deny) ".ci/$1.sh" ;;
+    scripts) .ci/lint.sh ;;
+    deny)
+        .ci/deny.sh
+        echo 'skipped: the advisories, which need GitHub: .ci/run advisories' ;;
+    advisories) .ci/deny.sh advisories ;;
     clippy)
-        cargo clippy --locked --all-targets -- -D warnings
         # The tests that need a cluster, etcd or minutes are not among all targets.
-        cargo clippy --locked --test cassandra --test cassandra_faults --test group --test whole -- -D warnings
+        cargo clippy --locked --all-targets --test '*' -- -D warnings
         (cd tests/group/porcupine; go vet .; [ -z "$(gofmt -l .)" ]) ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
-    rustdoc) RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps ;;
+    # It runs rustdoc, and fails on its warnings too.
     api)
         cargo clippy --locked --package ombak-api --examples -- -D warnings
         .ci/api/check.sh ;;
     # `cargo build` would compile the dependencies again, with other features.
-    program) cargo test --locked --no-run --test house ;;
-    tests) cargo_test ;;
+    # BUILT names the targets of the steps that follow. Together they use all cores.
+    build) read -ra targets <<<"$BUILT"; cargo test --locked --no-run --test house "${targets[@]}" ;;
+    cargo-test) cargo_test ;;
     unit-tests) cargo_test --lib --test house ;;
-    # The step `tests` plays the first 1,000 and 200 of them, and tests/long.sh plays many more.
+    # The step `cargo-test` plays the first 1,000 and 200 of them, and tests/long.sh plays many more.
     histories)
         OMBAK_SEEDS=1000..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# release.sh [root] : builds a release for this machine's architecture in target/dist: an archive with the static program, a Debian
+# release.sh [root] : builds a release for this machine's architecture in target/artifacts: an archive with the static program, a Debian
 # package, an OCI image, an SBOM and their checksums. With `root`, it only puts the files of the image in target/stage, for the Dockerfile.
 # It needs Debian 12 or later with what a build needs, and ca-certificates, git, jq, umoci and xz-utils. It installs cargo-deb and
 # cargo-cyclonedx in target/tools.
@@ -16,7 +16,7 @@ umask 022
 . tests/support/server.sh
 need_tools cargo jq readelf strip dpkg-query
 
-stage=$PWD/target/stage dist=$PWD/target/dist tools=$PWD/target/tools
+stage=$PWD/target/stage dist=$PWD/target/artifacts tools=$PWD/target/tools
 target=$(rustc --print host-tuple)
 version=$(cargo metadata --format-version 1 --no-deps | jq -r '.packages[] | select(.name == "ombak").version')
 name=ombak-$version-${target%%-*}-linux
@@ -26,8 +26,8 @@ fail() { echo "release.sh: $*" >&2; exit 1; }
 build() {
     if [ -z "$program" ]; then
         # With a target, the flags spare the macros, which cannot be static.
-        OPENSSL_STATIC=1 RUSTFLAGS="-C target-feature=+crt-static" cargo build --locked --release --target "$target"
-        program=${CARGO_TARGET_DIR:-target}/$target/release/ombak
+        OPENSSL_STATIC=1 RUSTFLAGS="-C target-feature=+crt-static" cargo build --locked --profile dist --target "$target"
+        program=${CARGO_TARGET_DIR:-target}/$target/artifacts/ombak
     fi
     [[ $(readelf --dynamic "$program") != *NEEDED* ]] || fail "$program is not static"
     [ "$("$program" --version)" = "ombak $version" ] || fail "$program is not version $version"

@@ -1,6 +1,6 @@
 //! Job: keep many bytes in a temporary file while a peer, who may pause for days, takes its time.
 //! Knows: bytes, and a directory.
-//! Must not know: what the bytes are, any other room.
+//! Must not know: what the bytes are, any other module.
 
 use std::borrow::Cow;
 use std::fs::File;

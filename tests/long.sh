@@ -24,6 +24,7 @@
 #              recordings of Riak imported into Cassandra
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
 #   openapi    all runs of schemathesis against /v1 (EXAMPLES)
+#   releases   the main.rs, tests and benches of each release compile against this library
 #   readme     the first steps of README.md in a new clone, with the optimised build
 #   install    `cargo install` from git and from the crate, without optimisation
 #   release    builds a release, and checks its checksums, its archive and its SBOM (STATIC_OMBAK: see deploy/release.sh)
@@ -34,7 +35,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 parts=(readme power mixed starts set grpc group whole cassandra histories limits nodes faults datacenters dump import fuzz openapi
-    install release package image static)
+    releases install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -115,6 +116,7 @@ openapi() {
     cargo build --locked --release
     of_release tests/suites/openapi/run.sh
 }
+releases() { of_release tests/release/programs.sh; }
 install() { of_release tests/release/cargo.sh; }
 release() {
     of_release deploy/release.sh

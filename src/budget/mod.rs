@@ -1,6 +1,6 @@
 //! Job: bound the memory of all that is large and passes through the server: requests, answers, exports and imports.
 //! Knows: numbers of bytes, and who waits for them.
-//! Must not know: what the bytes are for, any other room.
+//! Must not know: what the bytes are for, any other module.
 //!
 //! The budget has separate [pools](Pool), so that a slow reader never holds what a writer needs. Memory is reserved before
 //! it is used. Small things need no reservation, and so never wait.

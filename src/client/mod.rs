@@ -9,7 +9,7 @@ mod operation;
 mod pipeline;
 mod stream;
 #[cfg(test)]
-pub(crate) mod test_server;
+mod test_server;
 
 use std::io;
 use std::time::Duration;

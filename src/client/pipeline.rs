@@ -116,7 +116,7 @@ impl Pipeline {
 #[cfg(test)]
 mod tests {
     use super::super::encode_request;
-    use super::super::test_server::{Request, serve};
+    use super::super::test_server::serve;
     use super::*;
 
     #[tokio::test]

@@ -8,12 +8,11 @@ use tokio_util::codec::Encoder;
 
 use crate::frame::{Frame, FrameCodec};
 
-pub(crate) use crate::message::generated::*;
-pub(crate) use crate::message::{Reply, Request};
+use crate::message::{Reply, Request};
 
 /// Answers each request of one connection with the next of these byte strings, and then closes it. Returns the
 /// requests.
-pub(crate) async fn serve(answers: Vec<Vec<u8>>) -> (String, JoinHandle<Vec<Request>>) {
+pub(super) async fn serve(answers: Vec<Vec<u8>>) -> (String, JoinHandle<Vec<Request>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let served = tokio::spawn(async move {
@@ -32,7 +31,7 @@ pub(crate) async fn serve(answers: Vec<Vec<u8>>) -> (String, JoinHandle<Vec<Requ
 }
 
 /// Encodes replies as frames.
-pub(crate) fn frames(replies: &[Reply]) -> Vec<u8> {
+pub(super) fn frames(replies: &[Reply]) -> Vec<u8> {
     let mut bytes = BytesMut::new();
     for reply in replies {
         let frame = Frame { code: reply.code().number(), payload: reply.encode() };

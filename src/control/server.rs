@@ -1,6 +1,7 @@
 //! Serves the control socket: reads requests line by line, and writes the replies.
 
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ pub struct ControlServer {
     socket: Socket,
     path: PathBuf,
     pub(crate) connections_max: usize,
-    pub(crate) group: Option<Group>,
+    /// The wrapper keeps a trait that this type was released with.
+    pub(crate) group: AssertUnwindSafe<Option<Group>>,
     /// Whether the process belongs to another program.
     pub(crate) is_embedded: bool,
 }
@@ -65,14 +67,14 @@ impl ControlServer {
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
         let (path, connections_max) = (data_dir.join(SOCKET_NAME), Self::CONNECTIONS_MAX);
-        Ok(Self { socket, path, connections_max, group: None, is_embedded: false })
+        Ok(Self { socket, path, connections_max, group: AssertUnwindSafe(None), is_embedded: false })
     }
 
     /// Answers requests until `shutdown` is cancelled. Then it finishes the requests in progress and removes the
     /// socket.
     pub async fn serve(self, admin: Arc<Admin>, shutdown: CancellationToken) {
         let data_dir = self.path.with_file_name("");
-        let served = Arc::new(Served { admin, group: self.group, data_dir, is_embedded: self.is_embedded });
+        let served = Arc::new(Served { admin, group: self.group.0, data_dir, is_embedded: self.is_embedded });
         let accepting =
             Accepting { permits: Arc::new(Semaphore::new(self.connections_max)), drain_timeout: IDLE_TIMEOUT };
         let stopping = shutdown.clone();

@@ -1,6 +1,6 @@
 //! Job: say when the outcome of a request is durable, and why a store has failed.
 //! Knows: how far the writes of a log are durable, and the memory that a request has taken for its reads.
-//! Must not know: what is written, by whom, and to which store. So every room may use it.
+//! Must not know: what is written, by whom, and to which store. So every module may use it.
 
 mod cause;
 mod error;

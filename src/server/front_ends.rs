@@ -89,7 +89,7 @@ impl FrontEnds {
         let report = parts.into_report(config, limits);
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
-        (control.connections_max, control.group) = (limits.control, group.clone());
+        (control.connections_max, control.group.0) = (limits.control, group.clone());
         let grpc = sockets.grpc.take().map(listen).transpose()?.zip(maps.clone()).map(|(listener, maps)| {
             GrpcServer::new(listener, maps, GrpcOptions { connections_max: limits.grpc, ..grpc_options(config) })
                 .guarded_by(guard.entrance.clone(), guard.logins.clone())

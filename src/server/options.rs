@@ -1,4 +1,4 @@
-//! Turns the configuration into the options of each room, with one function per room.
+//! Turns the configuration into the options of each module, with one function per module.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;

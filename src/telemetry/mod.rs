@@ -1,6 +1,6 @@
 //! Job: report the state of the running server: metrics, health, panics, slow requests, spans.
 //! Knows: tasks and their panics, the names of requests, the work that they cost the store, the names of metrics.
-//! Must not know: any other room, so that every room may use it.
+//! Must not know: any other module, so that every module may use it.
 
 pub(crate) mod clock;
 mod counter;

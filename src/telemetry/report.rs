@@ -15,7 +15,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// A report with these checks. `parts` returns the metrics of other rooms, such as the store.
+    /// A report with these checks. `parts` returns the metrics of other modules, such as the store.
     pub fn new(health: Health, parts: impl Fn() -> Vec<Measure> + Send + Sync + 'static) -> Self {
         Self { health, parts: Arc::new(parts) }
     }
@@ -35,7 +35,7 @@ impl Report {
     }
 }
 
-/// A report without checks and without the metrics of other rooms.
+/// A report without checks and without the metrics of other modules.
 impl Default for Report {
     fn default() -> Self {
         Self::new(Health::default(), Vec::new)

@@ -5,11 +5,12 @@ use std::any::Any;
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
+use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
@@ -34,7 +35,7 @@ pub(crate) fn spawn<T: Send + 'static>(
     what: &'static str,
     work: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    tokio::spawn(watched(what, work))
+    tokio::spawn(watched(what, Box::pin(work)))
 }
 
 /// Runs work to its end, or until it panics. If this future is dropped before, the work goes on in a task of its own.
@@ -56,9 +57,9 @@ pub(crate) async fn finished<T: Send + 'static>(
 }
 
 /// Work that goes on when this is dropped.
-struct Unfinished<F: Future<Output: Send> + Send + 'static>(Option<Pin<Box<F>>>);
+struct Unfinished<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
-impl<F: Future<Output: Send> + Send + 'static> Drop for Unfinished<F> {
+impl<T: Send + 'static> Drop for Unfinished<T> {
     fn drop(&mut self) {
         // Without a runtime, the program is about to end.
         if let (Some(work), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
@@ -72,11 +73,11 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    task::spawn_blocking(noted(what, work))
+    task::spawn_blocking(noted(what, Box::new(work)))
 }
 
 /// Work that logs and counts its panic before the panic goes on.
-fn noted<T>(what: &'static str, work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+fn noted<T>(what: &'static str, work: Box<dyn FnOnce() -> T + Send>) -> impl FnOnce() -> T {
     move || {
         // Nobody uses what the work has left behind, since the panic goes on.
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
@@ -127,7 +128,7 @@ impl ThreadPool {
             let _place = place;
             work()
         };
-        AbortOnDropHandle::new(self.handle.spawn_blocking(noted(what, work))).await
+        AbortOnDropHandle::new(self.handle.spawn_blocking(noted(what, Box::new(work)))).await
     }
 }
 
@@ -164,7 +165,7 @@ impl<T: Send + 'static> Tasks<T> {
 
     /// Starts a task. The log calls it `what`.
     pub(crate) fn spawn(&mut self, what: &'static str, work: impl Future<Output = T> + Send + 'static) {
-        self.0.spawn(watched(what, work));
+        self.0.spawn(watched(what, Box::pin(work)));
     }
 
     /// Waits until one of the tasks has ended. Returns `None` when there is none left. It is cancellation safe.
@@ -193,7 +194,9 @@ impl<T: Send + 'static> Default for Tasks<T> {
 }
 
 /// Runs work to its end. If it panics, this notes the panic and continues it.
-async fn watched<T>(what: &'static str, work: impl Future<Output = T>) -> T {
+///
+/// Tokio's code for a task is compiled again for each type of work. With a box, there are few types.
+async fn watched<T>(what: &'static str, work: BoxFuture<'static, T>) -> T {
     unwound(work).await.unwrap_or_else(|panic| {
         note(what, panic.as_ref());
         resume_unwind(panic)

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # What the checks of a release share. They source this file with bash, and then run at the top of the repository.
-#   DIST   the directory that deploy/release.sh has filled (default: target/dist)
+#   DIST   the directory that deploy/release.sh has filled (default: target/artifacts)
 
-DIST=$(realpath -m "${DIST:-$(dirname "${BASH_SOURCE[0]}")/../../target/dist}")
+DIST=$(realpath -m "${DIST:-$(dirname "${BASH_SOURCE[0]}")/../../target/artifacts}")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
 # shellcheck source=tests/support/server.sh
 . tests/support/server.sh

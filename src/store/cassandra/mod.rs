@@ -6,12 +6,12 @@
 //!
 //! - [`database`]: the interface to the database, which tests simulate
 //! - [`session`], [`statements`]: the database over the network, and its CQL statements
-//! - `connection`, `slow_nodes`, `decisions`: the driver's options, its choice of nodes, and lightweight transactions
+//! - `connection`, `slow_nodes`, `transactions`: the driver's options, its choice of nodes, and lightweight transactions
 //! - `driver_errors`, `attempts`: what an error of the driver says about a request
-//! - [`schema`], [`setup`], `settings`, `questions`: the tables, and the checks when a server starts
-//! - `rows`, `sections`, `cut`: the encoding of cells and names in rows
-//! - `look`: which context a reader gets
-//! - `flights`, `lease`: the order of a server's writes, and its right to write as an actor
+//! - [`schema`], [`setup`], `settings`, `admin_statements`: the tables, and the checks when a server starts
+//! - `rows`, `sections`, `long_names`: the encoding of cells and names in rows
+//! - `read_context`: which context a reader gets
+//! - `write_order`, `lease`: the order of a server's writes, and its right to write as an actor
 //! - `requests`, `reads`, `writes`: requests to the database, and what happens when they fail
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types

@@ -207,7 +207,7 @@ impl<'a> Committer<'a> {
         }
     }
 
-    /// Waits for more entries. The wait ends when there are as many as [`gathering`](super::gathering) asks for, when
+    /// Waits for more entries. The wait ends when there are as many as [`group_commit`](super::gathering) asks for, when
     /// no thread is busy with requests, or when it takes too long.
     fn gather<'q>(&mut self, mut queue: MutexGuard<'q, Queue>) -> MutexGuard<'q, Queue> {
         let Some(idleness) = &self.idleness else { return queue };

@@ -2,7 +2,7 @@
 //!
 //! If several clients write, the committer waits until all requests that have arrived are served. An event loop that
 //! syncs before it sleeps does the same. If very many clients write, the committer does not wait for all of them: see
-//! [`gathering`](super::gathering).
+//! [`group_commit`](super::gathering).
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -5,6 +5,7 @@ mod bucket_types;
 mod data;
 mod escapes;
 mod packaging;
+mod requests;
 mod scripts;
 
 use std::io::{Seek, Write};

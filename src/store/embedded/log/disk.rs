@@ -122,3 +122,26 @@ impl Aligned {
         aligned
     }
 }
+
+/// A disk with blocks of a given size.
+#[cfg(test)]
+pub(super) struct Blocks(pub(super) Option<usize>);
+
+#[cfg(test)]
+impl Disk for Blocks {
+    fn create(&self, path: &Path, is_synced_at_once: bool) -> io::Result<File> {
+        SystemDisk.create(path, is_synced_at_once)
+    }
+
+    fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
+        SystemDisk.write_at(file, bytes, offset)
+    }
+
+    fn sync(&self, file: &File) -> io::Result<()> {
+        SystemDisk.sync(file)
+    }
+
+    fn block_bytes(&self, _dir: &Path) -> Option<usize> {
+        self.0
+    }
+}

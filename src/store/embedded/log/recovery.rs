@@ -458,7 +458,7 @@ mod tests {
 
     use bytes::BufMut;
 
-    use super::super::disk::{Disk, SystemDisk};
+    use super::super::disk::Blocks;
     use super::super::files::{FILE_MAGIC, FILE_VERSION_1, LogOptions};
     use super::super::frame::tests::frame_of_the_first_version;
     use super::super::frame::{BLOCK_BYTES_MIN, FrameBuilder, FrameVersion};
@@ -474,27 +474,6 @@ mod tests {
     const LOG: u64 = 5;
     const FILE_BYTES: u64 = 4 * BLOCK_BYTES_MIN as u64;
 
-    /// A disk with small blocks.
-    struct SmallBlocks;
-
-    impl Disk for SmallBlocks {
-        fn create(&self, path: &Path, is_synced_at_once: bool) -> io::Result<File> {
-            SystemDisk.create(path, is_synced_at_once)
-        }
-
-        fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-            SystemDisk.write_at(file, bytes, offset)
-        }
-
-        fn sync(&self, file: &File) -> io::Result<()> {
-            SystemDisk.sync(file)
-        }
-
-        fn block_bytes(&self, _dir: &Path) -> Option<usize> {
-            Some(BLOCK_BYTES_MIN)
-        }
-    }
-
     impl Bench {
         fn new() -> Self {
             let dir = tempfile::tempdir().unwrap();
@@ -503,7 +482,7 @@ mod tests {
                 name: LOG,
                 size_bytes: FILE_BYTES,
                 is_synced_at_once: false,
-                disk: Arc::new(SmallBlocks),
+                disk: Arc::new(Blocks(Some(BLOCK_BYTES_MIN))),
             };
             let log = Log::create(options, LogPosition(0)).unwrap();
             Self { dir, log, next: 1 }

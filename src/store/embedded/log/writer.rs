@@ -265,6 +265,7 @@ mod tests {
     use std::path::Path;
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use super::super::disk::Blocks;
     use super::super::disk::{Disk, SystemDisk};
     use super::super::file_list::FileList;
     use super::super::files::{FILE_HEADER_BYTES, FileHeader, PIECE_BYTES};
@@ -353,27 +354,6 @@ mod tests {
 
     #[test]
     fn frames_begin_at_multiples_of_the_physical_block() {
-        /// A disk with blocks of a given size.
-        struct Blocks(Option<usize>);
-
-        impl Disk for Blocks {
-            fn create(&self, path: &Path, is_synced_at_once: bool) -> io::Result<File> {
-                SystemDisk.create(path, is_synced_at_once)
-            }
-
-            fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
-                SystemDisk.write_at(file, bytes, offset)
-            }
-
-            fn sync(&self, file: &File) -> io::Result<()> {
-                SystemDisk.sync(file)
-            }
-
-            fn block_bytes(&self, _dir: &Path) -> Option<usize> {
-                self.0
-            }
-        }
-
         for (device_bytes, block_bytes) in [(Some(512), 512), (Some(4096), 4096), (Some(16384), 16384), (None, 4096)] {
             let dir = tempfile::tempdir().unwrap();
             let mut log = log(dir.path(), 1 << 20, Arc::new(Blocks(device_bytes)));
