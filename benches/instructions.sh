@@ -31,10 +31,9 @@ measure() { # DIR WORKLOAD [MEMBERS]
     "${bench[@]}" "$2" --filled --seconds "$seconds" >"$work/bench"
     callgrind_control --dump=after "$SERVER_PID" >/dev/null 2>&1
     requests=$(sed -nE 's/^ *"requests_with_warm_up": ([0-9]+).*/\1/p' "$work/bench")
-    # A dump has the counts since the previous dump. Only the server's own threads count. Those of the allocator work by the clock.
+    # A dump has the counts of all threads since the previous dump.
     counts=$(grep -l '^desc: Trigger: .*after' "$1"/callgrind.*)
-    callgrind_annotate --inclusive=yes "$counts" 2>/dev/null |
-        awk -v n="$requests" '/thread_start/ { gsub(",", "", $1); printf "%.0f\n", $1 / n; exit }'
+    awk -v n="$requests" '/^totals:/ { printf "%.0f\n", $2 / n }' "$counts"
     rm -f "$1"/callgrind.*
 }
 

@@ -118,6 +118,7 @@ mod tests {
     use super::super::encode_request;
     use super::super::test_server::serve;
     use super::*;
+    use crate::message::Request;
 
     #[tokio::test]
     async fn replies_are_taken_in_order_and_refusals_told() {
