@@ -1,5 +1,5 @@
 //! Generates the Rust types and services of `proto/`. They are included in the files `generated.rs` of
-//! `src/message`, `src/grpc` and `src/dump`.
+//! `src/message`, `src/grpc`, `src/dump` and `src/group/etcd`.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -31,6 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .compile_fds(descriptors)?;
 
     prost_build::Config::new().bytes(["."]).compile_fds(protox::compile(["ombak/dump.proto"], ["proto"])?)?;
+
+    tonic_prost_build::configure().build_server(false).compile_fds(protox::compile(["etcd.proto"], ["proto"])?)?;
 
     let descriptors = protox::compile(GRPC, ["proto"])?;
     // The reflection service sends these descriptors.

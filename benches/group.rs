@@ -5,6 +5,8 @@
 
 #[path = "../tests/support/cluster.rs"]
 mod cluster;
+#[path = "../src/group/etcd/generated.rs"]
+mod etcd;
 #[path = "../tests/support/grpc_client.rs"]
 #[allow(dead_code, reason = "this bench uses its part")]
 mod grpc_client;
@@ -19,6 +21,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use self::cluster::{Cluster, Process};
+use self::etcd::kv_client::KvClient;
 use self::grpc_client::{connect, put};
 
 const CLIENTS: usize = 64;
@@ -86,9 +89,9 @@ async fn puts() {
         drop(cluster);
         let cluster = Cluster::new(&[]);
         let (_members, leader) = start_etcd(&cluster);
-        let clients = (0..CLIENTS).map(|_| etcdrs::Client::new(&leader).unwrap()).collect();
-        let (theirs, _) =
-            rate(clients, PHASE, async |client, key| _ = client.put(key).value(&VALUE[..]).await.unwrap()).await;
+        let clients = join_all((0..CLIENTS).map(async |_| KvClient::connect(leader.clone()).await.unwrap())).await;
+        let request = |key| etcd::PutRequest { key, value: VALUE.to_vec(), lease: 0 };
+        let (theirs, _) = rate(clients, PHASE, async |client, key| _ = client.put(request(key)).await.unwrap()).await;
         println!("{CLIENTS} clients: {ours:.0} puts a second, etcd {theirs:.0}");
         ratios.push(ours / theirs);
     }

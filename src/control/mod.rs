@@ -20,6 +20,7 @@ mod riak;
 mod security;
 mod server;
 mod socket;
+mod socket_path;
 mod standby;
 
 pub use self::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};

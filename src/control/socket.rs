@@ -13,7 +13,7 @@ use tokio::net::{UnixListener, UnixStream};
 
 use super::error::ControlError;
 use super::message::{LINE_SIZE_BYTES_MAX, encode, is_map_change};
-use crate::door::SocketPath;
+use super::socket_path::SocketPath;
 
 /// The name of the socket in the data directory.
 pub const SOCKET_NAME: &str = "control.sock";

@@ -9,7 +9,6 @@ mod caller;
 mod listener;
 mod proxy_protocol;
 mod stream;
-mod unix;
 
 pub use accept::{Accept, Accepted, Accepting, ConnectionPermit, accept};
 pub use budget::{Budget, SMALL_BYTES_MAX, Share};
@@ -18,4 +17,3 @@ pub(crate) use listener::BoundSocket;
 pub use listener::Listener;
 pub(crate) use proxy_protocol::ProxyProtocol;
 pub use stream::{SharedSocket, Stream};
-pub(crate) use unix::SocketPath;

@@ -293,7 +293,7 @@ mod tests {
             request_timeout: long,
         };
         let rules = Rules { name: "a".into(), address: "a:1".into(), tls: false, in_sync_min: 0, lag_max: long };
-        let etcd = EtcdOptions { endpoints: Vec::new(), login: None, tls: Default::default(), socket_dir: "".into() };
+        let etcd = EtcdOptions { endpoints: Vec::new(), login: None, tls: Default::default() };
         let maps = Maps::start(store, options).await.unwrap();
         let group = Group::open(maps, GroupOptions { name: "g".into(), rules, lease: long, etcd }).await.unwrap();
         group.step(|machine, now| machine.renew(Some((1, now + long))));

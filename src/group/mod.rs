@@ -20,7 +20,6 @@ mod roster;
 #[cfg(test)]
 mod simulation;
 mod status;
-mod tunnel;
 mod view;
 
 pub(crate) use self::admin::ChangeError;

@@ -28,8 +28,7 @@ pub(super) fn etcd_options(settings: &Settings) -> Result<Option<EtcdOptions>, S
     if tls != TlsClientFiles::default() {
         TlsClient::new(&tls)?;
     }
-    let (endpoints, socket_dir) = (extra.group_etcd_endpoints.clone(), settings.config.data_dir.clone());
-    Ok(Some(EtcdOptions { endpoints, login: login.transpose()?, tls, socket_dir }))
+    Ok(Some(EtcdOptions { endpoints: extra.group_etcd_endpoints.clone(), login: login.transpose()?, tls }))
 }
 
 /// `listening` is the address for gRPC.

@@ -84,7 +84,9 @@ fn rooms_open_with_what_they_do_and_must_not_know() {
 fn generated_types_enter_in_one_place_of_each_front_end() {
     let library = library();
     let including = library.values().filter(|module| module.tokens.windows(2).any(|pair| pair == ["include", "!"]));
-    let expected = ["src/dump/generated.rs", "src/grpc/generated.rs", "src/message/generated.rs"].map(PathBuf::from);
+    let expected =
+        ["src/dump/generated.rs", "src/group/etcd/generated.rs", "src/grpc/generated.rs", "src/message/generated.rs"]
+            .map(PathBuf::from);
     assert_eq!(including.map(|module| module.file.clone()).collect::<Vec<_>>(), expected);
 }
 

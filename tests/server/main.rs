@@ -4,6 +4,7 @@ mod backup;
 mod checkpoints;
 mod commands;
 mod company;
+mod control;
 mod crash;
 mod doors;
 mod embedding;

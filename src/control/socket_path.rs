@@ -11,27 +11,27 @@ use tokio::net::UnixListener;
 
 /// A path to a socket. It is valid as long as this exists.
 #[derive(Debug)]
-pub(crate) struct SocketPath {
+pub(super) struct SocketPath {
     path: PathBuf,
     _directory: File,
 }
 
 impl SocketPath {
     /// Without `/proc` this is the plain path, which may be too long.
-    pub(crate) fn new(dir: &Path, name: &str) -> io::Result<Self> {
+    pub(super) fn new(dir: &Path, name: &str) -> io::Result<Self> {
         let directory = File::open(dir)?;
         let by_descriptor = PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
         let path = if by_descriptor.exists() { by_descriptor.join(name) } else { dir.join(name) };
         Ok(Self { path, _directory: directory })
     }
 
-    pub(crate) fn get(&self) -> &Path {
+    pub(super) fn get(&self) -> &Path {
         &self.path
     }
 
     /// Listens, for this user alone. This replaces the socket of a crashed server, so the caller must hold the lock of
     /// the directory.
-    pub(crate) fn bind(&self) -> io::Result<UnixListener> {
+    pub(super) fn bind(&self) -> io::Result<UnixListener> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

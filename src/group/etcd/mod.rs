@@ -1,0 +1,159 @@
+//! The keys of a group in etcd (`group-design.md#the-keys-in-etcd`).
+
+mod connection;
+mod generated;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use serde::Serialize;
+use thiserror::Error;
+use tonic::Status;
+
+use self::connection::{Call, Connection};
+use self::generated::compare::{Expected, Target};
+use self::generated::kv_client::KvClient;
+use self::generated::lease_client::LeaseClient;
+use self::generated::request_op::Change;
+use self::generated::{
+    Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseRequest, PutRequest, RangeRequest, RequestOp,
+    TxnRequest,
+};
+use super::view::{Snapshot, Transaction};
+
+pub(crate) use self::connection::EtcdOptions;
+
+/// A request has failed. A transaction may still happen.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("etcd at {endpoint}: {reason}")]
+pub(super) struct EtcdError {
+    endpoint: String,
+    reason: String,
+}
+
+pub(super) struct Etcd {
+    connections: Vec<Connection>,
+    /// The one in use. After a failure, it is the next one's turn.
+    current: AtomicUsize,
+    prefix: String,
+    timeout: Duration,
+}
+
+impl Etcd {
+    /// This does not connect yet.
+    pub(super) fn new(options: &EtcdOptions, group: &str, timeout: Duration) -> Result<Self, EtcdError> {
+        let connections = options.endpoints.iter().map(|url| {
+            Connection::new(url, options, timeout).map_err(|reason| EtcdError { endpoint: url.clone(), reason })
+        });
+        let (connections, prefix) = (connections.collect::<Result<_, _>>()?, format!("/ombak/groups/{group}/"));
+        Ok(Self { connections, current: AtomicUsize::new(0), prefix, timeout })
+    }
+
+    async fn ask<T>(&self, call: Call<'_, T>) -> Result<T, EtcdError> {
+        let current = self.current.load(Ordering::Relaxed);
+        let connection = &self.connections[current];
+        let answer = tokio::time::timeout(self.timeout, connection.ask(call)).await;
+        answer.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|reason| {
+            let next = (current + 1) % self.connections.len();
+            // Another request may have moved on already.
+            let _ = self.current.compare_exchange(current, next, Ordering::Relaxed, Ordering::Relaxed);
+            EtcdError { endpoint: connection.url.clone(), reason }
+        })
+    }
+
+    /// A linearizable read of all keys.
+    pub(super) async fn read(&self) -> Result<Snapshot, EtcdError> {
+        // `0` is the character after `/`.
+        let range_end = format!("{}0", &self.prefix[..self.prefix.len() - 1]);
+        let request = &RangeRequest { key: self.prefix.clone(), range_end };
+        self.ask(&|to| {
+            Box::pin(async move { self.snapshot(KvClient::new(to).range(request.clone()).await?.into_inner().kvs) })
+        })
+        .await
+    }
+
+    fn snapshot(&self, keys: Vec<KeyValue>) -> Result<Snapshot, Status> {
+        let mut snapshot = Snapshot::default();
+        for KeyValue { key, mod_revision, value, lease } in keys {
+            let key = String::from_utf8_lossy(&key);
+            let malformed = |error| Status::data_loss(format!("the key {key:?} is not as Ombak writes it: {error}"));
+            match key.strip_prefix(&self.prefix).unwrap_or_default() {
+                "view" => {
+                    snapshot.view = Some(serde_json::from_slice(&value).map_err(malformed)?);
+                    snapshot.revision = mod_revision;
+                }
+                "leader" => snapshot.leader = Some((serde_json::from_slice(&value).map_err(malformed)?, lease)),
+                other if let Some(name) = other.strip_prefix("members/") => {
+                    let presence = serde_json::from_slice(&value).map_err(malformed)?;
+                    snapshot.present.insert(name.to_owned(), (presence, lease));
+                }
+                _ => {}
+            }
+        }
+        Ok(snapshot)
+    }
+
+    /// Returns whether the condition held.
+    pub(super) async fn commit(&self, transaction: &Transaction) -> Result<bool, EtcdError> {
+        let key = |name: &str| format!("{}{name}", self.prefix);
+        let has = |name: &str, target: Target, expected| Compare { key: key(name), target: target.into(), expected };
+        let is_at = |name: &str, revision| has(name, Target::Mod, Some(Expected::ModRevision(revision)));
+        let put = |name: &str, value, lease| Change::Put(PutRequest { key: key(name), value, lease });
+        let (compare, changes) = match transaction {
+            Transaction::Register { name, presence, lease } => {
+                let name = format!("members/{name}");
+                (vec![is_at(&name, 0)], vec![put(&name, json(presence), *lease)])
+            }
+            Transaction::Claim { revision, view, lease } => (
+                vec![is_at("view", *revision), is_at("leader", 0)],
+                vec![put("view", json(view), 0), put("leader", json(view.term), *lease)],
+            ),
+            Transaction::Change { revision, view } => {
+                (vec![is_at("view", *revision)], vec![put("view", json(view), 0)])
+            }
+            Transaction::Release { term } => (
+                vec![has("leader", Target::Value, Some(Expected::Value(json(term))))],
+                vec![Change::Delete(DeleteRangeRequest { key: key("leader") })],
+            ),
+        };
+        let success = changes.into_iter().map(|change| RequestOp { change: Some(change) }).collect();
+        let request = &TxnRequest { compare, success };
+        self.ask(&|to| {
+            Box::pin(async move { Ok(KvClient::new(to).txn(request.clone()).await?.into_inner().succeeded) })
+        })
+        .await
+    }
+
+    /// Renews a lease, or gets a new one. Returns its id and its time to live, or `None` if it has ended.
+    pub(super) async fn keep(
+        &self,
+        lease: Option<i64>,
+        wanted: Duration,
+    ) -> Result<Option<(i64, Duration)>, EtcdError> {
+        let keep = move |to| async move {
+            let mut client = LeaseClient::new(to);
+            let Some(id) = lease else {
+                let ttl_seconds = wanted.as_secs().try_into().unwrap_or(i64::MAX);
+                return Ok(client.lease_grant(LeaseGrantRequest { ttl_seconds }).await?.into_inner());
+            };
+            let mut answers = client.lease_keep_alive(tokio_stream::once(LeaseRequest { id })).await?.into_inner();
+            let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
+            // etcd counts a stream that is dropped before its end as a failed request.
+            answers.trailers().await.map(|_| answer)
+        };
+        let kept = self.ask(&|to| Box::pin(keep(to))).await?;
+        let ttl_seconds = u64::try_from(kept.ttl_seconds).ok().filter(|seconds| *seconds > 0);
+        Ok(ttl_seconds.map(|seconds| (kept.id, Duration::from_secs(seconds))))
+    }
+
+    /// Ends a lease, and with it its keys.
+    pub(super) async fn revoke(&self, id: i64) -> Result<(), EtcdError> {
+        self.ask(&|to| Box::pin(async move { LeaseClient::new(to).lease_revoke(LeaseRequest { id }).await.map(drop) }))
+            .await
+    }
+}
+
+fn json(value: impl Serialize) -> Vec<u8> {
+    // These types have no maps, and cannot fail.
+    serde_json::to_vec(&value).unwrap_or_default()
+}
