@@ -415,12 +415,13 @@ fn the_script_starts_a_group_of_three() {
 fn etcd_counts_no_renewal_as_a_failed_request() {
     let cluster = Cluster::of(1, &[]);
     let renewals = |code: &str| {
-        let metrics = crate::support::http_get(cluster.etcd_address(), "/metrics", &[]).1;
+        let url = format!("http://{}/metrics", cluster.etcd_address());
+        let metrics = text(&Command::new("curl").args(["-sS", "--noproxy", "*", &url]).output().unwrap().stdout);
         let name = format!(r#"grpc_server_handled_total{{grpc_code="{code}",grpc_method="LeaseKeepAlive""#);
         let line = metrics.lines().find(|line| line.starts_with(&name));
         line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
     };
     let failed = || renewals("Unavailable") + renewals("Canceled");
-    crate::cluster::until("three renewals", || (renewals("OK") + failed() >= 3).then_some(()));
+    until("three renewals", || (renewals("OK") + failed() >= 3).then_some(()));
     assert_eq!(failed(), 0);
 }
