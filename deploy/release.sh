@@ -27,7 +27,7 @@ build() {
     if [ -z "$program" ]; then
         # With a target, the flags spare the macros, which cannot be static.
         OPENSSL_STATIC=1 RUSTFLAGS="-C target-feature=+crt-static" cargo build --locked --profile dist --target "$target"
-        program=${CARGO_TARGET_DIR:-target}/$target/artifacts/ombak
+        program=${CARGO_TARGET_DIR:-target}/$target/dist/ombak
     fi
     [[ $(readelf --dynamic "$program") != *NEEDED* ]] || fail "$program is not static"
     [ "$("$program" --version)" = "ombak $version" ] || fail "$program is not version $version"

@@ -2,13 +2,14 @@
 # speed.sh [OPTION...] : checks that the static program of a release updates and fetches maps at least 0.9 times as fast as the usual
 # one. The options are those of benches/compare.sh. It needs a quiet machine.
 #   STATIC_OMBAK   the static program (default: the one in the release's archive)
-#   OMBAK          the usual program (default: target/release/ombak, which the script builds first)
+#   OMBAK          the usual program, of the same profile (default: target/dist/ombak, which the script builds first)
 set -euo pipefail
 # shellcheck source=tests/release/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-[ -n "${OMBAK:-}" ] || cargo build --locked --release
+[ -n "${OMBAK:-}" ] || cargo build --locked --profile dist
+OMBAK=${OMBAK:-${CARGO_TARGET_DIR:-$PWD/target}/dist/ombak}
 need_program
 [ -n "${STATIC_OMBAK:-}" ] || tar -xzf "$DIST"/*.tar.gz -C "$work" --strip-components 1
 
