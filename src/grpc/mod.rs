@@ -17,7 +17,6 @@ mod login;
 mod login_timeout;
 mod map;
 mod member;
-mod message_limit;
 mod options;
 mod partition;
 mod replication;

@@ -25,7 +25,6 @@ mod requests;
 mod setup;
 #[path = "../support/mod.rs"]
 mod support;
-mod two_servers;
 #[path = "../support/v1.rs"]
 mod v1;
 #[path = "../server/http/v1/any_store.rs"]

@@ -18,7 +18,7 @@ use super::error::EngineError;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, PropsChange, PropsError};
 use crate::receipt::{Receipt, StoreError};
-use crate::store::{Backoff, Store};
+use crate::store::Store;
 use crate::telemetry::task;
 
 pub(crate) use self::creation::DeclaredType;
@@ -93,6 +93,9 @@ struct Shared {
     changed: watch::Sender<()>,
 }
 
+/// How often a change is tried, if other servers change something each time.
+const ATTEMPTS_MAX: usize = 3;
+
 /// The pause after a failure to read what others have changed.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 
@@ -112,12 +115,9 @@ impl Shared {
     }
 
     /// Reads the records again, because others have changed them.
-    async fn reload(&self) -> Result<(), StoreError> {
+    async fn reload(&self) -> Result<(), EngineError> {
         let _turn = self.turn().await;
-        let known = Known::load(&*self.store).await.map_err(|error| match error {
-            EngineError::Store(error) => error,
-            error => StoreError::failed(error.to_string()),
-        })?;
+        let known = Known::load(&*self.store).await?;
         *self.known_mut() = known;
         self.changed.send_replace(());
         Ok(())
@@ -182,13 +182,6 @@ impl Buckets {
         Ok(Self { n_val_default, name_size_bytes_max, default_props: Arc::new(default_props), shared })
     }
 
-    /// Takes in all changes that other servers have acknowledged.
-    pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
-        let Some(records) = self.shared.store.abilities().shared_records else { return Ok(()) };
-        records.refresh().await?;
-        self.shared.reload().await
-    }
-
     /// Makes the change that `decide` returns, if any. If another server has changed something meanwhile, `decide` is
     /// called again.
     ///
@@ -198,20 +191,9 @@ impl Buckets {
         &self,
         mut decide: impl FnMut() -> Result<Option<Change>, E>,
     ) -> Result<(), E> {
-        let (mut backoff, mut is_refreshed) = (Backoff::default(), false);
-        loop {
+        for _ in 0..ATTEMPTS_MAX {
             let turn = self.shared.turn().await;
-            let change = match decide() {
-                Ok(Some(change)) => change,
-                unwritten if is_refreshed => return unwritten.map(drop),
-                // Only a write would show that the decision rests on a stale copy.
-                _ => {
-                    drop(turn);
-                    self.refresh().await?;
-                    is_refreshed = true;
-                    continue;
-                }
-            };
+            let Some(change) = decide()? else { return Ok(()) };
             let shared = self.shared.clone();
             let writing = task::spawn("a change of bucket properties", async move {
                 let written = shared.write(change).await;
@@ -220,11 +202,14 @@ impl Buckets {
             });
             // The task ends early only when the server does.
             match writing.await.unwrap_or(Err(StoreError::Closed)) {
-                Err(StoreError::Overtaken) => backoff.wait().await?,
+                Err(StoreError::Overtaken) => {}
                 written => return Ok(written?),
             }
-            self.shared.reload().await?;
+            if let Err(EngineError::Store(error)) = self.shared.reload().await {
+                return Err(error.into());
+            }
         }
+        Err(StoreError::Overtaken.into())
     }
 
     fn record(&self, name: &[u8]) -> Option<TypeRecord> {

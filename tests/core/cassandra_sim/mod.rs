@@ -11,8 +11,6 @@ mod data;
 mod front;
 mod histories;
 mod limits;
-mod overwrites;
-mod records;
 mod schedules;
 mod world;
 
