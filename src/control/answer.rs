@@ -2,12 +2,13 @@
 
 use std::io;
 use std::sync::LazyLock;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use rustix::process::{Signal, getpid, kill_process};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
+use tokio::time::timeout;
 
 use super::admin::types::inspection::Inspected;
 use super::admin::types::map::MapChange;
@@ -35,6 +36,9 @@ use crate::telemetry::{exposition, metrics};
 /// The names of the requests in metrics.
 static KINDS: LazyLock<RequestKinds> =
     LazyLock::new(|| RequestKinds::new(Door::Control.name(), Request::NAMES.iter().copied()));
+
+/// How long a command waits for the changes of other servers.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Long work that has the rest of a connection to itself.
 type Job = Box<dyn for<'a> FnOnce(&'a Served, &'a mut Connection) -> BoxFuture<'a, io::Result<()>> + Send>;
@@ -89,12 +93,28 @@ pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answe
 
 /// Answers a request after everything that the reply depends on is durable. This holds for errors too.
 async fn settled_answer(served: &Served, uid: u32, request: Request) -> Answer {
+    refresh(&served.admin, &request).await;
     let mut receipt = Receipt::default();
     let answer = carry_out(served, uid, request, &mut receipt).await.unwrap_or_else(|error| match error {
         AdminError::Engine(EngineError::Props(error)) => Answer::failed(props_reasons(&error).join("; ")),
         error => Answer::failed(error),
     });
     receipt.await.map_or_else(Answer::failed, |()| answer)
+}
+
+/// Lets a command print what other servers have just changed. Without the cluster, it prints what this server goes by.
+/// A change does not rely on this.
+async fn refresh(admin: &Admin, request: &Request) {
+    match request {
+        Request::Security { .. } => drop(timeout(REFRESH_TIMEOUT, admin.security.refresh()).await),
+        Request::BucketTypeStatus { .. }
+        | Request::BucketTypeList
+        | Request::TypeProps { .. }
+        | Request::BucketProps { .. } => {
+            drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
+        }
+        _ => {}
+    }
 }
 
 async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Receipt) -> Result<Answer, AdminError> {

@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::etcd::EtcdError;
 use super::lead::Route;
 use super::link::LinkError;
-use super::member::Group;
+use super::member::{EtcdRequest, Group};
 use super::membership::{Membership, Unfit};
 use super::peers::Link;
 use super::roster::Roster;
@@ -103,7 +103,7 @@ impl Group {
         let mut stored = Stored::new(self.machine().membership.clone());
         loop {
             let snapshot = self.0.etcd.read().await;
-            self.note(snapshot.as_ref().err());
+            self.note(EtcdRequest::Read, snapshot.as_ref().err());
             let Ok(snapshot) = snapshot else {
                 sleep(RETRY_INTERVAL).await;
                 continue;
@@ -120,12 +120,16 @@ impl Group {
                             continue;
                         }
                     }
-                    if let Err(error) = self.0.etcd.commit(&transaction).await {
-                        self.note(Some(&error));
+                    let committed = self.0.etcd.commit(&transaction).await;
+                    self.note(EtcdRequest::Transaction, committed.as_ref().err());
+                    if committed.is_err() {
                         sleep(RETRY_INTERVAL).await;
                     }
                 }
-                Ok(None) => drop(timeout(POLL_INTERVAL, self.0.wake.notified()).await),
+                Ok(None) => {
+                    self.note(EtcdRequest::Transaction, None);
+                    drop(timeout(POLL_INTERVAL, self.0.wake.notified()).await);
+                }
             }
         }
     }
@@ -183,37 +187,44 @@ impl Group {
     }
 
     /// Logs when requests to etcd begin and end to fail.
-    fn note(&self, failure: Option<&EtcdError>) {
-        let mut last = self.0.etcd_failure.lock().unwrap_or_else(PoisonError::into_inner);
-        match (&*last, failure) {
-            (None, Some(error)) => tracing::warn!(error = error.to_string(), "a request to etcd failed"),
-            (Some(_), None) => tracing::info!("etcd answers"),
-            _ => {}
+    fn note(&self, request: EtcdRequest, failure: Option<&EtcdError>) {
+        let mut failures = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(error) = failure {
+            if failures.is_empty() {
+                tracing::warn!(error = error.to_string(), "a request to etcd failed");
+            }
+            failures.insert(request, error.clone());
+        } else if failures.remove(&request).is_some() && failures.is_empty() {
+            tracing::info!("etcd answers");
         }
-        *last = failure.cloned();
     }
 
     /// Keeps a lease, as long as the store takes writes and its disk answers.
     async fn renew(self) {
-        while self.0.maps.failure().is_none() {
-            drop(self.0.disk_wait.lock().await);
-            let (lease, sent) = (self.machine().lease().map(|(id, _)| id), clock::passed());
-            match self.0.etcd.keep(lease, self.0.lease).await {
-                Ok(kept) => {
-                    // The tenth is for clocks that run at different rates.
-                    self.step(|machine, _| machine.renew(kept.map(|(id, ttl)| (id, sent + ttl - ttl / 10))));
-                    if kept.is_some() {
-                        sleep(self.0.lease / 6).await;
-                    }
-                }
-                Err(error) => {
-                    self.note(Some(&error));
-                    sleep(RETRY_INTERVAL).await;
-                }
+        let failure = loop {
+            if let Some(failure) = self.0.maps.failure() {
+                break failure.to_string();
             }
-        }
+            drop(self.0.disk_wait.lock().await);
+            let pause = self.renew_once().await;
+            self.note(EtcdRequest::Lease, pause.as_ref().err());
+            sleep(pause.unwrap_or(RETRY_INTERVAL)).await;
+        };
         tracing::error!("this member leaves its group, since its store takes no writes");
+        self.0.left_for.get_or_init(|| failure);
         self.leave().await;
+    }
+
+    /// Returns the pause before the next renewal.
+    async fn renew_once(&self) -> Result<Duration, EtcdError> {
+        let (lease, sent) = (self.machine().lease().map(|(id, _)| id), clock::passed());
+        let Some(renewal) = self.0.etcd.keep(lease, self.0.lease).await? else {
+            self.step(|machine, _| machine.renew(None));
+            return Ok(Duration::ZERO);
+        };
+        let after = self.0.etcd.read().await?;
+        self.step(|machine, _| machine.confirm(renewal, sent, &after));
+        Ok(self.0.lease / 6)
     }
 
     async fn leave(&self) {
@@ -258,7 +269,7 @@ impl Group {
         loop {
             let dialled = task::caught("a link to a backup", dial(Link::new(self.clone(), route.clone()))).await;
             let reason = dialled.map_or_else(|panicked| panicked.to_string(), |error| error.0);
-            if self.step(|machine, _| machine.lead.as_mut().is_some_and(|lead| lead.fail(&route, reason.clone()))) {
+            if self.step(|machine, _| machine.fail(&route, reason.clone())) {
                 tracing::warn!(member = ?route.name, reason, "a backup is lost");
                 self.0.wake.notify_one();
             }
@@ -275,6 +286,7 @@ mod tests {
     use crate::domain::atomix::Partitions;
     use crate::domain::dot::ActorId;
     use crate::engine::atomix::{MapOptions, Maps};
+    use crate::group::lead::Lead;
     use crate::group::view::{Member, Presence, View};
     use crate::group::{EtcdOptions, GroupOptions, Rules};
     use crate::store::StoreBase;
@@ -317,6 +329,18 @@ mod tests {
         assert_eq!(stored.failures.keys().collect::<Vec<_>>(), [&"the floor of versions"]);
         // It has left for good.
         assert!(matches!(group.take_in(snapshot(5), &mut stored).await, Ok(None)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_primary_steps_down_when_a_backup_knows_a_later_term() {
+        let (group, _) = member(Arc::new(MemoryStore::new(ActorId(1)))).await;
+        let machine = &mut *group.machine();
+        machine.lead = Some(Lead::new(2, 1, Duration::MAX));
+        for (term, reason, leads) in [(2, "no answer", true), (1, "stale term", true), (2, "stale term", false)] {
+            let to = Presence { incarnation: 2, address: "b:1".into(), tls: false, has_seen_view: true };
+            machine.fail(&Route { term, number: 1, name: "b".into(), to }, reason.into());
+            assert_eq!(machine.lead.is_some(), leads, "{term} {reason}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

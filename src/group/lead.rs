@@ -38,6 +38,8 @@ struct Backup {
     heard_at: Duration,
     /// Why its connection has ended, until it has caught up again.
     failure: Option<String>,
+    /// The members for which its last heartbeat has given it a mark.
+    marked: Vec<u64>,
 }
 
 #[derive(Debug)]
@@ -51,6 +53,8 @@ pub(super) struct Lead {
     routes: u64,
     /// The members in sync of all views that were proposed at this revision. Any of these may yet be chosen.
     proposed: (i64, BTreeSet<u64>),
+    /// When the first of these views was proposed.
+    proposed_at: Option<Duration>,
     /// Whether all members in sync have been equal to this one.
     has_begun: bool,
 }
@@ -64,6 +68,7 @@ impl Lead {
             backups: BTreeMap::new(),
             routes: 0,
             proposed: (0, BTreeSet::new()),
+            proposed_at: None,
             has_begun: false,
         }
     }
@@ -71,7 +76,7 @@ impl Lead {
     /// Follows who runs, and which proposals are settled.
     pub(super) fn observe(&mut self, snapshot: &Snapshot, view: &View, now: Duration) {
         if self.proposed.0 != snapshot.revision {
-            self.proposed = (snapshot.revision, BTreeSet::new());
+            (self.proposed, self.proposed_at) = ((snapshot.revision, BTreeSet::new()), None);
         }
         let runs = |Route { name, to, .. }: &Route| snapshot.present.get(name).is_some_and(|(found, _)| found == to);
         self.backups.retain(|_, backup| runs(&backup.route));
@@ -80,7 +85,15 @@ impl Lead {
                 self.routes += 1;
                 let route = Route { term: self.term, number: self.routes, name: name.clone(), to: to.clone() };
                 let (phase, complete_at) = (Phase::Learning, now);
-                let backup = Backup { route, phase, complete: None, complete_at, heard_at: now, failure: None };
+                let backup = Backup {
+                    route,
+                    phase,
+                    complete: None,
+                    complete_at,
+                    heard_at: now,
+                    failure: None,
+                    marked: Vec::new(),
+                };
                 self.backups.insert(to.incarnation, backup);
             }
         }
@@ -116,6 +129,21 @@ impl Lead {
             };
             (backup.complete, backup.complete_at, backup.failure) = (Some(positions.to_vec()), now, None);
         }
+    }
+
+    /// Notes the members for which a backup has taken marks.
+    pub(super) fn note_marks(&mut self, route: &Route, holders: Vec<u64>) {
+        if let Some(backup) = self.backup(route) {
+            backup.marked = holders;
+        }
+    }
+
+    /// Whether a backup and all others that keep up have marks for each other. If not, a failover would compare all keys.
+    fn has_marks(&self, incarnation: u64, marked: &[u64]) -> bool {
+        let mut others =
+            self.backups.iter().filter(|(other, backup)| **other != incarnation && backup.phase == Phase::Ready);
+        marked.contains(&self.me)
+            && others.all(|(other, backup)| marked.contains(other) && backup.marked.contains(&incarnation))
     }
 
     /// Notes the end of a connection. Returns whether it is the first since the backup has caught up.
@@ -175,8 +203,9 @@ impl Lead {
     /// So the last members in sync stay in the view, and each of them can take over later.
     pub(super) fn wanted(&self, view: &View, in_sync_min: usize, now: Duration) -> View {
         let mut wanted = view.clone();
-        for (incarnation, Backup { route, phase, .. }) in &self.backups {
-            if *phase == Phase::Ready && !self.is_lost(*incarnation, now) && wanted.has_place_for(&route.name) {
+        for (incarnation, Backup { route, phase, marked, .. }) in &self.backups {
+            let is_ready = *phase == Phase::Ready && self.has_marks(*incarnation, marked);
+            if is_ready && !self.is_lost(*incarnation, now) && wanted.has_place_for(&route.name) {
                 wanted.admit(&route.name, *incarnation);
             }
         }
@@ -200,6 +229,44 @@ impl Lead {
             return None;
         }
         self.proposed.1.extend(wanted.in_sync().map(|member| member.incarnation));
+        self.proposed_at.get_or_insert(now);
         Some(View { seq: view.seq + 1, ..wanted })
+    }
+
+    /// Whether requests have waited long enough for the next view. A full etcd renews leases, but takes no changes.
+    pub(super) fn is_proposal_overdue(&self, now: Duration) -> bool {
+        self.proposed_at.is_some_and(|since| now > since + self.lag_max)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_in_sync_only_when_it_and_the_other_backups_have_marks_for_each_other() {
+        let mut view = View {
+            group: 7,
+            partitions: 1,
+            term: 1,
+            seq: 0,
+            primary: "a".into(),
+            members: Vec::new(),
+            version_floor: 0,
+        };
+        view.admit("a", 1);
+        view.admit("b", 2);
+        let runs = |incarnation| (Presence { incarnation, address: String::new(), tls: false, has_seen_view: true }, 0);
+        let snapshot =
+            Snapshot { present: [("b".into(), runs(2)), ("c".into(), runs(3))].into(), ..Snapshot::default() };
+        let (mut lead, now) = (Lead::new(1, 1, Duration::from_secs(2)), Duration::ZERO);
+        lead.observe(&snapshot, &view, now);
+        let routes: Vec<Route> = lead.routes().cloned().collect();
+        routes.iter().cycle().take(6).for_each(|route| lead.acknowledge(route, &[9], true, now));
+        for (of_b, of_c, is_in_sync) in [([1, 2], [1, 2], false), ([1, 3], [1, 3], false), ([1, 3], [1, 2], true)] {
+            lead.note_marks(&routes[0], of_b.into());
+            lead.note_marks(&routes[1], of_c.into());
+            assert_eq!(lead.wanted(&view, 0, now).is_in_sync(3), is_in_sync, "{of_b:?} {of_c:?}");
+        }
     }
 }

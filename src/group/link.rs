@@ -58,6 +58,8 @@ pub(super) trait Primary {
     fn acknowledge(&self, positions: &[u64], is_complete: bool);
     /// The members that have our changes up to these positions, with this one.
     fn holders(&self, positions: &[u64]) -> Vec<u64>;
+    /// Notes that the backup has taken marks for these members.
+    fn note_marks(&self, holders: Vec<u64>);
     /// Waits for a change beyond these positions, or for the next heartbeat. Returns whether that is due.
     async fn wait(&mut self, positions: &[u64]) -> bool;
 }
@@ -104,7 +106,8 @@ pub(super) async fn replicate(
             if primary.wait(&cursor.sent).await {
                 let (theirs, holders) =
                     probe.map(|(theirs, ours)| (theirs, primary.holders(&ours))).unwrap_or_default();
-                let theirs = backup.mark(theirs, holders).await?;
+                let theirs = backup.mark(theirs, holders.clone()).await?;
+                primary.note_marks(holders);
                 // The link that replaces this one may have sent more.
                 let ours =
                     partitions.iter().zip(&cursor.sent).map(|(partition, sent)| maps.position(*partition).max(*sent));

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use super::lead::{Lead, Route};
 use super::membership::Membership;
-use super::view::{MEMBERS_MAX, Member, Presence, Snapshot, Transaction, View};
+use super::view::{MEMBERS_MAX, Member, Presence, Renewal, Snapshot, Transaction, View};
 use crate::domain::atomix::{Refusal, Role, Standing};
 use crate::fault;
 
@@ -123,6 +123,27 @@ impl Machine {
         self.lease = lease;
     }
 
+    /// Counts a renewal that was sent at a time, if a snapshot that was asked for after its answer confirms it. A leader
+    /// of etcd that has been replaced may still answer renewals, but no reads.
+    pub(super) fn confirm(&mut self, renewal: Renewal, sent: Duration, after: &Snapshot) {
+        let Renewal { lease, ttl, raft_term } = renewal;
+        let still_leads = self.lead.as_ref().is_none_or(|lead| after.leader == Some((lead.term, lease)));
+        if after.raft_term == raft_term && still_leads || fault::is_planted("trust-renewals") {
+            // The tenth is for clocks that run at different rates.
+            self.renew(Some((lease, sent + ttl - ttl / 10)));
+        }
+    }
+
+    /// As the primary, notes the end of a connection. Returns whether that is news.
+    pub(super) fn fail(&mut self, route: &Route, reason: String) -> bool {
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == route.term) else { return false };
+        if reason != Rejection::StaleTerm.to_string() {
+            return lead.fail(route, reason);
+        }
+        self.step_down();
+        true
+    }
+
     pub(super) fn lease(&self) -> Option<(i64, Duration)> {
         self.lease
     }
@@ -216,6 +237,7 @@ impl Machine {
         let refusal = match () {
             () if now >= lease_until => Some(Refusal::NoLease),
             () if found < needed => Some(Refusal::TooFew { found, needed }),
+            () if lead.is_proposal_overdue(now) => Some(Refusal::ViewUnchanged),
             () if committed.is_none() => Some(Refusal::TakingOver),
             () => self.is_leaving.then_some(Refusal::HandingOver),
         };

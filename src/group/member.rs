@@ -1,7 +1,8 @@
 //! This server as a member: its state machine, and the maps that follow it.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
@@ -27,6 +28,14 @@ impl fmt::Debug for Group {
     }
 }
 
+/// One kind may fail while the others succeed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum EtcdRequest {
+    Read,
+    Lease,
+    Transaction,
+}
+
 pub(super) struct Shared {
     pub(super) name: String,
     pub(super) lease: Duration,
@@ -34,8 +43,10 @@ pub(super) struct Shared {
     pub(super) replica: Replicated,
     pub(super) etcd: Etcd,
     machine: Mutex<Machine>,
-    /// Why the last request to etcd has failed, if it has.
-    pub(super) etcd_failure: Mutex<Option<EtcdError>>,
+    /// The kinds of requests to etcd whose last one has failed.
+    pub(super) etcd_failures: Mutex<BTreeMap<EtcdRequest, EtcdError>>,
+    /// The failure of the store for which this member has left.
+    pub(super) left_for: OnceLock<String>,
     /// It is held while the membership is stored, or a change of the view waits for the disk. The lease is not renewed meanwhile.
     pub(super) disk_wait: tokio::sync::Mutex<()>,
     /// The number of the last stream that a primary has opened here. It is held while entries are stored.
@@ -65,7 +76,8 @@ impl Group {
         let has_maps = maps.positions().iter().any(|position| *position > 0);
         let stored_term = maps.terms().borrow().iter().copied().max().filter(|_| has_maps).unwrap_or_default();
         let machine = Mutex::new(Machine::new(rules, membership, maps.partitions().count(), stored_term));
-        let (replica, (etcd_failure, disk_wait, stream, wake, routes, roster)) = (maps.replicate(), Default::default());
+        let (replica, (etcd_failures, left_for, disk_wait, stream, wake, routes, roster)) =
+            (maps.replicate(), Default::default());
         Ok(Self(Arc::new(Shared {
             name,
             lease,
@@ -73,7 +85,8 @@ impl Group {
             replica,
             etcd,
             machine,
-            etcd_failure,
+            etcd_failures,
+            left_for,
             disk_wait,
             stream,
             wake,

@@ -65,6 +65,10 @@ impl Primary for Link {
         self.group.machine().holders(&self.route, positions)
     }
 
+    fn note_marks(&self, holders: Vec<u64>) {
+        self.group.step(|machine, _| machine.lead.as_mut().map(|lead| lead.note_marks(&self.route, holders)));
+    }
+
     async fn wait(&mut self, positions: &[u64]) -> bool {
         tokio::select! {
             biased;

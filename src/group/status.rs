@@ -41,7 +41,7 @@ const ROLES: [&str; 3] = ["primary", "backup", "learner"];
 impl Group {
     pub(crate) fn status(&self) -> Status {
         let (positions, admitted) = (self.0.maps.positions(), self.0.maps.admit());
-        let etcd_failure = self.0.etcd_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let etcd_failure = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner).values().next().cloned();
         let machine = self.machine();
         let (view, seen, me) = (machine.view(), &machine.seen, machine.membership.incarnation);
         let of_member = |name: &str, incarnation: u64, address: Option<&String>| {
@@ -69,9 +69,17 @@ impl Group {
         let has_lease = machine.lease().is_some_and(|(_, until)| clock::passed() < until);
         let problem = match (admitted, etcd_failure) {
             (Ok(_), _) => None,
+            _ if let Some(failure) = self.0.left_for.get() => {
+                Some(format!("this member has left the group until it is restarted: {failure}"))
+            }
             (_, Some(failure)) if !has_lease || machine.is_ahead.is_none() => Some(failure.to_string()),
-            (Err(Refusal::NotPrimary(_)), _) => problem_of_backup(&machine, has_lease),
-            (Err(refusal), _) => Some(refusal.to_string()),
+            (Err(refusal), failure) => {
+                let problem = match refusal {
+                    Refusal::NotPrimary(_) => problem_of_backup(&machine, has_lease),
+                    refusal => Some(refusal.to_string()),
+                };
+                problem.map(|problem| problem + &failure.map(|failure| format!("; {failure}")).unwrap_or_default())
+            }
         };
         Status {
             group: self.0.name.clone(),

@@ -1,6 +1,7 @@
 //! What a group keeps in etcd, and the transactions that change it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -92,6 +93,17 @@ pub(super) struct Snapshot {
     pub(super) leader: Option<(u64, i64)>,
     /// The running members by name, with their leases.
     pub(super) present: BTreeMap<String, (Presence, i64)>,
+    /// The term of etcd's own leader.
+    pub(super) raft_term: u64,
+}
+
+/// The answer of etcd that it has granted or renewed a lease.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Renewal {
+    pub(super) lease: i64,
+    pub(super) ttl: Duration,
+    /// The term of etcd's leader, as far as the node that has answered knows.
+    pub(super) raft_term: u64,
 }
 
 impl Snapshot {

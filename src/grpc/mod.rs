@@ -17,6 +17,7 @@ mod login;
 mod login_timeout;
 mod map;
 mod member;
+mod message_limit;
 mod options;
 mod partition;
 mod replication;

@@ -25,7 +25,7 @@ use super::generated::atomix::cluster::cluster_service_server::{
 use super::generated::atomix::partition::partition_service_server::{
     PartitionServiceServer, SERVICE_NAME as PARTITION_SERVICE,
 };
-use super::generated::atomix::pb::map::map_service_server::{MapServiceServer, SERVICE_NAME as MAP_SERVICE};
+use super::generated::atomix::pb::map::map_service_server::SERVICE_NAME as MAP_SERVICE;
 use super::generated::ombak::group::group_service_server::GroupServiceServer;
 use super::generated::ombak::standby::standby_service_server::StandbyServiceServer;
 use super::group::GroupServer;
@@ -34,6 +34,7 @@ use super::large_answers::in_pieces;
 use super::login::Guarded;
 use super::map::MapServer;
 use super::member::{Member, Members};
+use super::message_limit::LimitedMapService;
 use super::options::GrpcOptions;
 use super::partition::PartitionServer;
 use super::standby::StandbyServer;
@@ -124,7 +125,7 @@ impl GrpcServer {
             group: group.clone(),
             answers,
         };
-        let map = MapServiceServer::new(map).max_decoding_message_size(size_max);
+        let map = LimitedMapService::new(map, size_max);
         let partition = PartitionServer {
             maps: maps.clone(),
             members: members.clone(),

@@ -123,8 +123,9 @@ async fn into_keyspace(dump: Dump, config: &Config) -> Result<Summary, CliError>
     if !config.cassandra_replication.is_empty() {
         create_missing(config).await.map_err(failed)?;
     }
-    let slots =
-        slots(config).await.map_err(|error| failed(format!("{error}; `ombak cassandra schema` makes the tables")))?;
+    let slots = slots(config)
+        .await
+        .map_err(|error| failed(format!("{error}; `ombak cassandra schema --apply` makes the tables")))?;
     if slots.iter().any(|slot| slot.usage == Usage::Held) {
         return Err(failed("the keyspace is in use: stop its servers, until `ombak cassandra slots` shows none held"));
     }

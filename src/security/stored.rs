@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::password::SALT_BYTES;
 use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
 use crate::receipt::{Receipt, StoreError};
-use crate::store::{Records, SECURITY_RECORD, StoreBase};
+use crate::store::{Backoff, Records, SECURITY_RECORD, StoreBase};
 use crate::telemetry::task;
 
 /// The key of the record. There is only one record, so that each change is atomic.
@@ -26,9 +26,6 @@ const RECORD_VERSION: u32 = 1;
 
 /// Each change writes the whole record, so it must stay small. This is enough for tens of thousands of users.
 const RECORD_BYTES_MAX: usize = 8 * 1024 * 1024;
-
-/// The number of attempts for a change that conflicts with changes of other servers.
-const ATTEMPTS_MAX: usize = 3;
 
 /// The pause after the changes of other servers could not be read.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
@@ -194,13 +191,21 @@ impl Security {
         audit: Audit,
         change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send,
     ) -> Result<(), SecurityError> {
-        for _ in 0..ATTEMPTS_MAX {
+        let (mut backoff, mut is_refreshed) = (Backoff::default(), false);
+        loop {
             let changing = self.0.changing.clone().lock_owned().await;
             let current = self.directory();
             let mut changed = Directory::clone(&current);
-            change(&mut changed)?;
-            if changed == *current {
-                return Ok(());
+            match change(&mut changed) {
+                Ok(()) if changed != *current => {}
+                unwritten if is_refreshed => return Ok(unwritten?),
+                // Only a write would show that the decision rests on a stale copy.
+                _ => {
+                    drop(changing);
+                    self.refresh().await?;
+                    is_refreshed = true;
+                    continue;
+                }
             }
             let record = encode(&changed);
             if record.len() > RECORD_BYTES_MAX {
@@ -218,11 +223,20 @@ impl Security {
             });
             // This task ends early only if the server stops.
             match writing.await.unwrap_or(Err(StoreError::Closed)) {
-                Err(StoreError::Overtaken) => self.0.reload().await?,
+                Err(StoreError::Overtaken) => backoff.wait().await?,
                 written => return Ok(written?),
             }
+            self.0.reload().await?;
         }
-        Err(StoreError::Overtaken.into())
+    }
+
+    /// Takes in all changes that other servers have acknowledged.
+    pub(crate) async fn refresh(&self) -> Result<(), SecurityError> {
+        let Some(records) = self.0.store.as_ref().and_then(|store| store.abilities().shared_records) else {
+            return Ok(());
+        };
+        records.refresh().await?;
+        self.0.reload().await
     }
 
     /// Hashes a new password, on a thread for slow work.

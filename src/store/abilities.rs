@@ -11,6 +11,16 @@ use crate::receipt::Receipt;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Abilities<'a> {
     pub(crate) ages: Option<&'a dyn Ages>,
+    pub(crate) shared_records: Option<&'a dyn SharedRecords>,
+}
+
+/// Has records that other servers change too. So its copy of them may be stale.
+pub(crate) trait SharedRecords: Sync {
+    /// Afterwards, [the records](super::StoreBase::records) have each change that any server acknowledged before this call.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    fn refresh(&self) -> StoreFuture<'_, ()>;
 }
 
 /// Tells when objects were written last, at a cost that does not depend on their size.

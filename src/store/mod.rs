@@ -50,6 +50,7 @@
 //! - If a write fails, or its outcome is unknown, other requests go on as before.
 
 mod abilities;
+mod backoff;
 pub mod cassandra;
 pub mod embedded;
 mod encoding;
@@ -85,7 +86,8 @@ use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::measure::Measure;
 
-pub(crate) use self::abilities::{Abilities, Ages};
+pub(crate) use self::abilities::{Abilities, Ages, SharedRecords};
+pub(crate) use self::backoff::Backoff;
 pub use self::grant::Grant;
 
 #[doc(hidden)]
@@ -182,6 +184,13 @@ pub trait StoreBase: Send + Sync + 'static {
         true
     }
 
+    /// What only some stores can do. This trait is frozen, so later abilities are there.
+    #[doc(hidden)]
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities::default()
+    }
+
     /// Makes all previous writes durable, and stops the store. Later writes fail.
     fn close(&self);
 }
@@ -202,13 +211,6 @@ pub trait Store: StoreBase {
     /// than a write, tombstones stay until the reaper removes them. Clients never see them.
     fn has_eager_tombstones(&self) -> bool {
         true
-    }
-
-    /// What only some stores can do. This trait is frozen, so later abilities are there.
-    #[doc(hidden)]
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
-    fn abilities(&self) -> Abilities<'_> {
-        Abilities::default()
     }
 
     /// Searches a part of the objects for those that have only tombstones. `after` is the place that the last call has

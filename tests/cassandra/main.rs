@@ -25,6 +25,7 @@ mod requests;
 mod setup;
 #[path = "../support/mod.rs"]
 mod support;
+mod two_servers;
 #[path = "../support/v1.rs"]
 mod v1;
 #[path = "../server/http/v1/any_store.rs"]

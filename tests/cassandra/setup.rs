@@ -91,6 +91,20 @@ fn several_servers_start_for_the_first_time_at_once() {
 }
 
 #[test]
+fn no_tables_are_created_for_more_replicas_than_the_nodes_can_have() {
+    let (keyspace, datacenter) = (Keyspace::new("replicas"), cluster_options("").datacenter);
+    let refused =
+        |replicas| keyspace.refused(&[("OMBAK_CASSANDRA_REPLICATION", &format!("'{datacenter}': {replicas}"))]);
+    let why = refused(99);
+    assert!(why.contains("cannot have 99 replicas") && why.contains("set fewer in cassandra_replication"), "{why}");
+    // This fails if the keyspace exists.
+    let replication = format!("{{'class': 'NetworkTopologyStrategy', '{datacenter}': 99}}");
+    execute(&[&format!("CREATE KEYSPACE {} WITH replication = {replication}", keyspace.name)]);
+    let why = refused(1);
+    assert!(why.contains("alter or drop the keyspace"), "{why}");
+}
+
+#[test]
 fn the_document_works() {
     let keyspace = Keyspace::new("document");
     let blocks = blocks(Path::new(DOCUMENT));
@@ -142,6 +156,9 @@ fn a_server_does_not_start_with_unsafe_tables() {
             "ALTER TABLE {name}.{table} WITH gc_grace_seconds = 864000 AND default_time_to_live = 0 AND read_repair = 'BLOCKING'"
         )]);
     }
+    execute(&[&format!("ALTER TABLE {}.objects WITH gc_grace_seconds = 3600", keyspace.name)]);
+    let log = std::fs::read_to_string(keyspace.start().data_dir.with_extension("log")).unwrap();
+    assert_eq!(log.matches("tombstones last less than seven days").count(), 1, "{log}");
     execute(&[&format!("ALTER TABLE {}.buckets ADD more text", keyspace.name)]);
     assert!(keyspace.refused(&[]).contains(".buckets cannot be used: its columns differ"));
 }

@@ -340,6 +340,7 @@ async fn a_primary_whose_disk_is_full_hands_over() {
     };
     cluster.primary_among(&[1]);
     until("the member says why it leaves", || cluster.log(0).contains("leaves its group").then_some(()));
+    cluster.wait_for_problem(0, "has left the group until it is restarted: ");
     let mut client = connect(cluster.grpc(1)).await;
     let failed = get(&mut client, &written.len().to_string()).await.unwrap();
     assert!(failed.is_none() || failure.code() == Code::Unknown, "a write was made, but got {failure}");
@@ -424,4 +425,41 @@ fn etcd_counts_no_renewal_as_a_failed_request() {
     let failed = || renewals("Unavailable") + renewals("Canceled");
     until("three renewals", || (renewals("OK") + failed() >= 3).then_some(()));
     assert_eq!(failed(), 0);
+}
+
+#[test]
+fn a_primary_that_a_full_etcd_holds_up_refuses_requests_and_says_why() {
+    let mut cluster = Cluster::new(&[("OMBAK_GROUP_LEASE_MS", "30000")]);
+    cluster.start_etcd(&["--quota-backend-bytes=1000000".to_owned()]);
+    cluster.form(2, |_, _| ());
+    // A put that would exceed the quota raises the alarm, and takes no space.
+    let fill = format!("head -c 1200000 /dev/zero | etcdctl --endpoints={} put filler", cluster.etcd_address());
+    let filled = Command::new("sh").args(["-c", &fill]).output().unwrap();
+    assert!(text(&filled.stderr).contains("database space exceeded"), "{filled:?}");
+    let logged = cluster.log(0).len();
+    cluster.signal(1, "TERM");
+    cluster.wait_for_end(1);
+
+    cluster.wait_for_problem(0, "database space exceeded");
+    expect_refusal(&cluster, 0, "map put m k v", "cannot change the view");
+    assert_eq!(http_get(cluster.http(0), "/readyz", &[]).0, 503);
+    assert_eq!(cluster.log(0)[logged..].matches("a request to etcd failed").count(), 1);
+    cluster.etcdctl(&["alarm", "disarm"]);
+    at_primary(&cluster, "map put m k v");
+}
+
+#[tokio::test]
+async fn a_value_from_a_time_with_higher_limits_is_replicated() {
+    let low = [("OMBAK_MAP_VALUE_SIZE_BYTES_MAX", "1000"), ("OMBAK_GRPC_MESSAGE_SIZE_BYTES_MAX", "500000")];
+    let (mut cluster, value) = (Cluster::new(&low), vec![7; 1_000_000]);
+    let founder = Server::start_on(&cluster.data(0), &[("OMBAK_GRPC_LISTEN", &cluster.grpc(0).to_string())]);
+    put(&mut connect(cluster.grpc(0)).await, "k", &value, 0).await.unwrap();
+    drop(founder);
+    cluster.start_etcd(&[]);
+    cluster.form(2, |_, _| ());
+    cluster.signal(0, "TERM");
+    cluster.wait_for_end(0);
+    let mut client = connect(cluster.grpc(cluster.primary_among(&[1]))).await;
+    assert!(get(&mut client, "k").await.unwrap().unwrap().0 == value);
+    assert_eq!(put(&mut client, "k", &value, 0).await.unwrap_err().code(), Code::ResourceExhausted);
 }

@@ -139,12 +139,13 @@ impl Cluster {
         fs::read_to_string(self.root(member).with_extension("log")).unwrap_or_default()
     }
 
-    /// With further arguments, etcd speaks TLS.
-    pub fn start_etcd(&mut self, tls: &[String]) {
-        let url = format!("{}://{}", if tls.is_empty() { "http" } else { "https" }, self.etcd_address());
+    /// With a certificate among the further arguments, etcd speaks TLS.
+    pub fn start_etcd(&mut self, arguments: &[String]) {
+        let is_tls = arguments.iter().any(|argument| argument.starts_with("--cert-file"));
+        let url = format!("{}://{}", if is_tls { "https" } else { "http" }, self.etcd_address());
         let peer = format!("http://{}", self.address(ETCD_PORT + 10));
         let mut command = Command::new("etcd");
-        command.arg("--data-dir").arg(self.dir.path().join("etcd")).args(tls);
+        command.arg("--data-dir").arg(self.dir.path().join("etcd")).args(arguments);
         command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url, "--listen-peer-urls", &peer]);
         command.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster", &format!("default={peer}")]);
         self.etcd = Some(Process::start(command, &self.dir.path().join("etcd.log")));

@@ -30,6 +30,8 @@ pub(crate) enum Refusal {
     TakingOver,
     #[error("the primary has not reached etcd in time")]
     NoLease,
+    #[error("the primary cannot change the view")]
+    ViewUnchanged,
     #[error("too few members are in sync: {found} of {needed}")]
     TooFew { found: usize, needed: usize },
 }

@@ -38,7 +38,7 @@ impl Buckets {
     /// When they cannot be written.
     pub(crate) async fn create_default_types(&self, declared: &[&DeclaredType]) -> Result<(), EngineError> {
         while self.next_default_type().is_some() {
-            let created = self.change(|| {
+            self.change(|| {
                 let Some((name, data_type)) = self.next_default_type() else { return Ok(None) };
                 let record = match declared.iter().find(|declared| declared.name == name) {
                     Some(declared) => TypeRecord::active(declared.props.clone()),
@@ -48,12 +48,8 @@ impl Buckets {
                     }
                 };
                 Ok::<_, EngineError>(Some(Change::Type(name.into(), record)))
-            });
-            match created.await {
-                // Other servers create the default types at the same time. This one creates those that are still missing.
-                Err(EngineError::Store(StoreError::Overtaken)) => self.shared.reload().await?,
-                created => created?,
-            }
+            })
+            .await?;
         }
         Ok(())
     }
@@ -111,8 +107,6 @@ impl Buckets {
                     self.check_replacement(&name, &existing.props, &pending, has_objects)?;
                     pending
                 }
-                // Another server may have created the type a moment ago. Then this write is overtaken, and tried again.
-                None if existing.ready_made => return Ok(Some(Change::Type(name.clone(), existing))),
                 None if existing.active => return Ok(None),
                 None => existing.props,
             };
@@ -133,13 +127,7 @@ impl Buckets {
     /// When the active type cannot have these properties, or the change cannot be written.
     pub(crate) async fn declare_type(&self, declared: &DeclaredType) -> Result<(), CreateError> {
         let has_objects = self.is_ready_made_with_objects(&declared.name).await?;
-        loop {
-            match self.change(|| self.declared_change(declared, has_objects)).await {
-                // Other servers declare their types at the same time.
-                Err(CreateError::Store(StoreError::Overtaken)) => {}
-                declared => return declared,
-            }
-        }
+        self.change(|| self.declared_change(declared, has_objects)).await
     }
 
     /// Refuses the properties that [`Self::declare_type`] refuses, and writes nothing.

@@ -18,7 +18,7 @@ use super::error::EngineError;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, PropsChange, PropsError};
 use crate::receipt::{Receipt, StoreError};
-use crate::store::Store;
+use crate::store::{Backoff, Store};
 use crate::telemetry::task;
 
 pub(crate) use self::creation::DeclaredType;
@@ -93,9 +93,6 @@ struct Shared {
     changed: watch::Sender<()>,
 }
 
-/// How often a change is tried, if other servers change something each time.
-const ATTEMPTS_MAX: usize = 3;
-
 /// The pause after a failure to read what others have changed.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 
@@ -115,9 +112,12 @@ impl Shared {
     }
 
     /// Reads the records again, because others have changed them.
-    async fn reload(&self) -> Result<(), EngineError> {
+    async fn reload(&self) -> Result<(), StoreError> {
         let _turn = self.turn().await;
-        let known = Known::load(&*self.store).await?;
+        let known = Known::load(&*self.store).await.map_err(|error| match error {
+            EngineError::Store(error) => error,
+            error => StoreError::failed(error.to_string()),
+        })?;
         *self.known_mut() = known;
         self.changed.send_replace(());
         Ok(())
@@ -182,6 +182,13 @@ impl Buckets {
         Ok(Self { n_val_default, name_size_bytes_max, default_props: Arc::new(default_props), shared })
     }
 
+    /// Takes in all changes that other servers have acknowledged.
+    pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
+        let Some(records) = self.shared.store.abilities().shared_records else { return Ok(()) };
+        records.refresh().await?;
+        self.shared.reload().await
+    }
+
     /// Makes the change that `decide` returns, if any. If another server has changed something meanwhile, `decide` is
     /// called again.
     ///
@@ -191,9 +198,20 @@ impl Buckets {
         &self,
         mut decide: impl FnMut() -> Result<Option<Change>, E>,
     ) -> Result<(), E> {
-        for _ in 0..ATTEMPTS_MAX {
+        let (mut backoff, mut is_refreshed) = (Backoff::default(), false);
+        loop {
             let turn = self.shared.turn().await;
-            let Some(change) = decide()? else { return Ok(()) };
+            let change = match decide() {
+                Ok(Some(change)) => change,
+                unwritten if is_refreshed => return unwritten.map(drop),
+                // Only a write would show that the decision rests on a stale copy.
+                _ => {
+                    drop(turn);
+                    self.refresh().await?;
+                    is_refreshed = true;
+                    continue;
+                }
+            };
             let shared = self.shared.clone();
             let writing = task::spawn("a change of bucket properties", async move {
                 let written = shared.write(change).await;
@@ -202,14 +220,11 @@ impl Buckets {
             });
             // The task ends early only when the server does.
             match writing.await.unwrap_or(Err(StoreError::Closed)) {
-                Err(StoreError::Overtaken) => {}
+                Err(StoreError::Overtaken) => backoff.wait().await?,
                 written => return Ok(written?),
             }
-            if let Err(EngineError::Store(error)) = self.shared.reload().await {
-                return Err(error.into());
-            }
+            self.shared.reload().await?;
         }
-        Err(StoreError::Overtaken.into())
     }
 
     fn record(&self, name: &[u8]) -> Option<TypeRecord> {

@@ -16,10 +16,10 @@ use self::generated::kv_client::KvClient;
 use self::generated::lease_client::LeaseClient;
 use self::generated::request_op::Change;
 use self::generated::{
-    Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseRequest, PutRequest, RangeRequest, RequestOp,
-    TxnRequest,
+    Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseRequest, PutRequest, RangeRequest, RangeResponse,
+    RequestOp, TxnRequest,
 };
-use super::view::{Snapshot, Transaction};
+use super::view::{Renewal, Snapshot, Transaction};
 
 pub(crate) use self::connection::EtcdOptions;
 
@@ -67,14 +67,14 @@ impl Etcd {
         let range_end = format!("{}0", &self.prefix[..self.prefix.len() - 1]);
         let request = &RangeRequest { key: self.prefix.clone(), range_end };
         self.ask(&|to| {
-            Box::pin(async move { self.snapshot(KvClient::new(to).range(request.clone()).await?.into_inner().kvs) })
+            Box::pin(async move { self.snapshot(KvClient::new(to).range(request.clone()).await?.into_inner()) })
         })
         .await
     }
 
-    fn snapshot(&self, keys: Vec<KeyValue>) -> Result<Snapshot, Status> {
-        let mut snapshot = Snapshot::default();
-        for KeyValue { key, mod_revision, value, lease } in keys {
+    fn snapshot(&self, read: RangeResponse) -> Result<Snapshot, Status> {
+        let mut snapshot = Snapshot { raft_term: read.header.unwrap_or_default().raft_term, ..Snapshot::default() };
+        for KeyValue { key, mod_revision, value, lease } in read.kvs {
             let key = String::from_utf8_lossy(&key);
             let malformed = |error| Status::data_loss(format!("the key {key:?} is not as Ombak writes it: {error}"));
             match key.strip_prefix(&self.prefix).unwrap_or_default() {
@@ -124,12 +124,8 @@ impl Etcd {
         .await
     }
 
-    /// Renews a lease, or gets a new one. Returns its id and its time to live, or `None` if it has ended.
-    pub(super) async fn keep(
-        &self,
-        lease: Option<i64>,
-        wanted: Duration,
-    ) -> Result<Option<(i64, Duration)>, EtcdError> {
+    /// Renews a lease, or gets a new one. Returns `None` if it has ended.
+    pub(super) async fn keep(&self, lease: Option<i64>, wanted: Duration) -> Result<Option<Renewal>, EtcdError> {
         let keep = move |to| async move {
             let mut client = LeaseClient::new(to);
             let Some(id) = lease else {
@@ -143,7 +139,8 @@ impl Etcd {
         };
         let kept = self.ask(&|to| Box::pin(keep(to))).await?;
         let ttl_seconds = u64::try_from(kept.ttl_seconds).ok().filter(|seconds| *seconds > 0);
-        Ok(ttl_seconds.map(|seconds| (kept.id, Duration::from_secs(seconds))))
+        let raft_term = kept.header.unwrap_or_default().raft_term;
+        Ok(ttl_seconds.map(|seconds| Renewal { lease: kept.id, ttl: Duration::from_secs(seconds), raft_term }))
     }
 
     /// Ends a lease, and with it its keys.

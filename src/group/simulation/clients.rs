@@ -40,6 +40,9 @@ pub(super) async fn load(sim: Rc<Sim>, until: Duration) {
 pub(super) async fn request(sim: Rc<Sim>, node: usize, key: usize, kind: Kind) -> bool {
     let (floor, maps, now) = (sim.history.borrow().latest[key], Maps(&sim, node), sim.clock(node));
     let Ok(term) = sim.node(node).standing.admit(now) else { return false };
+    if sim.etcd.borrow().keys.view.as_ref().is_some_and(|view| view.term > term) {
+        sim.had_two_primaries.set(true);
+    }
     let (mut numbers, entry) = maps.read(key);
     let number = |value: &[u8]| usize::from_be_bytes(value.try_into().unwrap());
     let found = entry.and_then(MapEntry::versioned).map(|found| (number(&found.value), found.version));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::group::view::{Snapshot, Transaction};
+use crate::group::view::{Renewal, Snapshot, Transaction};
 
 pub(super) const LEASE: Duration = Duration::from_secs(3);
 
@@ -22,11 +22,11 @@ impl Etcd {
         self.keys.present.retain(|_, (_, lease)| self.leases.contains_key(lease));
     }
 
-    pub(super) fn keep(&mut self, lease: Option<i64>, now: Duration) -> Option<i64> {
+    pub(super) fn keep(&mut self, lease: Option<i64>, now: Duration) -> Option<Renewal> {
         self.granted += 1;
         let lease = lease.map_or(Some(self.granted), |lease| self.leases.contains_key(&lease).then_some(lease))?;
         self.leases.insert(lease, now + LEASE);
-        Some(lease)
+        Some(Renewal { lease, ttl: LEASE, raft_term: self.keys.raft_term })
     }
 
     pub(super) fn revoke(&mut self, lease: i64) {

@@ -14,7 +14,7 @@ use crate::domain::atomix::Partition;
 use crate::group::lead::Route;
 use crate::group::link::{Primary, replicate};
 use crate::group::machine::{Call, Machine, Rules};
-use crate::group::view::Transaction;
+use crate::group::view::{Renewal, Transaction};
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
 
@@ -96,9 +96,20 @@ async fn watch(sim: Rc<Sim>, index: usize) {
 async fn renew(sim: Rc<Sim>, index: usize) {
     loop {
         let (lease, sent) = sim.step(index, |machine, now| (machine.lease().map(|(id, _)| id), now));
-        if let Some(kept) = ask_etcd(&sim, index, move |sim, etcd| etcd.keep(lease, sim.now())).await {
-            sim.step(index, |machine, _| machine.renew(kept.map(|id| (id, sent + LEASE - LEASE / 10))));
-            sim.sleep(LEASE / 6).await;
+        let (raft_term, until) = sim.node(index).deposed_etcd;
+        let answer = match lease {
+            Some(lease) if sim.now() < until => Some(Some(Renewal { lease, ttl: LEASE, raft_term })),
+            _ => ask_etcd(&sim, index, move |sim, etcd| etcd.keep(lease, sim.now())).await,
+        };
+        match answer {
+            None => {}
+            Some(None) => sim.step(index, |machine, _| machine.renew(None)),
+            Some(Some(renewal)) => {
+                if let Some(after) = ask_etcd(&sim, index, |_, etcd| etcd.keys.clone()).await {
+                    sim.step(index, |machine, _| machine.confirm(renewal, sent, &after));
+                    sim.sleep(LEASE / 6).await;
+                }
+            }
         }
     }
 }
@@ -135,7 +146,7 @@ async fn keep(sim: Rc<Sim>, index: usize, route: Route) {
             let mut primary = Link { sim: &sim, index, route: &route, heartbeat_at: sim.now() };
             let Err(error) = replicate(&Maps(&sim, index), &mut primary, &mut backup).await;
             drop(backup);
-            sim.step(index, |machine, _| machine.lead.as_mut().map(|lead| lead.fail(&route, error.0)));
+            sim.step(index, |machine, _| machine.fail(&route, error.0));
             sim.sleep_up_to(600).await;
         }
     };
@@ -173,6 +184,10 @@ impl Primary for Link<'_> {
 
     fn holders(&self, positions: &[u64]) -> Vec<u64> {
         self.sim.step(self.index, |machine, _| machine.holders(self.route, positions))
+    }
+
+    fn note_marks(&self, holders: Vec<u64>) {
+        self.sim.step(self.index, |machine, _| machine.lead.as_mut().map(|lead| lead.note_marks(self.route, holders)));
     }
 
     async fn wait(&mut self, positions: &[u64]) -> bool {

@@ -31,7 +31,7 @@ async fn disturb(sim: Rc<Sim>) {
         let (node, other) = (sim.random(0..sim.nodes.len()), sim.random(0..sim.nodes.len()));
         let (now, longest_ms) = (sim.now(), [300, 5000, 8000][sim.random(0..3)]);
         let until = now + sim.duration(longest_ms);
-        match sim.random(0..12) {
+        match sim.random(0..13) {
             0..3 => sim.crash(node, until),
             3 => (0..sim.nodes.len()).for_each(|node| sim.crash(node, now + sim.duration(2000))),
             4 => sim.spawn(Some(node), member::hand_over(sim.clone(), node, until)),
@@ -40,6 +40,11 @@ async fn disturb(sim: Rc<Sim>) {
             8 => sim.node(node).cut_until.fill(until),
             9 => sim.node(node).etcd_cut_until = until,
             10 => (0..sim.nodes.len()).for_each(|node| sim.node(node).etcd_cut_until = until),
+            11 => {
+                let raft_term = &mut sim.etcd.borrow_mut().keys.raft_term;
+                sim.node(node).deposed_etcd = (*raft_term, until);
+                *raft_term += 1;
+            }
             // With fewer members, one may have the only copy.
             _ if may_wipe && sim.etcd.borrow().keys.view.as_ref().is_some_and(|view| view.members.len() > 2) => {
                 may_wipe = false;
@@ -90,6 +95,7 @@ async fn judge(sim: Rc<Sim>) -> Result<(), String> {
     let first = sim.node(0).store.live();
     match (1..sim.nodes.len()).map(|node| sim.node(node).store.live()).find(|live| *live != first) {
         Some(live) => Err(format!("members in sync differ: {first:?} and {live:?}")),
+        None if sim.had_two_primaries.get() => Err("there were two primaries".to_owned()),
         None => sim.history.borrow().check(),
     }
 }
@@ -128,7 +134,14 @@ fn nothing_acknowledged_is_lost_and_the_group_becomes_whole() {
 
 #[test]
 fn each_planted_fault_is_found() {
-    for name in ["ack-before-backups", "skip-fencing", "reset-timestamp", "merge-by-digest", "ack-before-disk"] {
+    for name in [
+        "ack-before-backups",
+        "skip-fencing",
+        "reset-timestamp",
+        "merge-by-digest",
+        "ack-before-disk",
+        "trust-renewals",
+    ] {
         fault::OF_TEST.set(name);
         let found = (0..2000).find_map(|seed| Some((seed, play(seed).err()?)));
         println!("{name}: {:.100}", format!("{:?}", found.unwrap_or_else(|| panic!("{name} is not found"))));

@@ -32,6 +32,8 @@ pub(super) struct Node {
     /// Until then, its messages do not reach each other node.
     pub(super) cut_until: [Duration; 5],
     pub(super) etcd_cut_until: Duration,
+    /// The term of a replaced leader of etcd, and until when that answers its renewals.
+    pub(super) deposed_etcd: (u64, Duration),
     /// Its clones keep removals.
     pub(super) keepers: Arc<()>,
     /// The speed of its clock, in percent.
@@ -54,6 +56,8 @@ pub(super) struct Sim {
     pub(super) counts: RefCell<Counts>,
     /// Whether the faults have ended.
     pub(super) is_calm: Cell<bool>,
+    /// Whether a member has begun a request while another had a later term.
+    pub(super) had_two_primaries: Cell<bool>,
     random: RefCell<fastrand::Rng>,
 }
 
@@ -72,13 +76,14 @@ impl Sim {
                 down_until: Duration::ZERO,
                 cut_until: Default::default(),
                 etcd_cut_until: Duration::ZERO,
+                deposed_etcd: Default::default(),
                 keepers: Arc::default(),
                 rate: random.u32(96..=104),
             })
         };
         let nodes = (0..count).map(node).collect();
-        let (executor, etcd, history, counts, is_calm) = Default::default();
-        Self { executor, nodes, etcd, history, counts, is_calm, random: RefCell::new(random) }
+        let (executor, etcd, history, counts, is_calm, had_two_primaries) = Default::default();
+        Self { executor, nodes, etcd, history, counts, is_calm, had_two_primaries, random: RefCell::new(random) }
     }
 
     pub(super) fn node(&self, node: usize) -> RefMut<'_, Node> {

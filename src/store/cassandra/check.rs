@@ -13,6 +13,7 @@ use super::long_names::NAME_BYTES_KEPT;
 use super::milestones;
 use super::reads::is_living;
 use super::requests::{Effort, READ_TIME, SCAN_TIME, Stream, repeated};
+use super::rows;
 use super::writes::Writer;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
@@ -121,7 +122,12 @@ impl Writer {
             self.names.ensure(&name, false, effort).await?;
             checked.names_missing = 1;
         }
-        let entries = entries::of_siblings(&name, self.options.entry_shards, &found.siblings.unwrap_or_default());
+        let siblings = found.siblings.unwrap_or_default();
+        let changes = rows::delete_chunks(&rows::replaced_by_large(&siblings));
+        if !changes.is_empty() {
+            self.reader.requests.write(&Mutation { partition: partition.clone(), changes }, effort).await?;
+        }
+        let entries = entries::of_siblings(&name, self.options.entry_shards, &siblings);
         for Mutation { partition, changes } in entries {
             let mut missing = Vec::new();
             for change in changes {

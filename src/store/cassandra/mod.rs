@@ -15,6 +15,7 @@
 //! - `requests`, `reads`, `writes`: requests to the database, and what happens when they fail
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
+//! - `replaced_chunks`: when the chunks of a large value are deleted
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
 
@@ -42,6 +43,7 @@ mod precautions;
 mod read_context;
 mod reads;
 mod records;
+mod replaced_chunks;
 mod requests;
 mod reusable_rows;
 mod rows;
@@ -90,7 +92,8 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{
-    Demand, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store, StoreBase, StoreFuture,
+    Abilities, Demand, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store, StoreBase,
+    StoreFuture,
 };
 use crate::telemetry::measure::{DurableCounts, Measure};
 use crate::telemetry::task;
@@ -241,6 +244,7 @@ impl CassandraStore {
                 name_cleaned_after: options.name_cleaned_after,
                 remembered_max: options.known_objects_max,
                 tidying_time: options.tidying_time,
+                quorum_floor: options.quorum_floor,
             },
         ));
         let claims = Claims::new(database.clone(), clock, options.holder);
@@ -259,6 +263,7 @@ impl CassandraStore {
     /// When the database does not answer. Then other servers must wait until the lease ends.
     pub async fn leave(&self) -> Result<(), StoreError> {
         self.close();
+        self.writer.replaced_chunks.flush().await;
         let issued = self.reader.flights.sent().max(self.writer.names.drawn());
         self.reader.leases.end(issued).await.map_err(|error| error.told(true))
     }
@@ -408,6 +413,11 @@ impl StoreBase for CassandraStore {
             self.check_open()?;
             self.records.put(&key, value, since).await
         })
+    }
+
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities { shared_records: Some(&*self.records), ..Abilities::default() }
     }
 
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {

@@ -71,6 +71,13 @@ pub(super) struct Found {
     pub(super) siblings: Option<Vec<StoredSibling>>,
 }
 
+/// The large values whose chunks a read has asked for last, and how often in a row.
+#[derive(Default)]
+struct ChunkReads {
+    dots: Vec<Dot>,
+    count: usize,
+}
+
 impl Reader {
     /// Reads an object, again if necessary, and computes the context for the client. Without `memory` for
     /// large values, it leaves them out.
@@ -80,20 +87,31 @@ impl Reader {
         mut memory: Option<&mut Allowance>,
         effort: Effort,
     ) -> Result<Look, StoreError> {
-        let mut looked = self.look_once(name, memory.as_deref_mut(), effort).await;
-        for _ in 1..LOOKS_MAX {
-            if !matches!(&looked, Err(error) if *error == rows::INCOMPLETE_VALUE) {
-                break;
+        let mut attempts = ChunkReads::default();
+        loop {
+            match self.look_once(name, memory.as_deref_mut(), &mut attempts, effort).await {
+                Err(error) => self.check_retry(error, &attempts, effort)?,
+                looked => return looked,
             }
-            looked = self.look_once(name, memory.as_deref_mut(), effort).await;
         }
-        looked
+    }
+
+    /// Lets a read begin again if it has missed chunks, as long as that is because their values were replaced.
+    fn check_retry(&self, error: StoreError, attempts: &ChunkReads, effort: Effort) -> Result<(), StoreError> {
+        if error != rows::INCOMPLETE_VALUE || attempts.count == LOOKS_MAX {
+            Err(error)
+        } else if self.requests.clock.wall() >= effort.deadline {
+            Err(StoreError::Unanswered { wanted: 1, had: 0 })
+        } else {
+            Ok(())
+        }
     }
 
     async fn look_once(
         &self,
         name: &ObjectName,
         memory: Option<&mut Allowance>,
+        attempts: &mut ChunkReads,
         effort: Effort,
     ) -> Result<Look, StoreError> {
         let partition = rows::partition(name);
@@ -123,7 +141,7 @@ impl Reader {
             if let Some(memory) = memory {
                 let bytes = siblings.iter().map(|sibling| content_bytes(&sibling.content)).sum();
                 memory.make_room(bytes).await?;
-                siblings = self.with_chunks(&partition, siblings, effort).await?;
+                siblings = self.with_chunks(&partition, siblings, attempts, effort).await?;
                 memory.take(bytes).await?;
             }
             let mut values: Vec<Cell> = siblings.iter().map(StoredSibling::cell).collect();
@@ -178,8 +196,12 @@ impl Reader {
         &self,
         partition: &Partition,
         siblings: Vec<StoredSibling>,
+        attempts: &mut ChunkReads,
         effort: Effort,
     ) -> Result<Vec<StoredSibling>, StoreError> {
+        let dots: Vec<Dot> =
+            siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot).collect();
+        *attempts = ChunkReads { count: if dots == attempts.dots { attempts.count + 1 } else { 1 }, dots };
         let whole = siblings.into_iter().map(async |mut sibling| {
             if sibling.is_chunked() {
                 let chunks = Stream::new(partition.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
@@ -199,14 +221,13 @@ impl Reader {
         with_values: bool,
         effort: Effort,
     ) -> Result<Found, StoreError> {
-        let mut found = self.find_once(name, selections, with_values, effort).await;
-        for _ in 1..LOOKS_MAX {
-            if !matches!(&found, Err(error) if *error == rows::INCOMPLETE_VALUE) {
-                break;
+        let mut attempts = ChunkReads::default();
+        loop {
+            match self.find_once(name, selections, with_values, &mut attempts, effort).await {
+                Err(error) => self.check_retry(error, &attempts, effort)?,
+                found => return found,
             }
-            found = self.find_once(name, selections, with_values, effort).await;
         }
-        found
     }
 
     async fn find_once(
@@ -214,6 +235,7 @@ impl Reader {
         name: &ObjectName,
         selections: &[Selection],
         with_values: bool,
+        attempts: &mut ChunkReads,
         effort: Effort,
     ) -> Result<Found, StoreError> {
         let Some(last_section) = selections.iter().map(section).max() else { return Ok(Found::default()) };
@@ -227,7 +249,7 @@ impl Reader {
         let asks_for_siblings = selections.iter().any(|selection| section(selection) == SIBLINGS);
         let siblings = match rows::siblings(&rows)? {
             _ if !asks_for_siblings => None,
-            siblings if with_values => Some(self.with_chunks(&partition, siblings, effort).await?),
+            siblings if with_values => Some(self.with_chunks(&partition, siblings, attempts, effort).await?),
             siblings => Some(siblings),
         };
         let mut cells: Vec<Cell> = siblings.iter().flatten().map(StoredSibling::cell).collect();

@@ -13,7 +13,7 @@ use super::database::{Database, DatabaseError};
 use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::requests::repeated;
 use crate::receipt::StoreError;
-use crate::store::Records;
+use crate::store::{Records, SharedRecords, StoreFuture};
 
 /// How often a server reads the version, to notice the changes of others.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -86,12 +86,22 @@ impl RecordKeeper {
 
     /// All records. They have at least the newest version that this server has noticed.
     pub(super) async fn read(&self) -> Result<Records, StoreError> {
-        if let Some(records) = self.read_known() {
-            return Ok(records);
+        match self.read_known() {
+            Some(records) => Ok(records),
+            None => self.reload().await,
         }
+    }
+
+    async fn reload(&self) -> Result<Records, StoreError> {
         let asked = Instant::now();
         let Records { version, records } = self.read_anew().await?;
-        *self.known() = Known { version, held: asked, records: Some(records.iter().cloned().collect()) };
+        let mut known = self.known();
+        // A later read may have ended first.
+        if asked >= known.held || version > known.version {
+            *known = Known { version, held: asked, records: Some(records.iter().cloned().collect()) };
+        }
+        drop(known);
+        self.notice(version);
         Ok(Records { version, records })
     }
 
@@ -159,6 +169,13 @@ impl RecordKeeper {
             }
         }
         Err(StoreError::Unanswered { wanted: 1, had: 0 })
+    }
+}
+
+impl SharedRecords for RecordKeeper {
+    fn refresh(&self) -> StoreFuture<'_, ()> {
+        // The version alone is read from one datacenter, which may lag.
+        Box::pin(async { self.reload().await.map(drop) })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Remembers the rows of plain values that this server has written last.
 //!
-//! A put can reuse the row of the value that it replaces. So an object that is written repeatedly has only one row.
+//! A put can reuse the row of a value that it or another server has replaced. So overwrites leave one row for each server.
 //! This is allowed only if the row cannot have another value. After a put with an unknown outcome, it may have a value
 //! that other servers have read and this one has not.
 

@@ -403,6 +403,8 @@ fn whole_key(key: CellKey, value: &mut Bytes) -> Option<CellKey> {
 pub(super) struct Surroundings<'a> {
     /// Its siblings.
     pub(super) siblings: &'a [StoredSibling],
+    /// Whether reads and writes have quorums. Then an acknowledged value that is not among them is gone for good.
+    pub(super) has_all_siblings: bool,
     /// The row of this server's last value, if the row can have no other value.
     pub(super) own_place: Option<Place>,
     /// The writes that are known to be complete.
@@ -418,6 +420,8 @@ pub(super) struct ObjectChanges {
     pub(super) before: Vec<Vec<Change>>,
     /// All other changes, which are applied together.
     pub(super) changes: Vec<Change>,
+    /// The deletion of chunks that readers may still need.
+    pub(super) later: Vec<Change>,
     /// The row of the new value, if there is one.
     pub(super) own_place: Option<Place>,
 }
@@ -463,17 +467,20 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
     let chunked = around.siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot.actor);
     let chunk_writers: BTreeSet<ActorId> =
         chunked.chain(delta.puts.iter().any(puts_chunks).then_some(dot.actor)).collect();
+    let mut replaced = replaced_by_large(around.siblings);
+    let dots = covered.entries().iter().map(|&(actor, time)| Dot { actor, time });
+    replaced.join(&dots.filter(|dot| chunk_writers.contains(&dot.actor)).collect());
+    // Without a new large value, a reader that must begin again needs no chunks.
+    match delta.puts.iter().any(|cell| cell.dot == dot && puts_chunks(cell)) {
+        true => written.later = delete_chunks(&replaced),
+        false => written.changes.extend(delete_chunks(&replaced)),
+    }
     for floor in &floors {
         for &(actor, time) in floor.context.entries() {
             let changes = &mut written.changes;
             let mut delete = |rows| changes.push(Change::Delete { rows, time });
             match &floor.target {
-                FloorTarget::Siblings => {
-                    delete(section_of(SIBLINGS, actor));
-                    if chunk_writers.contains(&actor) {
-                        delete(section_of(CHUNKS, actor));
-                    }
-                }
+                FloorTarget::Siblings => delete(section_of(SIBLINGS, actor)),
                 FloorTarget::Subtree(path) if path.fields().is_empty() => {
                     delete(Slice::of(row_at(HEADS, actor, Bytes::from_static(HEAD))));
                     delete(section_of(CONTENT, actor));
@@ -508,6 +515,18 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
         }
     }
     written
+}
+
+/// What the large values among some siblings have replaced. Its chunks may still be there.
+pub(super) fn replaced_by_large(siblings: &[StoredSibling]) -> CausalContext {
+    let mut replaced = CausalContext::new();
+    siblings.iter().filter(|sibling| sibling.is_chunked()).for_each(|sibling| replaced.join(&sibling.covered));
+    replaced
+}
+
+/// Deletes the chunks of all values that a context covers.
+pub(super) fn delete_chunks(context: &CausalContext) -> Vec<Change> {
+    context.entries().iter().map(|&(actor, time)| Change::Delete { rows: section_of(CHUNKS, actor), time }).collect()
 }
 
 fn put_cell(cell: &Cell) -> Change {
@@ -556,12 +575,13 @@ fn put_sibling(
         // The sibling exists already.
         return;
     }
-    // The sibling gets a new row, or the row of this server's last value if it replaces that value.
+    // The sibling gets a new row, or the row of this server's last value if that is replaced now or is gone.
     let mut place = Bytes::copy_from_slice(&dot.time.0.to_be_bytes());
     if dot == delta.dot {
         let is_there = |last: &Dot| around.siblings.iter().any(|sibling| sibling.dot == *last);
+        let is_free = |last: &Dot| if is_there(last) { covered.covers(*last) } else { around.has_all_siblings };
         if let Some((last_place, _)) =
-            around.own_place.as_ref().filter(|(_, last)| covered.covers(*last) && is_there(last))
+            around.own_place.as_ref().filter(|(_, last)| last.actor == dot.actor && is_free(last))
         {
             place = last_place.clone();
         }
@@ -690,7 +710,13 @@ mod tests {
             let cell = Cell { key, dot: dot(9), payload: Payload::Content(Box::default()) };
             let context = [dot(covered)].into_iter().collect();
             let floors = vec![Floor { target: FloorTarget::Siblings, context }];
-            let around = Surroundings { siblings, own_place, known: &CausalContext::new(), latest: Time(9) };
+            let around = Surroundings {
+                siblings,
+                has_all_siblings: false,
+                own_place,
+                known: &CausalContext::new(),
+                latest: Time(9),
+            };
             object_changes(&Delta { dot: dot(9), puts: vec![cell], floors }, &around).own_place.unwrap().0
         };
         let own = |time| Some(("old".into(), dot(time)));
@@ -711,7 +737,13 @@ mod tests {
             payload: Payload::Content(Box::new(Content { value: value.clone(), ..Content::default() })),
         };
         let delta = Delta::merging(DOT, vec![sibling(Time(1)), sibling(Time(2))], Vec::new());
-        let around = Surroundings { siblings: &[], own_place: None, known: &CausalContext::new(), latest: Time(9) };
+        let around = Surroundings {
+            siblings: &[],
+            has_all_siblings: true,
+            own_place: None,
+            known: &CausalContext::new(),
+            latest: Time(9),
+        };
         assert_eq!(object_changes(&delta, &around).before.concat().len(), 2 * (CHUNKS_TOGETHER + 1));
     }
 

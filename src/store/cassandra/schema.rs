@@ -292,9 +292,17 @@ impl Schema<'_> {
     }
 }
 
+/// The datacenters of a text such as `'dc1': 3`, each with its number of replicas.
+pub(super) fn replicas_in(replication: &str) -> impl Iterator<Item = (&str, u32)> {
+    replication.split(',').filter_map(|entry| {
+        let [datacenter, replicas] =
+            <[&str; 2]>::from(entry.split_once(':')?).map(|part| part.trim().trim_matches('\''));
+        Some((datacenter, replicas.parse().ok()?))
+    })
+}
+
 fn keyspace_statements(keyspace: &str, replication: &str, is_main: bool, release: Release) -> Vec<String> {
-    let replicas =
-        replication.split(',').filter_map(|entry| entry.split_once(':')?.1.trim().trim_matches('\'').parse().ok());
+    let replicas = replicas_in(replication).map(|(_, replicas)| replicas);
     let options = table_options(release, replicas.fold(0, u32::saturating_add));
     // Up to 2025.3, a keyspace with tablets refuses lightweight transactions.
     let tablets = if release == Release::Scylla { "\n  AND tablets = {'enabled': false}" } else { "" };

@@ -18,6 +18,8 @@ use super::settings;
 
 /// With fewer replicas, servers cannot write while a node is down.
 const REPLICAS_MIN: u32 = 3;
+/// The manual asks for a repair each week, and tombstones must outlast that.
+const GC_GRACE_SECONDS_MIN: i32 = 7 * 24 * 3600;
 
 /// Why a server does not use a cluster.
 #[derive(Debug, Error)]
@@ -122,6 +124,7 @@ async fn create(session: &Session, options: &ClusterOptions, schema: &Schema<'_>
         }
     }
     if schema_version(session, schema.keyspace).await?.is_none() {
+        check_nodes(session, &options.datacenter, schema).await?;
         statements.extend(schema.statements(release));
     }
     let creates = !statements.is_empty();
@@ -130,6 +133,32 @@ async fn create(session: &Session, options: &ClusterOptions, schema: &Schema<'_>
         session.query_unpaged(statement, ()).await.map_err(told)?;
     }
     Ok(creates)
+}
+
+/// Refuses to create tables that could never have a quorum.
+async fn check_nodes(session: &Session, datacenter: &str, schema: &Schema<'_>) -> Result<(), SetupError> {
+    let (keyspace, state) = (schema.keyspace, session.get_cluster_state());
+    let nodes = state.get_nodes_info().iter().filter(|node| node.datacenter.as_deref() == Some(datacenter)).count();
+    let (replicas, advice) = match replication(session, keyspace, datacenter).await {
+        Ok(found) => (
+            found.get(datacenter).and_then(|replicas| replicas.parse().ok()),
+            "alter or drop the keyspace, since cassandra_replication applies only to a new one",
+        ),
+        Err(SetupError::Keyspace { .. }) => (
+            schema::replicas_in(schema.replication)
+                .find_map(|(name, replicas)| (name == datacenter).then_some(replicas)),
+            "set fewer in cassandra_replication",
+        ),
+        Err(error) => return Err(error),
+    };
+    let replicas = replicas.unwrap_or_default();
+    if nodes > replicas as usize / 2 {
+        return Ok(());
+    }
+    let reason = format!(
+        "the keyspace {keyspace} cannot have {replicas} replicas on {nodes} node(s) of {datacenter}: add nodes, or {advice}"
+    );
+    Err(DatabaseError::Refused { reason }.into())
 }
 
 /// Connects to a cluster that has the tables, and checks its options.
@@ -173,8 +202,17 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
     for name in [keyspace].into_iter().chain(further) {
         let replication = replication(session, name, datacenter).await?;
         let is_main = name == keyspace;
-        if let Some((table, fault)) = schema::fault_of(&tables(session, name, release).await?, is_main) {
+        let tables = tables(session, name, release).await?;
+        if let Some((table, fault)) = schema::fault_of(&tables, is_main) {
             return Err(SetupError::Table { keyspace: name.clone(), table, fault });
+        }
+        for table in tables.iter().filter(|table| table.gc_grace_seconds < GC_GRACE_SECONDS_MIN) {
+            tracing::warn!(
+                keyspace = name,
+                table = table.name,
+                gc_grace_seconds = table.gc_grace_seconds,
+                "tombstones last less than seven days: repair more often than that, or deleted data can come back"
+            );
         }
         if is_main {
             warn_of_replicas(&replication, options);

@@ -15,6 +15,7 @@ use super::milestones;
 use super::names::Names;
 use super::precautions::Precaution;
 use super::reads::{Found, Reader, is_living};
+use super::replaced_chunks::ReplacedChunks;
 use super::requests::{Effort, in_doubt};
 use super::reusable_rows::Places;
 use super::rows::{self, ObjectChanges, StoredSibling, Surroundings};
@@ -51,6 +52,8 @@ pub(super) struct WriteOptions {
     pub(super) remembered_max: usize,
     /// How long a server tries to clean up after a failed write.
     pub(super) tidying_time: Duration,
+    /// Whether all reads and writes have a quorum.
+    pub(super) quorum_floor: bool,
 }
 
 /// Writes objects.
@@ -58,6 +61,7 @@ pub(super) struct Writer {
     pub(super) reader: Arc<Reader>,
     pub(super) names: Arc<Names>,
     pub(super) options: WriteOptions,
+    pub(super) replaced_chunks: ReplacedChunks,
     places: Places,
     cleaner: Cleaner,
     tidying: Arc<Semaphore>,
@@ -89,6 +93,7 @@ impl Writer {
             reader,
             names,
             options,
+            replaced_chunks: ReplacedChunks::default(),
             places: Places::new(options.remembered_max),
             tidying: Arc::new(Semaphore::new(TIDIED_MAX)),
         }
@@ -123,8 +128,8 @@ impl Writer {
             None if touches_siblings(&delta) => reader.stored_siblings(&name, effort).await?,
             None => Vec::new(),
         };
-        let Steps { object, entries } = self.steps(&name, &delta, &siblings)?;
-        let own_place = object.own_place.clone();
+        let Steps { mut object, entries } = self.steps(&name, &delta, &siblings)?;
+        let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
         let traces = Traces::of(&name, &delta, &object, is_shown);
         // This says whether a step has written something.
         let mut prepared = Ok(false);
@@ -157,6 +162,10 @@ impl Writer {
             self.places.put(&name, place);
         }
         drop(flight);
+        if written.is_ok() && !replaced.is_empty() {
+            let deletion = Mutation { partition: rows::partition(&name), changes: replaced };
+            self.replaced_chunks.delete_later(reader.clone(), deletion);
+        }
 
         let acknowledged = match written {
             Ok(()) if is_in_time && is_held => Ok(()),
@@ -206,8 +215,12 @@ impl Writer {
         };
         let is_sibling = |cell: &Cell| matches!(cell.key.element, Element::Sibling(_));
         let own_place = if delta.puts.iter().any(is_sibling) { self.places.take(name) } else { None };
-        let around = Surroundings { siblings, own_place, known: &reader.known.of(name), latest };
-        let object = rows::object_changes(delta, &around);
+        let has_all_siblings = self.options.quorum_floor;
+        let around = Surroundings { siblings, has_all_siblings, own_place, known: &reader.known.of(name), latest };
+        let mut object = rows::object_changes(delta, &around);
+        if self.replaced_chunks.is_full() {
+            object.changes.append(&mut object.later);
+        }
         let entries = entries::entry_changes(name, self.options.entry_shards, delta, siblings);
         for Mutation { partition, changes } in entries.added.iter().chain(&entries.removed) {
             check_size(partition, changes)?;

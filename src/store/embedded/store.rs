@@ -306,6 +306,11 @@ impl StoreBase for EmbeddedStore {
         })
     }
 
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn abilities(&self) -> Abilities<'_> {
+        Abilities { ages: Some(self), ..Abilities::default() }
+    }
+
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {
         Some(self.commits.records_version.subscribe())
     }
@@ -344,11 +349,6 @@ impl Store for EmbeddedStore {
             *until = bound;
         }
         Ok(Grant { actor: self.actor, after: self.issued_before, until: *until })
-    }
-
-    #[expect(private_interfaces, reason = "it is no part of the public interface")]
-    fn abilities(&self) -> Abilities<'_> {
-        Abilities { ages: Some(self) }
     }
 
     fn tombstones(&self, after: Option<Bytes>) -> StoreFuture<'_, TombstonePage> {

@@ -201,6 +201,11 @@ impl Data {
         self.rows.is_empty() && self.cleared.is_empty() && self.deleted.is_empty() && self.ranges.is_empty()
     }
 
+    /// The number of rows, with those that are deleted and not compacted yet.
+    pub fn stored_rows(&self) -> usize {
+        self.rows.len()
+    }
+
     /// The live rows.
     pub fn rows(&self) -> Vec<Row> {
         let part = |step: &Step| match step {

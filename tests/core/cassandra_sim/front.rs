@@ -21,7 +21,7 @@ pub struct Front {
     pub cluster: Arc<Cluster>,
     pub link: Arc<ServerLink>,
     pub store: Arc<CassandraStore>,
-    engine: Engine,
+    pub engine: Engine,
     service: Service,
 }
 

@@ -11,6 +11,8 @@ mod data;
 mod front;
 mod histories;
 mod limits;
+mod overwrites;
+mod records;
 mod schedules;
 mod world;
 

@@ -163,6 +163,17 @@ impl Cluster {
         self.partitions(Table::Buckets).iter().map(bucket_type).collect()
     }
 
+    /// What the first replica has of the only object.
+    pub fn object(&self) -> Data {
+        let partition = self.partitions(Table::Objects).remove(0);
+        self.state().replicas[0][&partition].clone()
+    }
+
+    /// Changes the version of the records, as another server does.
+    pub fn change_records(&self) {
+        self.state().records.0 += 1;
+    }
+
     /// Loses a table on all replicas.
     pub fn lose(&self, table: Table) {
         self.state().replicas.iter_mut().for_each(|replica| replica.retain(|partition, _| partition.table != table));

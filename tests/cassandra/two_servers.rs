@@ -1,0 +1,60 @@
+//! Requests that come to two servers, one right after the other or at the same time.
+
+use std::thread::scope;
+
+use ombak::message::Reply;
+
+use crate::requests::{allow_siblings, get, put};
+use crate::support::Server;
+
+#[test]
+fn two_servers_take_administration_and_large_values_from_both_sides() {
+    let keyspace = format!("two_{}", std::process::id());
+    let servers = [(); 2].map(|()| Server::start_with(&[("OMBAK_CASSANDRA_KEYSPACE", &keyspace)]));
+    commands_see_those_of_the_other(&servers);
+    properties_are_set_at_once(&servers);
+    a_large_value_is_read_while_it_is_overwritten(&servers);
+}
+
+fn commands_see_those_of_the_other([one, other]: &[Server; 2]) {
+    let run = |server: &Server, command: &str| server.printed(&command.split(' ').collect::<Vec<_>>());
+    run(one, "security add-user ann");
+    run(other, "security grant riak_kv.put on any to ann");
+    run(one, "security revoke riak_kv.put on any from ann");
+    assert!(!run(other, "security print-grants ann").contains("riak_kv.put"));
+    run(one, "bucket-type create carts");
+    run(other, "bucket-type activate carts");
+    assert!(run(one, "bucket-type list").contains("carts (active)"));
+}
+
+fn properties_are_set_at_once(servers: &[Server; 2]) {
+    scope(|scope| {
+        for client in 0..8 {
+            scope.spawn(move || {
+                let mut connection = servers[client % 2].connect();
+                for bucket in 0..25 {
+                    let reply = connection.ask(&allow_siblings(&format!("{client}-{bucket}")));
+                    assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+                }
+            });
+        }
+    });
+}
+
+fn a_large_value_is_read_while_it_is_overwritten([one, other]: &[Server; 2]) {
+    let (mut writer, mut reader) = (one.connect(), other.connect());
+    let mut write = |round: usize| {
+        let reply = writer.ask(&put("default", "b", "k", &format!("{round:4}").repeat(25_000)));
+        assert!(matches!(reply, Reply::Put(_)), "{reply:?}");
+    };
+    write(0);
+    scope(|scope| {
+        let writing = scope.spawn(|| (1..200).for_each(write));
+        while !writing.is_finished() {
+            let reply = reader.ask(&get("default", "b", "k"));
+            let Reply::Get(found) = reply else { panic!("{reply:?}") };
+            let value = &found.content[0].value;
+            assert!(*value == value[..4].repeat(25_000));
+        }
+    });
+}
