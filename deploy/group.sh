@@ -1,11 +1,17 @@
 #!/usr/bin/env bash
-# group.sh [DIR] : starts etcd and a group of three members on this machine, to try it. Their data and logs are in DIR (default:
-# ./ombak-group), and stay there for the next start. It needs the program `etcd`, which Debian has as `etcd-server`.
+# group.sh [--groups 2] [DIR] : starts etcd and a group of three members on this machine, to try it. With `--groups 2`, two such groups
+# share the partitions. Their data and logs are in DIR (default: ./ombak-group, or ./ombak-groups for two), and stay there for the next
+# start. It needs the program `etcd`, which Debian has as `etcd-server`.
 #   OMBAK     the program (default: the release build, or else `ombak`)
-#   ADDRESS   the loopback address of all four (default: 127.0.0.1)
+#   ADDRESS   the loopback address of all servers (default: 127.0.0.1)
 set -euo pipefail
-[[ ${1:-} != -* ]] || { sed -n '2,/^set/s/^# //p' "$0"; exit 2; }
-dir=${1:-ombak-group}
+names=(a b c) dir=ombak-group
+if [ "${1:-}" = --groups ] && [[ ${2:-} = [12] ]]; then
+    [ "$2" = 1 ] || names+=(d e f) dir=ombak-groups
+    shift 2
+fi
+[[ $# -le 1 && ${1:-} != -* ]] || { sed -n '2,/^set/s/^# //p' "$0"; exit 2; }
+dir=${1:-$dir}
 host=${ADDRESS:-127.0.0.1}
 built=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)/target/release/ombak
 [ -x "$built" ] || built=ombak
@@ -36,12 +42,17 @@ etcd --data-dir "$dir/etcd" --listen-client-urls "$url" --advertise-client-urls 
 etcd=$!
 
 number=0
-for name in a b c; do
+for name in "${names[@]}"; do
     number=$((number + 1))
+    case ${#names[@]}$name in
+        3?) group='group_name = "demo"' ;;
+        6[a-c]) group=$'group_name = "lower"\ngroup_cluster = "demo"\ngroup_partitions = "1-4"' ;;
+        *) group=$'group_name = "upper"\ngroup_cluster = "demo"\ngroup_partitions = "5-8"' ;;
+    esac
     cat >"$dir/$name.toml" <<END
 data_dir = "$(cd "$dir" && pwd)/$name"
 group_etcd_endpoints = ["$url"]
-group_name = "demo"
+$group
 group_member = "$name"
 grpc_listen = "$host:568$number"
 http_listen = "$host:818$number"
@@ -50,12 +61,12 @@ END
     members+=($!)
 done
 set +m
-for name in a b c; do
+for name in "${names[@]}"; do
     "$ombak" --config "$dir/$name.toml" wait-for-service --timeout 60 >/dev/null || { tail -n 5 "$dir"/*.log >&2; exit 1; }
 done
 
 "$ombak" --config "$dir/a.toml" map group status || true
-primary=$({ "$ombak" --config "$dir/a.toml" map group status --json || true; } | sed -n 's/.*"primary": "\(.\)".*/\1/p')
+primary=$({ "$ombak" --config "$dir/a.toml" map group status --json || true; } | sed -n 's/^  "primary": "\(.\)".*/\1/p')
 [ "$primary" = a ] && other=b || other=a
 cat <<END
 

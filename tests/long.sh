@@ -10,15 +10,18 @@
 #   whole      the test of the whole program: an hour with the default memory under a cap of 4 GiB, and an hour with 256 MB under 1 GiB.
 #              With OMBAK_WHOLE_MEMORY_BYTES, there is only that run. It needs Python 2.7 or 3.6 (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED,
 #              OMBAK_WHOLE_CAP_BYTES)
+#   shared     the same test with two servers over Cassandra, for half an hour (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED)
+#   hopping    100,000 requests of a client that hops between two servers, and as many overwrites of a key, with times (OMBAK_TEST_REQUESTS)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
 #   limits     the limits of docs/cassandra.md at their full size, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
-#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 1b90bd7 for
+#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 0.2.0 for
 #              the upgrade, unless OMBAK_EARLIER_PROGRAM names a program. tests/cassandra/faults.sh says what it needs
 #   datacenters  users and grants over two datacenters of Cassandra
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
-#              It needs etcd and Go
+#              The faults also run beside a second group, and an upgrade as in `faults`. It needs etcd and Go
+#   etcd       all tests of groups with the etcd of conda-forge. It needs micromamba
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
 #   import     an import of 200,000 objects from a second server, killed ten times (OMBAK_TEST_OBJECTS), and the
 #              recordings of Riak imported into Cassandra
@@ -34,7 +37,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group whole cassandra histories limits nodes faults datacenters dump import fuzz openapi
+parts=(readme power mixed starts set grpc group etcd whole shared hopping cassandra histories limits nodes faults datacenters dump import fuzz openapi
     releases install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
@@ -56,8 +59,16 @@ set_of_members() { run server --exact crash::no_acknowledged_member_of_one_set_i
 grpc() { run server --exact grpc::crash::the_invariants_hold_over_crashes_and_a_standby_is_equal; }
 group() {
     # Only a debug build has the planted faults.
-    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} tests/support/cargo_test.sh --test group -- --nocapture --test-threads 6 faults::
+    build_earlier
+    local faults=(tests/support/cargo_test.sh --test group -- --nocapture faults::)
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} "${faults[@]}" --test-threads 6
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} OMBAK_GROUP_SHARED=1 "${faults[@]}" --test-threads 3 --skip _found --skip upgraded
     OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
+}
+etcd() {
+    micromamba create -qy -p "$PWD/target/etcd" -c conda-forge etcd
+    target/etcd/bin/etcd --version
+    PATH=$PWD/target/etcd/bin:$PATH tests/support/cargo_test.sh --test group -- --test-threads 6 --skip upgraded
 }
 whole() {
     # shellcheck source=tests/suites/clients/python_env.sh
@@ -67,6 +78,16 @@ whole() {
         OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-3600} OMBAK_WHOLE_MEMORY_BYTES=$memory OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON \
             OMBAK_WHOLE_CAP_BYTES=${OMBAK_WHOLE_CAP_BYTES:-$(((memory == 0 ? 4 : 1) << 30))} run whole
     done
+}
+shared() {
+    # shellcheck source=tests/suites/clients/python_env.sh
+    . tests/suites/clients/python_env.sh
+    OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-1800} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON CASSANDRA_HEAP=${CASSANDRA_HEAP:-4G} \
+        tests/cassandra/with.sh tests/support/cargo_test.sh --release --test whole -- --nocapture promises
+}
+hopping() {
+    OMBAK_TEST_REQUESTS=${OMBAK_TEST_REQUESTS:-100000} CASSANDRA_COMMITLOG_SYNC=periodic tests/cassandra/with.sh \
+        tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 hopping::
 }
 cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \
@@ -84,15 +105,17 @@ nodes() (
     export OMBAK_TEST_NODES OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_REPLICATION="'datacenter1': 3"
     tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra_nodes -- --nocapture --test-threads 1
 )
+build_earlier() {
+    [ -z "${OMBAK_EARLIER_PROGRAM:-}" ] || return 0
+    local earlier=$PWD/target/2921598
+    mkdir -p "$earlier"
+    git archive 2921598 | tar -x -C "$earlier"
+    (cd "$earlier"; cargo build --locked --target-dir target)
+    export OMBAK_EARLIER_PROGRAM=$earlier/target/debug/ombak
+}
 faults() {
-    local earlier=$PWD/target/1b90bd7
-    if [ -z "${OMBAK_EARLIER_PROGRAM:-}" ]; then
-        mkdir -p "$earlier"
-        git archive 1b90bd7 | tar -x -C "$earlier"
-        (cd "$earlier"; cargo build --locked --target-dir target)
-    fi
-    OMBAK_EARLIER_PROGRAM=${OMBAK_EARLIER_PROGRAM:-$earlier/target/debug/ombak} OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} \
-        tests/cassandra/faults.sh
+    build_earlier
+    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} tests/cassandra/faults.sh
 }
 datacenters() (
     # A server would take the variables of the other parts for its configuration.

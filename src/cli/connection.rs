@@ -31,7 +31,7 @@ pub(crate) struct SecurityArgs {
     /// Use TLS; each of the other options implies it
     #[arg(long, help_heading = "Security")]
     tls: bool,
-    /// CAs that may sign the server's certificate [default: tls_ca_file, or those of the system]
+    /// CAs that may sign the peer's certificate [default: tls_ca_file, or those of the system]
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     tls_ca: Option<PathBuf>,
     /// Client certificate
@@ -40,7 +40,7 @@ pub(crate) struct SecurityArgs {
     /// Key of the client certificate
     #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = "Security")]
     tls_key: Option<PathBuf>,
-    /// User to log in as
+    /// User to log in as at the peer
     #[arg(long, value_name = "NAME", help_heading = "Security")]
     user: Option<String>,
     /// File with the user's password in its first line
@@ -55,6 +55,13 @@ impl SecurityArgs {
             .map(|file| file.clone().map(|file| std::path::absolute(&file).unwrap_or(file)));
         let speaks_tls = self.tls || authorities.is_some() || certificate.is_some() || self.user.is_some();
         speaks_tls.then(|| TlsClientFiles { authorities, certificate: certificate.zip(key) })
+    }
+
+    /// The same with the CAs of the configuration as the default, and also if the peer `needs_tls`.
+    pub(super) fn tls_files_for(&self, config: &Config, needs_tls: bool) -> Option<TlsClientFiles> {
+        let files = self.tls_files().or_else(|| needs_tls.then(TlsClientFiles::default))?;
+        let configured = Some(config.tls_ca_file.clone()).filter(|path| !path.as_os_str().is_empty());
+        Some(TlsClientFiles { authorities: files.authorities.or(configured), ..files })
     }
 
     /// Without a file the password is empty, for users who need none.
@@ -94,9 +101,7 @@ impl ServerArgs {
         default: impl FnOnce(bool) -> Result<&'a str, CliError>,
     ) -> Result<Server, CliError> {
         let login = self.security.login()?;
-        let files = self.security.tls_files().or_else(|| self.starttls.then(TlsClientFiles::default));
-        let configured = Some(config.tls_ca_file.clone()).filter(|path| !path.as_os_str().is_empty());
-        let files = files.map(|files| TlsClientFiles { authorities: files.authorities.or(configured), ..files });
+        let files = self.security.tls_files_for(config, self.starttls);
         let tls = files.as_ref().map(TlsClient::new).transpose()?;
         let address = match &self.host {
             Some(host) => host.clone(),

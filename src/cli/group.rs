@@ -1,6 +1,5 @@
 //! `ombak map group`: shows and changes the group of a member.
 
-use std::fmt::Write;
 use std::path::Path;
 
 use clap::Subcommand;
@@ -9,11 +8,11 @@ use serde_json::json;
 use super::call::call;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::control::{GroupStatus, Request};
+use crate::control::{ClusterStatus, GroupStatus, Request};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Print the term, the primary and the state of each member; the exit code is 1 if this member is not ready
+    /// Print the term, the primary, the state of each member, and the groups of the cluster; the exit code is 1 if this member is not ready
     Status {
         /// Print JSON
         #[arg(long)]
@@ -68,17 +67,39 @@ fn table(status: &GroupStatus) -> String {
             (None, true) => "away, in sync",
             (None, false) => "away",
         };
-        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let (address, behind) =
             (or_dash(member.address.clone()), or_dash(member.behind.map(|count| count.to_string())));
         rows.push([member.name.clone(), address, state.to_owned(), behind, member.problem.clone().unwrap_or_default()]);
     }
     text += &status.problem.as_ref().map_or("\n\n".to_owned(), |problem| format!(", not ready: {problem}\n\n"));
-    let [a, b, c, d] = [0, 1, 2, 3].map(|column| rows.iter().map(|row| row[column].len()).max().unwrap_or_default());
-    for [name, address, state, behind, problem] in &rows {
-        // Writing to a string cannot fail.
-        let _ =
-            writeln!(text, "{}", format!("{name:a$}  {address:b$}  {state:c$}  {behind:>d$}  {problem}").trim_end());
+    text += &aligned(&rows, 3);
+    text + &status.cluster.as_ref().map(cluster_table).unwrap_or_default()
+}
+
+fn cluster_table(cluster: &ClusterStatus) -> String {
+    let mut rows = vec![["group", "partitions", "term", "primary", "address", "in sync"].map(str::to_owned)];
+    for group in cluster.groups.iter().cloned() {
+        let in_sync = Some(group.in_sync.join(", ")).filter(|names| !names.is_empty());
+        let [primary, address, in_sync] = [group.primary, group.address, in_sync].map(or_dash);
+        rows.push([group.name, group.partitions, group.term.to_string(), primary, address, in_sync]);
     }
-    text
+    let mut text = format!("\ncluster {}", cluster.name);
+    text.extend(cluster.unclaimed.iter().map(|partitions| format!("; no group has the partitions {partitions}")));
+    text.extend(cluster.problem.iter().map(|problem| format!("; the other groups may have changed: {problem}")));
+    text + "\n\n" + &aligned(&rows, 2)
+}
+
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
+}
+
+/// The column `numbers` is aligned to the right.
+fn aligned<const COLUMNS: usize>(rows: &[[String; COLUMNS]], numbers: usize) -> String {
+    let cell = |(column, text): (usize, &String)| {
+        let width = rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
+        if column == numbers { format!("{text:>width$}  ") } else { format!("{text:width$}  ") }
+    };
+    let line =
+        |row: &[String; COLUMNS]| row.iter().enumerate().map(cell).collect::<String>().trim_end().to_owned() + "\n";
+    rows.iter().map(line).collect()
 }

@@ -14,12 +14,15 @@ use super::call::call;
 use super::connection::SecurityArgs;
 use super::group::{self, GroupCommand};
 use super::output::{ListPrinter, warn};
+use super::primaries::{self, Primaries};
 use super::target::read_value;
 use super::{CliError, Outcome};
+use crate::config::Config;
 use crate::control::{
     self, ControlReply, MapChange, MapKeyPage, MapPlace, MapValue, Request, StandbyLogin, StandbyPhase,
-    StandbyProgress, StandbyRequest, WireBytes,
+    StandbyProgress, StandbyRequest, WireBytes, key_of, value_of,
 };
+use crate::domain::atomix::Versioned;
 use crate::domain::printable;
 use crate::json::value::bytes;
 use crate::tls::TlsClientFiles;
@@ -29,7 +32,8 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-These commands ask the server of the data directory, through its control socket.
+These commands ask the server of the data directory, through its control socket. If that is a member of a group, they
+go on to the primary of a partition over gRPC. The options for TLS and logins are for that.
 
 Examples:
   ombak map put users alice '{\"age\": 30}'
@@ -45,27 +49,34 @@ pub enum MapCommand {
     /// Remove a key and print its last value
     Remove(RemoveArgs),
     /// Print the name, the protocol and the number of keys of each map; this reads all maps
-    List {
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    List(ListArgs),
     /// Print the keys of a map, in no order; this reads all maps
-    Keys {
-        /// Map, as NAME or NAMESPACE/NAME
-        map: String,
-        /// Protocol of the map, as NAME or NAMESPACE/NAME
-        #[arg(long, default_value = "default")]
-        protocol: String,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    Keys(KeysArgs),
     /// Replicate all Atomix maps to a standby
     Backup(BackupArgs),
     /// Show and change the group that replicates the Atomix maps, with automatic failover
     #[command(subcommand)]
     Group(GroupCommand),
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    security: SecurityArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct KeysArgs {
+    /// Map, as NAME or NAMESPACE/NAME
+    map: String,
+    /// Protocol of the map, as NAME or NAMESPACE/NAME
+    #[arg(long, default_value = "default")]
+    protocol: String,
+    #[command(flatten)]
+    list: ListArgs,
 }
 
 #[derive(Debug, Args)]
@@ -79,6 +90,8 @@ pub struct KeyArgs {
     /// Protocol of the map, as NAME or NAMESPACE/NAME
     #[arg(long, value_name = "PROTOCOL", default_value = "default")]
     protocol: String,
+    #[command(flatten)]
+    security: SecurityArgs,
 }
 
 #[derive(Debug, Args)]
@@ -126,46 +139,68 @@ pub struct BackupArgs {
     security: SecurityArgs,
 }
 
-pub(crate) async fn run(command: &MapCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<Outcome, CliError> {
     match command {
-        MapCommand::Get(args) => {
-            let reply = control::ask(data_dir, &Request::MapGet { place: place(args) }).await?;
-            value(reply)
-        }
+        MapCommand::Get(key) => print(ask(key, None, config).await?),
         MapCommand::Put(PutArgs { key, value, version }) => {
             let value = WireBytes(read_value(value)?.into());
-            let change = MapChange::Put { value, version: *version };
-            let request = Request::MapChange { place: place(key), change };
-            match control::ask(data_dir, &request).await? {
-                ControlReply::MapPut { version } => Ok(Outcome::json(&json!({ "version": version }))),
-                other => Err(CliError::of_reply(other)),
-            }
+            print(ask(key, Some(MapChange::Put { value, version: *version }), config).await?)
         }
         MapCommand::Remove(RemoveArgs { key, version }) => {
-            let change = MapChange::Remove { version: *version };
-            value(control::ask(data_dir, &Request::MapChange { place: place(key), change }).await?)
+            print(ask(key, Some(MapChange::Remove { version: *version }), config).await?)
         }
-        MapCommand::List { json } => list(*json, data_dir).await,
-        MapCommand::Keys { map, protocol, json } => {
+        MapCommand::List(ListArgs { json, security }) => list(*json, security, config).await,
+        MapCommand::Keys(KeysArgs { map, protocol, list: ListArgs { json, security } }) => {
             let (map, protocol, mut printer) = (name(map), name(protocol), ListPrinter::new("keys", *json));
             let print = |page: Vec<MapPlace>| {
                 let found = page.iter().filter(|place| place.map == map && place.protocol == protocol);
                 found.for_each(|place| printer.push_name(place.key.as_bytes()));
                 printer.flush()
             };
-            scan(data_dir, print).await?;
+            scan(security, config, print).await?;
             printer.finish(None).map(|()| Outcome::default())
         }
-        MapCommand::Backup(args) => backup(args, data_dir).await,
-        MapCommand::Group(command) => group::run(command, data_dir).await,
+        MapCommand::Backup(args) => backup(args, &config.data_dir).await,
+        MapCommand::Group(command) => group::run(command, &config.data_dir).await,
     }
 }
 
+/// Reads or changes a key at the server of the data directory, or at the primary that it names.
+async fn ask(args: &KeyArgs, change: Option<MapChange>, config: &Config) -> Result<ControlReply, CliError> {
+    let (place, primaries) = (place(args), Primaries::ask(&args.security, config).await?);
+    let key = key_of(place.clone());
+    let Some((mut client, partition)) = primaries.of_key(&key)? else {
+        let request = match change {
+            None => Request::MapGet { place },
+            Some(change) => Request::MapChange { place, change },
+        };
+        return Ok(control::ask(&config.data_dir, &request).await?);
+    };
+    let found = match change {
+        None => client.get(partition, &key).await?,
+        Some(MapChange::Remove { version }) => client.remove(partition, &key, version).await?,
+        Some(MapChange::Put { value: WireBytes(value), version }) => {
+            let version = client.put(partition, &key, Versioned { value, version }).await?;
+            return Ok(ControlReply::MapPut { version });
+        }
+    };
+    Ok(ControlReply::MapValue { value: found.map(value_of) })
+}
+
 /// Hands the keys of all maps to `take`, page by page, as long as it returns true.
-async fn scan(data_dir: &Path, mut take: impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>) -> Result<(), CliError> {
+async fn scan(
+    security: &SecurityArgs,
+    config: &Config,
+    mut take: impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>,
+) -> Result<(), CliError> {
+    for foreign in Primaries::ask(security, config).await?.of_other_groups()? {
+        if !primaries::scan(foreign, &mut take).await? {
+            return Ok(());
+        }
+    }
     let mut at = None;
     loop {
-        let MapKeyPage { keys, next } = call(data_dir, &Request::MapKeys { at }).await?;
+        let MapKeyPage { keys, next } = call(&config.data_dir, &Request::MapKeys { at }).await?;
         if !take(keys)? || next.is_none() {
             return Ok(());
         }
@@ -173,13 +208,13 @@ async fn scan(data_dir: &Path, mut take: impl FnMut(Vec<MapPlace>) -> Result<boo
     }
 }
 
-async fn list(is_json: bool, data_dir: &Path) -> Result<Outcome, CliError> {
+async fn list(is_json: bool, security: &SecurityArgs, config: &Config) -> Result<Outcome, CliError> {
     let mut counts = BTreeMap::<_, u64>::new();
     let count = |page: Vec<MapPlace>| {
         page.into_iter().for_each(|place| *counts.entry([place.map, place.protocol]).or_default() += 1);
         Ok(true)
     };
-    scan(data_dir, count).await?;
+    scan(security, config, count).await?;
     let mut printer = ListPrinter::new("maps", is_json);
     for (names, keys) in counts {
         let [map, protocol] = names.map(joined);
@@ -194,7 +229,7 @@ fn joined((namespace, name): (String, String)) -> String {
     if namespace.is_empty() && !name.contains('/') { name } else { format!("{namespace}/{name}") }
 }
 
-fn place(KeyArgs { map, key, protocol }: &KeyArgs) -> MapPlace {
+fn place(KeyArgs { map, key, protocol, .. }: &KeyArgs) -> MapPlace {
     MapPlace { protocol: name(protocol), map: name(map), key: key.clone() }
 }
 
@@ -204,8 +239,9 @@ fn name(text: &str) -> (String, String) {
     (namespace.to_owned(), name.to_owned())
 }
 
-fn value(reply: ControlReply) -> Result<Outcome, CliError> {
+fn print(reply: ControlReply) -> Result<Outcome, CliError> {
     match reply {
+        ControlReply::MapPut { version } => Ok(Outcome::json(&json!({ "version": version }))),
         ControlReply::MapValue { value: Some(MapValue { value, version }) } => {
             Ok(Outcome::json(&json!({ "value": bytes(&value.0), "version": version })))
         }

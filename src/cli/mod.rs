@@ -24,6 +24,7 @@ pub(crate) mod map;
 pub(crate) mod node;
 mod outcome;
 mod output;
+mod primaries;
 pub(crate) mod props;
 pub(crate) mod put;
 mod riak_names;

@@ -129,7 +129,7 @@ pub async fn run(command: &AskCommand, effective: &Effective) -> Result<Outcome,
         AskCommand::Del(args) => del::run(args, config).await,
         AskCommand::Fetch(args) => fetch::run(args, config).await,
         AskCommand::Update(args) => update::run(args, config).await,
-        AskCommand::Map(command) => map::run(command, &config.data_dir).await,
+        AskCommand::Map(command) => map::run(command, config).await,
         AskCommand::Inspect(args) => inspect::run(args, &config.data_dir).await,
     }
 }
@@ -143,7 +143,7 @@ pub fn program(augment: impl FnOnce(clap::Command) -> clap::Command) -> clap::Co
 
 /// The script for a program, if the arguments ask for one. It needs no configuration.
 pub fn completions(arguments: &ArgMatches, program: impl FnOnce() -> clap::Command) -> Option<Outcome> {
-    Some(CompletionsArgs::from_arg_matches(arguments.subcommand_matches("completions")?).ok()?.run(program()))
+    Some(CompletionsArgs::from_arg_matches(arguments.subcommand_matches("completions")?).ok()?.run(&program()))
 }
 
 /// Gives a command the help of its successor.

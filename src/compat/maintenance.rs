@@ -37,7 +37,7 @@ impl MaintenanceCommand {
             Self::Backup(args) => args.run(config).await,
             Self::Export(args) => args.run(settings).await,
             Self::Import(command) => command.run(settings).await,
-            Self::Restore(args) => args.run(config).await,
+            Self::Restore(args) => args.run(settings).await,
         }
     }
 }

@@ -19,14 +19,40 @@ impl ExtraConfig {
     }
 }
 
+/// The numbers in a text such as `1-4,7`, which must be from 1 to `count`.
+pub(crate) fn parse_partitions(text: &str, count: u32) -> Result<Vec<u32>, String> {
+    let number = |text: &str| match text.trim().parse() {
+        Ok(number) if (1..=count).contains(&number) => Ok(number),
+        Ok(number) => Err(format!("there is no partition {number}: map_partitions is {count}, and the first is 1")),
+        Err(_) => Err("must be numbers of partitions and ranges of them, such as 1-4,7".to_owned()),
+    };
+    let mut numbers = Vec::new();
+    for range in text.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        match (number(first)?, number(last)?) {
+            (first, last) if first > last => return Err(format!("the range {first}-{last} runs backwards")),
+            (first, last) => numbers.extend(first..=last),
+        }
+    }
+    Ok(numbers)
+}
+
 pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
     let refuse = |key, reason: &str| Err((key, reason.to_owned()));
+    let (cluster, partitions) =
+        (("group_cluster", &extra.group_cluster), ("group_partitions", &extra.group_partitions));
+    let names = [("group_name", &extra.group_name), ("group_member", &extra.group_member)];
     if !extra.is_member() {
-        let key = if extra.group_name.is_empty() { "group_member" } else { "group_name" };
-        let is_named = !extra.group_name.is_empty() || !extra.group_member.is_empty();
-        return if is_named { refuse(key, "needs group_etcd_endpoints") } else { Ok(()) };
+        let set = names.into_iter().chain([cluster, partitions]).find(|(_, value)| !value.is_empty());
+        return set.map_or(Ok(()), |(key, _)| refuse(key, "needs group_etcd_endpoints"));
     }
-    for (key, name) in [("group_name", &extra.group_name), ("group_member", &extra.group_member)] {
+    if !extra.group_partitions.is_empty() {
+        parse_partitions(&extra.group_partitions, config.map_partitions).map_err(|reason| (partitions.0, reason))?;
+        if extra.group_cluster.is_empty() {
+            return refuse(partitions.0, "needs group_cluster, which the groups with the other partitions have too");
+        }
+    }
+    for (key, name) in names.into_iter().chain(Some(cluster).filter(|(_, name)| !name.is_empty())) {
         let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
         if !is_plain || !(1..=64).contains(&name.len()) {
             return refuse(

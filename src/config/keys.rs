@@ -79,7 +79,7 @@ config_keys! {
     cassandra_quorum_floor: bool = true,
         "Whether plain objects are read and written with more than half of the replicas even if a request asks for fewer. Without that, acknowledged writes can be lost.";
     cassandra_conditional: ConditionScope = ConditionScope::Server,
-        "Where the conditions of a put hold: among the puts of one \"server\", or of the whole \"cluster\". The latter costs two lightweight transactions for each of these puts.";
+        "Where the conditions of a put hold: among the puts of one \"server\", or of the whole \"cluster\". The latter costs two lightweight transactions for each of these puts. All servers need the same value. If the key is not set, the keyspace decides: a new one gets \"cluster\", and one from before 0.3.0 keeps \"server\".";
     #[serde(deserialize_with = "deserialize_addresses")]
     pbc_listen: Vec<String> = vec!["127.0.0.1:8087".to_owned()],
         "Addresses (HOST:PORT) on which Riak clients are served over Protocol Buffers: a list, or a comma-separated string. Port 0 picks a free one.";
@@ -338,6 +338,10 @@ config_keys! {
         "Name of the group, the same on all members: up to 64 letters, digits, dots, hyphens and underscores.";
     group_member: String = String::new(),
         "Name of this member, in the same form. With security on, it is the common name in tls_certificate_file.";
+    group_cluster: String = String::new(),
+        "Name of a cluster, in the same form. Groups with the same one and the same etcd serve one set of Atomix maps.";
+    group_partitions: String = String::new(),
+        "The partitions of this group in its cluster, such as \"1-4\" or \"1,3,5-6\". Empty means all. They cannot change once the group is founded.";
     group_local_objects: bool = false,
         "Whether a member also serves Riak's requests. Their objects stay on this member alone.";
     group_in_sync_min: usize = 0,

@@ -30,6 +30,7 @@ use self::normalize::normalize;
 
 pub(crate) use self::bucket_types::{Declaration, declarations};
 pub use self::error::{ConfigError, Origin};
+pub(crate) use self::group::parse_partitions;
 pub use self::keys::{Config, ExtraConfig, key_docs};
 pub use self::layers::{ENV_PREFIX, FILE_NAME_DEFAULT, Flags, Sources};
 pub(crate) use self::riak::convert_riak_conf;
@@ -184,8 +185,13 @@ impl Effective {
                     Some(rest) => (&mut section, &rest[1..]),
                     None => (&mut text, key),
                 };
+                // To set this key, even to its default, would overrule the keyspace.
+                let is_left_to_keyspace = self.config.store == StoreKind::Cassandra
+                    && key == "cassandra_conditional"
+                    && origin == Origin::Default;
+                let line = if is_left_to_keyspace { format!("# {key}") } else { format!("{key} = {value}") };
                 // Writing to a string cannot fail.
-                let _ = writeln!(text, "# {doc}\n# Set by: {origin}\n{key} = {value}\n");
+                let _ = writeln!(text, "# {doc}\n# Set by: {origin}\n{line}\n");
             }
         }
         text + &section

@@ -35,7 +35,7 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
         (Value::String(_, text), _) => text.clone(),
         (Value::Bool(_, false), Value::String(..)) if has("listen") => OFF.to_owned(),
         (_, Value::Bool(..)) if let Some(number) = value.to_i128() => number.to_string(),
-        _ if has("listen")
+        _ if (has("listen") || key == "group_partitions")
             && let Some(number) = value.to_i128() =>
         {
             number.to_string()

@@ -24,6 +24,7 @@ use crate::domain::props::BucketProps;
 use crate::door::Door;
 use crate::engine::{EngineError, InspectError, TypeError};
 use crate::erlang::print;
+use crate::group::Group;
 use crate::receipt::Receipt;
 use crate::riak::{property_json, props_reasons};
 use crate::telemetry::measure::{DurableCounts, Measure, Value};
@@ -113,7 +114,8 @@ async fn refresh(admin: &Admin, request: &Request) {
         | Request::BucketProps { .. } => {
             drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
         }
-        _ => {}
+        Request::Status | Request::Node | Request::Stop => {}
+        _ => admin.engine.catch_up().await,
     }
 }
 
@@ -169,6 +171,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::MapKeys { at } => {
             admin.map_keys(at).await.map(|(keys, next)| Answer::done(MapKeyPage { keys, next }))?
         }
+        Request::GroupLocations => Answer::done(served.group.as_ref().map(Group::locations).unwrap_or_default()),
         Request::GroupStatus => Answer::done(group()?.status()),
         Request::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
         Request::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,

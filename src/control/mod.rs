@@ -23,6 +23,7 @@ mod socket;
 mod socket_path;
 mod standby;
 
+pub(crate) use self::admin::maps::{key_of, place_of, value_of};
 pub use self::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
 pub use self::admin::types::inspection::{
     Inspected, InspectedDot, InspectedField, InspectedKind, InspectedPart, InspectedSibling, InspectedState,
@@ -50,7 +51,7 @@ pub use self::security::administer_all;
 pub(crate) use self::security::administer_script;
 pub use self::server::ControlServer;
 pub use crate::compat::control::*;
-pub(crate) use crate::group::Status as GroupStatus;
+pub(crate) use crate::group::{ClusterStatus, Location, Status as GroupStatus};
 pub use crate::riak::PropsProblem;
 
 #[doc(hidden)]

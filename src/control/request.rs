@@ -57,6 +57,8 @@ requests! {
     "reset_bucket_props": ResetBucketProps { bucket: (WireBytes, WireBytes) },
     /// Returns a `MapKeyPage`: the first one, or that at the `next` of another.
     "map_keys": MapKeys { at: Option<(u32, WireBytes)> },
+    /// Returns the `Location` of each partition.
+    "group_locations": GroupLocations,
     "group_status": GroupStatus,
     "group_remove": GroupRemove { member: String },
     /// Returns what may be lost.

@@ -126,6 +126,12 @@ pub fn shown<'a>(cells: &'a LiveCells, props: &BucketProps) -> Vec<(Dot, &'a Con
     shown
 }
 
+/// The values that a reader does not see.
+pub(crate) fn hidden(cells: &LiveCells, props: &BucketProps) -> Vec<Dot> {
+    let shown: HashSet<Dot> = shown(cells, props).into_iter().map(|(dot, _)| dot).collect();
+    cells.siblings().map(|(dot, _)| dot).filter(|dot| !shown.contains(dot)).collect()
+}
+
 /// Whether a reader sees anything but tombstones.
 fn is_shown(cells: &LiveCells, props: &BucketProps) -> bool {
     shown(cells, props).iter().any(|(_, content)| !content.deleted) || !cells.data_type_clock().is_empty()

@@ -12,7 +12,7 @@ use super::error::{DumpError, shown};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
 use super::summary::Summary;
-use crate::domain::atomix::{MapEntry, MapKey, Partition, Partitions};
+use crate::domain::atomix::{MapEntry, MapKey, Partition, PartitionSet, Partitions};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{BucketType, decode_bucket_record};
@@ -69,14 +69,16 @@ pub(crate) struct Reader<R> {
     /// An item that was read too early.
     ahead: Option<Item>,
     pub(super) partitions: BTreeMap<Partition, PartitionState>,
+    /// The numbers of the partitions whose entries are passed over.
+    left_out: BTreeSet<u32>,
     pub(super) summary: Summary,
 }
 
 impl<R: Read> Reader<R> {
     pub(crate) fn open(input: R, block_bytes_max: usize) -> Result<Self, DumpError> {
         let (blocks, section) = (BlockReader::new(input, block_bytes_max)?, Section::Maps);
-        let (block, record_number, path, ahead, partitions, summary) = Default::default();
-        let mut reader = Self { blocks, block, record_number, section, path, ahead, partitions, summary };
+        let (block, record_number, path, ahead, partitions, left_out, summary) = Default::default();
+        let mut reader = Self { blocks, block, record_number, section, path, ahead, partitions, left_out, summary };
         let Kind::Header(header) = reader.record()? else { return Err(reader.fault("is no header")) };
         for partition in &header.partitions {
             let state = decode_partition(partition, header.partition_count).ok_or_else(|| reader.invalid())?;
@@ -94,6 +96,12 @@ impl<R: Read> Reader<R> {
     /// The number of partitions of the Atomix maps, if they were ever written.
     pub(crate) fn map_partitions(&self) -> Option<Partitions> {
         self.partitions.values().next().map(|state| state.partitions)
+    }
+
+    /// Leaves out all other partitions of the Atomix maps.
+    pub(crate) fn keep_only(&mut self, kept: &PartitionSet) {
+        let left_out = self.partitions.extract_if(.., |partition, _| !kept.contains(*partition));
+        self.left_out.extend(left_out.map(|(partition, _)| partition.number()));
     }
 
     /// Reads past the Atomix maps, which come first. Returns the names of the first few that have keys.
@@ -121,6 +129,7 @@ impl<R: Read> Reader<R> {
         }
         while self.section != Section::End {
             match (self.record()?, self.section) {
+                (Kind::MapEntry(entry), Section::Maps) if self.left_out.contains(&entry.partition) => {}
                 (Kind::MapEntry(entry), Section::Maps) => return self.map_entry(entry).map(Some),
                 (Kind::Setting(setting), Section::Maps | Section::Settings) => return self.setting(setting).map(Some),
                 (Kind::Object(pb::Object { bucket_type, bucket, key }), _) => {

@@ -170,7 +170,8 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
     }
     let demand = inner.majority_in(&name.bucket);
     let _permit = inner.uncounted_permit(name, 0, demand.timeout).await?;
-    // The property may have changed meanwhile.
+    // The property may have changed meanwhile, also at another server.
+    inner.buckets.catch_up().await;
     let Some(age_max) = age_max() else { return Ok(false) };
     inner.remove_expired(name, age_max, demand).await.map(|()| true)
 }

@@ -25,6 +25,7 @@ mod object_locks;
 mod objects;
 mod options;
 mod parts;
+mod races;
 mod reads;
 mod reaper;
 mod removers;
@@ -108,6 +109,8 @@ pub struct Engine {
     inner: Arc<Inner>,
     /// `None` where tombstones are kept for ever.
     reaper: Option<Reaper>,
+    /// Resolves the [races] that requests have left. Only a store that other servers write too has this.
+    late_races: Option<Reaper>,
     /// The task that removes expired objects. It ends with the last handle.
     _expirer: Option<Arc<AbortOnDropHandle<()>>>,
 }
@@ -214,6 +217,16 @@ impl Engine {
     pub(crate) async fn afford(&self, bytes: usize, receipt: &mut Receipt) -> Result<(), EngineError> {
         receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
         Ok(receipt.memory.take(bytes).await?)
+    }
+
+    /// Whether other servers write to the same store. Then a request must [catch up](Self::catch_up) first.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.late_races.is_some()
+    }
+
+    /// Takes in the changes of bucket types and properties that other servers have acknowledged.
+    pub(crate) async fn catch_up(&self) {
+        self.inner.buckets.catch_up().await;
     }
 
     /// Bucket types and properties.

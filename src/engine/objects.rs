@@ -280,7 +280,11 @@ impl Engine {
             count_entries(&written);
             Ok(Some(written.delta))
         };
+        let race = self.race(name, &props);
         let written = large.run(inner.overwrite(name, demand, receipt, resolve)).await;
+        if let Some(race) = race {
+            Box::pin(race.end(written.as_ref().copied(), demand)).await;
+        }
         written.map_err(|error| options.failure(&props, error))?;
         if unmet.is_some() || (!return_view && !deleted) {
             return Ok(unmet.map_or(Ok(None), Err));
@@ -413,7 +417,10 @@ impl Engine {
                 read.check_confirmed(&props, &seen)?;
             }
             let delete = Delete { context, deleted_at: inner.clock.wall() };
-            let Some(tombstone) = delete.tombstone(&seen, &props) else { return Ok(None) };
+            let Some(tombstone) = delete.tombstone(&seen, &props) else {
+                // A server that has crashed, or one of 0.2.0, may have left the loser of a race.
+                return if self.is_shared() { inner.without_losers(&seen, &props) } else { Ok(None) };
+            };
             // Riak checks the write only when there is something to write.
             write.check(&props)?;
             check_hooks(&props)?;
@@ -422,7 +429,11 @@ impl Engine {
             count_entries(&written);
             Ok(Some(written.delta))
         };
+        let race = self.race(name, &props);
         let written = inner.overwrite(name, demand, receipt, resolve).await;
+        if let Some(race) = race {
+            Box::pin(race.end(written.as_ref().copied(), demand)).await;
+        }
         if !written.map_err(|error| write.failure(&props, error))? {
             return Ok(unmet.map_or(Ok(()), Err));
         }

@@ -70,6 +70,6 @@ impl Engine {
             }
         };
         let _expirer = expiry.sweeps.then(|| Arc::new(expirer::start(&inner)));
-        Ok(Self { inner, reaper, _expirer })
+        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _expirer })
     }
 }

@@ -92,14 +92,24 @@ impl Group {
     pub(crate) fn run(&self, dial: Dial) -> Running {
         Running {
             group: self.clone(),
-            watching: start("the view of the group", self.clone().watch()),
+            watching: start("the view of the group", self.clone().take_part()),
             renewing: start("the lease in the group", self.clone().renew()),
             _others: [start("the clock of the group", self.clone().tick()), start("links", self.clone().link(dial))],
         }
     }
 
+    async fn take_part(self) -> Unfit {
+        if let Err(unfit) = self.await_admission().await {
+            return unfit;
+        }
+        tokio::select! {
+            unfit = self.watch() => unfit,
+            unfit = self.follow_cluster() => unfit,
+        }
+    }
+
     /// Reads etcd again and again, and tries the transactions of the state machine.
-    async fn watch(self) -> Unfit {
+    async fn watch(&self) -> Unfit {
         let mut stored = Stored::new(self.machine().membership.clone());
         loop {
             let snapshot = self.0.etcd.read().await;
@@ -138,7 +148,7 @@ impl Group {
     async fn take_in(&self, snapshot: Snapshot, stored: &mut Stored) -> Result<Option<Transaction>, Unfit> {
         let unsaved = {
             let machine = &mut *self.machine();
-            let is_urgent = machine.membership.see(&snapshot, &machine.rules.name, &self.0.maps.positions())?;
+            let is_urgent = machine.membership.see(&snapshot, &machine.rules, &self.0.maps.positions())?;
             let is_due = stored.at.elapsed() > MARKS_INTERVAL && machine.membership != stored.membership;
             (is_urgent || is_due).then(|| machine.membership.clone())
         };
@@ -168,8 +178,7 @@ impl Group {
             let (is_new, was_ahead) = (snapshot != machine.seen, machine.is_ahead);
             machine.observe(snapshot, now);
             if is_new || machine.is_ahead != was_ahead {
-                let roster = Roster::of(machine);
-                self.0.roster.send_if_modified(|old| std::mem::replace(old, roster) != *old);
+                self.change_topology(|topology| topology.own.roster = Roster::of(machine));
             }
             if floor > stored.version_floor { None } else { machine.propose(now) }
         }))
@@ -187,7 +196,7 @@ impl Group {
     }
 
     /// Logs when requests to etcd begin and end to fail.
-    fn note(&self, request: EtcdRequest, failure: Option<&EtcdError>) {
+    pub(super) fn note(&self, request: EtcdRequest, failure: Option<&EtcdError>) {
         let mut failures = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(error) = failure {
             if failures.is_empty() {
@@ -304,10 +313,12 @@ mod tests {
             tombstone_retention: long,
             request_timeout: long,
         };
-        let rules = Rules { name: "a".into(), address: "a:1".into(), tls: false, in_sync_min: 0, lag_max: long };
+        let rules = Rules { name: "a".into(), address: "a:1".into(), lag_max: long, ..Rules::default() };
         let etcd = EtcdOptions { endpoints: Vec::new(), login: None, tls: Default::default() };
         let maps = Maps::start(store, options).await.unwrap();
-        let group = Group::open(maps, GroupOptions { name: "g".into(), rules, lease: long, etcd }).await.unwrap();
+        let group = Group::open(maps, GroupOptions { name: "g".into(), cluster: None, rules, lease: long, etcd })
+            .await
+            .unwrap();
         group.step(|machine, now| machine.renew(Some((1, now + long))));
         let stored = Stored::new(group.machine().membership.clone());
         (group, stored)
@@ -315,7 +326,8 @@ mod tests {
 
     fn snapshot(version_floor: u64) -> Snapshot {
         let members = vec![Member { name: "b".into(), incarnation: 2, in_sync: true }];
-        let view = View { group: 7, partitions: 1, term: 1, seq: 0, primary: "b".into(), members, version_floor };
+        let view =
+            View { group: 7, partitions: 1, term: 1, primary: "b".into(), members, version_floor, ..View::default() };
         Snapshot { view: Some(view), revision: 1, ..Snapshot::default() }
     }
 
@@ -337,7 +349,7 @@ mod tests {
         let machine = &mut *group.machine();
         machine.lead = Some(Lead::new(2, 1, Duration::MAX));
         for (term, reason, leads) in [(2, "no answer", true), (1, "stale term", true), (2, "stale term", false)] {
-            let to = Presence { incarnation: 2, address: "b:1".into(), tls: false, has_seen_view: true };
+            let to = Presence { incarnation: 2, address: "b:1".into(), ..Presence::default() };
             machine.fail(&Route { term, number: 1, name: "b".into(), to }, reason.into());
             assert_eq!(machine.lead.is_some(), leads, "{term} {reason}");
         }
@@ -348,12 +360,12 @@ mod tests {
         let (group, mut stored) = member(Arc::new(MemoryStore::new(ActorId(1)))).await;
         let mut snapshot = snapshot(0);
         group.take_in(snapshot.clone(), &mut stored).await.unwrap();
-        let mut roster = group.roster();
-        assert_eq!(*roster.borrow_and_update(), Roster { term: 1, ..Roster::default() });
-        let presence = Presence { incarnation: 2, address: "b:1".into(), tls: false, has_seen_view: true };
+        let mut topology = group.topology();
+        assert_eq!(topology.borrow_and_update().own.roster, Roster { term: 1, ..Roster::default() });
+        let presence = Presence { incarnation: 2, address: "b:1".into(), has_seen_view: true, ..Presence::default() };
         snapshot.present.insert("b".into(), (presence, 3));
         group.take_in(snapshot, &mut stored).await.unwrap();
-        assert!(roster.has_changed().unwrap());
-        assert_eq!(roster.borrow().members, [("b".to_owned(), "b:1".to_owned())]);
+        assert!(topology.has_changed().unwrap());
+        assert_eq!(topology.borrow().own.roster.members, [("b".to_owned(), "b:1".to_owned())]);
     }
 }

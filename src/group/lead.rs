@@ -245,18 +245,10 @@ mod tests {
 
     #[test]
     fn a_member_is_in_sync_only_when_it_and_the_other_backups_have_marks_for_each_other() {
-        let mut view = View {
-            group: 7,
-            partitions: 1,
-            term: 1,
-            seq: 0,
-            primary: "a".into(),
-            members: Vec::new(),
-            version_floor: 0,
-        };
+        let mut view = View { group: 7, partitions: 1, term: 1, primary: "a".into(), ..View::default() };
         view.admit("a", 1);
         view.admit("b", 2);
-        let runs = |incarnation| (Presence { incarnation, address: String::new(), tls: false, has_seen_view: true }, 0);
+        let runs = |incarnation| (Presence { incarnation, has_seen_view: true, ..Presence::default() }, 0);
         let snapshot =
             Snapshot { present: [("b".into(), runs(2)), ("c".into(), runs(3))].into(), ..Snapshot::default() };
         let (mut lead, now) = (Lead::new(1, 1, Duration::from_secs(2)), Duration::ZERO);

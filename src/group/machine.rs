@@ -7,6 +7,7 @@ use thiserror::Error;
 
 use super::lead::{Lead, Route};
 use super::membership::Membership;
+use super::options::Rules;
 use super::view::{MEMBERS_MAX, Member, Presence, Renewal, Snapshot, Transaction, View};
 use crate::domain::atomix::{Refusal, Role, Standing};
 use crate::fault;
@@ -15,19 +16,6 @@ use crate::fault;
 const RANK_DELAY: Duration = Duration::from_millis(300);
 /// A member without maps waits so long before it founds a group. One with maps may come, or one of a group that etcd has lost.
 const FOUNDING_DELAY: Duration = Duration::from_millis(1500);
-
-/// The configuration of a member.
-#[derive(Clone, Debug)]
-pub(crate) struct Rules {
-    pub(crate) name: String,
-    /// Where it serves gRPC, as HOST:PORT.
-    pub(crate) address: String,
-    pub(crate) tls: bool,
-    /// The copies that a write needs, or 0 to let the number of members decide.
-    pub(crate) in_sync_min: usize,
-    /// How long a backup may be behind.
-    pub(crate) lag_max: Duration,
-}
 
 /// What each request of a primary to a backup says about both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,7 +248,9 @@ impl Machine {
             _ if !self.seen.present.contains_key(&self.rules.name) => {
                 let (incarnation, address) = (self.membership.incarnation, self.rules.address.clone());
                 let has_seen_view = self.membership.has_seen_view();
-                let presence = Presence { incarnation, address, tls: self.rules.tls, has_seen_view };
+                let (tls, in_sync_min, limits) =
+                    (self.rules.tls, Some(self.rules.in_sync_min), self.rules.limits.clone());
+                let presence = Presence { incarnation, address, tls, has_seen_view, in_sync_min, limits };
                 Some(Transaction::Register { name: self.rules.name.clone(), presence, lease })
             }
             Some((term, holder)) => (holder == lease).then_some(Transaction::Release { term }),
@@ -288,7 +278,8 @@ impl Machine {
     /// A view whose only member is this one.
     fn alone(&self, term: u64, version_floor: u64) -> View {
         let (group, partitions, primary) = (self.membership.group, self.partitions, self.rules.name.clone());
-        let mut view = View { group, partitions, term, seq: 0, primary, members: Vec::new(), version_floor };
+        let share = self.rules.share.clone();
+        let mut view = View { group, partitions, term, seq: 0, primary, members: Vec::new(), version_floor, share };
         view.admit(&self.rules.name, self.membership.incarnation);
         view
     }

@@ -12,8 +12,8 @@ use super::lead::Route;
 use super::machine::Machine;
 use super::options::GroupOptions;
 use super::record;
-use super::roster::Roster;
-use crate::domain::atomix::Role;
+use super::roster::{Roster, Shard, Topology};
+use crate::domain::atomix::{Partition, PartitionSet, Role};
 use crate::engine::atomix::{Maps, Replicated};
 use crate::receipt::StoreError;
 use crate::telemetry::clock;
@@ -34,10 +34,14 @@ pub(super) enum EtcdRequest {
     Read,
     Lease,
     Transaction,
+    Cluster,
 }
 
 pub(super) struct Shared {
     pub(super) name: String,
+    pub(super) cluster: Option<String>,
+    /// Those of the group.
+    pub(super) partitions: PartitionSet,
     pub(super) lease: Duration,
     pub(super) maps: Maps,
     pub(super) replica: Replicated,
@@ -55,16 +59,19 @@ pub(super) struct Shared {
     pub(super) wake: Notify,
     /// The backups that need a link.
     pub(super) routes: watch::Sender<Vec<Route>>,
-    pub(super) roster: watch::Sender<Roster>,
+    pub(super) topology: watch::Sender<Topology>,
 }
 
 impl Group {
     /// Makes the maps those of a member, which serve nothing until it [runs](Self::run).
     ///
     /// # Errors
-    /// When the maps belong to another group, the store fails, or an endpoint of etcd is malformed.
+    /// When the maps belong to another group or have partitions of others, the store fails, or an endpoint of etcd is malformed.
     pub(crate) async fn open(maps: Maps, options: GroupOptions) -> Result<Self, String> {
-        let GroupOptions { name, rules, lease, etcd } = options;
+        let GroupOptions { name, cluster, rules, lease, etcd } = options;
+        let partitions = rules.share.as_ref().map(|share| share.partitions.clone());
+        let partitions = partitions.unwrap_or_else(|| PartitionSet::all(maps.partitions()));
+        check_partitions(&maps, &partitions)?;
         let etcd = Etcd::new(&etcd, &name, lease / 3).map_err(|error| error.to_string())?;
         let membership = record::load(&maps, &name).await.map_err(|error| error.to_string())?;
         // Such a member stays outside, and can still be read and backed up.
@@ -76,10 +83,14 @@ impl Group {
         let has_maps = maps.positions().iter().any(|position| *position > 0);
         let stored_term = maps.terms().borrow().iter().copied().max().filter(|_| has_maps).unwrap_or_default();
         let machine = Mutex::new(Machine::new(rules, membership, maps.partitions().count(), stored_term));
-        let (replica, (etcd_failures, left_for, disk_wait, stream, wake, routes, roster)) =
+        let (replica, (etcd_failures, left_for, disk_wait, stream, wake, routes)) =
             (maps.replicate(), Default::default());
-        Ok(Self(Arc::new(Shared {
+        let own = Shard { group: name.clone(), partitions: partitions.clone(), roster: Roster::default() };
+        let topology = watch::Sender::new(Topology { own, others: None });
+        let group = Self(Arc::new(Shared {
             name,
+            cluster,
+            partitions,
             lease,
             maps,
             replica,
@@ -91,8 +102,11 @@ impl Group {
             stream,
             wake,
             routes,
-            roster,
-        })))
+            topology,
+        }));
+        // The maps do not know yet which partitions are foreign.
+        group.change_topology(|_| ());
+        Ok(group)
     }
 
     /// The state machine, to look at.
@@ -128,12 +142,25 @@ impl Group {
         record::save(&self.0.maps, &self.0.name, membership).await
     }
 
-    /// The members for clients. The receiver also gets every later change.
-    pub(crate) fn roster(&self) -> watch::Receiver<Roster> {
-        self.0.roster.subscribe()
+    /// The groups and their members, for clients. The receiver also gets every later change.
+    pub(crate) fn topology(&self) -> watch::Receiver<Topology> {
+        self.0.topology.subscribe()
     }
 
     pub(crate) fn incarnation(&self) -> u64 {
         self.machine().membership.incarnation
+    }
+}
+
+/// Refuses maps with keys that the group would store and never serve.
+fn check_partitions(maps: &Maps, own: &PartitionSet) -> Result<(), String> {
+    let written = maps.partitions().all().zip(maps.positions()).filter(|(_, position)| *position > 0);
+    let foreign = written.map(|(partition, _)| partition).filter(|partition| !own.contains(*partition));
+    match foreign.map(Partition::number).collect::<PartitionSet>() {
+        foreign if foreign.is_empty() => Ok(()),
+        foreign => Err(format!(
+            "this data directory has maps in the partitions {foreign}, and nothing was changed: correct \
+             group_partitions, or restore its backup into an empty directory with `--only-partitions {own}`"
+        )),
     }
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::view::{MEMBERS_MAX, Snapshot, View};
+use super::options::Rules;
+use super::view::{MEMBERS_MAX, Share, Snapshot, View};
+use crate::domain::atomix::PartitionSet;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Membership {
@@ -33,6 +35,27 @@ pub(super) enum Unfit {
     OtherPartitions(u32),
     #[error("the group has {MEMBERS_MAX} members: make room with `ombak map group remove`")]
     Full,
+    #[error("{}", match .0 {
+        Some(Share { cluster, partitions }) => format!(
+            "the group has a part of a cluster: set group_cluster = \"{cluster}\" and group_partitions = \"{partitions}\""
+        ),
+        None => "the group has all partitions, and keeps them: to split it, restore its backup into new groups with \
+                 `ombak restore --only-partitions`".to_owned(),
+    })]
+    OtherShare(Option<Share>),
+    #[error(
+        "the member {member} runs with group_in_sync_min = {theirs}: set the same, or stop all members to change it"
+    )]
+    OtherInSyncMin { member: String, theirs: usize },
+    #[error("the cluster has {0} partitions: set map_partitions to that")]
+    ClusterPartitions(u32),
+    #[error("it has claimed the partitions {partitions} (the key {key} in etcd): set group_partitions to that")]
+    OtherClaim { partitions: PartitionSet, key: String },
+    #[error(
+        "the group {group} has the partitions {both} already: correct group_partitions. If that group has stopped for \
+         good, delete the key {key} in etcd"
+    )]
+    Overlap { group: String, both: PartitionSet, key: String },
 }
 
 impl Membership {
@@ -41,10 +64,13 @@ impl Membership {
     }
 
     /// Notes a snapshot, and returns whether that must be stored before the member goes on.
-    pub(super) fn see(&mut self, snapshot: &Snapshot, name: &str, positions: &[u64]) -> Result<bool, Unfit> {
+    pub(super) fn see(&mut self, snapshot: &Snapshot, rules: &Rules, positions: &[u64]) -> Result<bool, Unfit> {
         let Some(view) = &snapshot.view else { return Ok(false) };
         if view.partitions as usize != positions.len() {
             return Err(Unfit::OtherPartitions(view.partitions));
+        }
+        if view.share != rules.share {
+            return Err(Unfit::OtherShare(view.share.clone()));
         }
         if view.group != self.group {
             if positions.iter().any(|position| *position > 0) {
@@ -52,7 +78,7 @@ impl Membership {
             }
             *self = Self::new(view.group, self.incarnation);
         }
-        if !view.has_place_for(name) {
+        if !view.has_place_for(&rules.name) {
             return Err(Unfit::Full);
         }
         let is_known = |incarnation: &u64| {

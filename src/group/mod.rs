@@ -6,6 +6,8 @@
 //! a clock, a disk and etcd.
 
 mod admin;
+mod admission;
+mod cluster;
 mod driver;
 mod etcd;
 mod lead;
@@ -23,13 +25,15 @@ mod status;
 mod view;
 
 pub(crate) use self::admin::ChangeError;
+pub(crate) use self::cluster::Location;
 pub(crate) use self::driver::{Dial, Running};
 pub(crate) use self::etcd::EtcdOptions;
 pub(crate) use self::link::{Backup, LinkError, Listing, Round};
-pub(crate) use self::machine::{Call, Rejection, Rules};
+pub(crate) use self::machine::{Call, Rejection};
 pub(crate) use self::member::Group;
-pub(crate) use self::options::GroupOptions;
+pub(crate) use self::options::{GroupOptions, Rules};
 pub(crate) use self::peers::{Follower, Link};
 pub(crate) use self::record::note_start_alone;
-pub(crate) use self::roster::Roster;
-pub(crate) use self::status::Status;
+pub(crate) use self::roster::{Shard, Topology};
+pub(crate) use self::status::{ClusterStatus, Status};
+pub(crate) use self::view::Share;

@@ -5,9 +5,9 @@ use std::sync::PoisonError;
 use serde::{Deserialize, Serialize};
 
 use super::machine::Machine;
-use super::member::Group;
-use super::roster::Roster;
-use crate::domain::atomix::Refusal;
+use super::member::{EtcdRequest, Group};
+use super::roster::{Roster, Shard};
+use crate::domain::atomix::{Partition, PartitionSet, Refusal};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::{clock, metrics};
 
@@ -23,6 +23,31 @@ pub(crate) struct Status {
     /// Why this member is not ready, if so.
     pub(crate) problem: Option<String>,
     pub(crate) members: Vec<MemberStatus>,
+    #[serde(default)]
+    pub(crate) cluster: Option<ClusterStatus>,
+}
+
+/// The groups that share the partitions. Those are ranges, such as `1-4,7`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ClusterStatus {
+    pub(crate) name: String,
+    pub(crate) groups: Vec<ShardStatus>,
+    /// The partitions that no group has, if there are any.
+    pub(crate) unclaimed: Option<String>,
+    /// Why the other groups may be missing or out of date, if so.
+    pub(crate) problem: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ShardStatus {
+    pub(crate) name: String,
+    pub(crate) partitions: String,
+    pub(crate) term: u64,
+    pub(crate) primary: Option<String>,
+    /// That of the primary.
+    pub(crate) address: Option<String>,
+    /// The members that run and are in sync.
+    pub(crate) in_sync: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,6 +67,7 @@ impl Group {
     pub(crate) fn status(&self) -> Status {
         let (positions, admitted) = (self.0.maps.positions(), self.0.maps.admit());
         let etcd_failure = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner).values().next().cloned();
+        let cluster = self.cluster_status();
         let machine = self.machine();
         let (view, seen, me) = (machine.view(), &machine.seen, machine.membership.incarnation);
         let of_member = |name: &str, incarnation: u64, address: Option<&String>| {
@@ -86,12 +112,34 @@ impl Group {
             member: machine.rules.name.clone(),
             role: ROLES[if machine.lead.is_some() { 0 } else { 2 - usize::from(is_in_sync) }].to_owned(),
             term: view.map_or(0, |view| view.term),
-            primary: Roster::of(&machine).primary,
+            primary: Roster::of(&machine).primary.map(|primary| primary.name),
             in_sync_min: view
                 .map_or(machine.rules.in_sync_min.max(1), |view| view.in_sync_min(machine.rules.in_sync_min)),
             problem,
             members,
+            cluster,
         }
+    }
+
+    fn cluster_status(&self) -> Option<ClusterStatus> {
+        let (name, topology) = (self.0.cluster.clone()?, self.0.topology.borrow().clone());
+        let of_shard = |Shard { group, partitions, roster }: &Shard| ShardStatus {
+            name: group.clone(),
+            partitions: partitions.to_string(),
+            term: roster.term,
+            primary: roster.primary.as_ref().map(|primary| primary.name.clone()),
+            address: roster.primary.as_ref().map(|primary| primary.address.clone()),
+            in_sync: roster.members.iter().map(|(name, _)| name.clone()).collect(),
+        };
+        let mut groups: Vec<_> = topology.shards().map(of_shard).collect();
+        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        let is_unclaimed = |partition: &Partition| topology.others.is_some() && topology.shard_of(*partition).is_none();
+        let unclaimed: PartitionSet =
+            self.0.maps.partitions().all().filter(is_unclaimed).map(Partition::number).collect();
+        let failures = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let problem = failures.get(&EtcdRequest::Cluster).map(ToString::to_string);
+        let problem = problem.or_else(|| topology.others.is_none().then(|| "etcd has not been read yet".to_owned()));
+        Some(ClusterStatus { name, groups, unclaimed: (!unclaimed.is_empty()).then(|| unclaimed.to_string()), problem })
     }
 }
 

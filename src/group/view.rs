@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::domain::atomix::PartitionSet;
+
 pub(super) const MEMBERS_MAX: usize = 5;
 
 /// Who leads, and who has every acknowledged write.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct View {
     /// A random number that tells the maps of this group from all others.
     pub(super) group: u64,
@@ -23,6 +25,26 @@ pub(super) struct View {
     pub(super) members: Vec<Member>,
     /// New versions are above this one.
     pub(super) version_floor: u64,
+    /// `None` if the group has all partitions. It never changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) share: Option<Share>,
+}
+
+/// The part of a cluster's partitions that a group has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Share {
+    pub(crate) cluster: String,
+    pub(crate) partitions: PartitionSet,
+}
+
+/// The keys of a cluster at one moment.
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    /// The number of partitions.
+    pub(super) partitions: Option<u32>,
+    /// The revision of the last claim, or 0.
+    pub(super) revision: i64,
+    pub(super) groups: BTreeMap<String, PartitionSet>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +95,7 @@ impl View {
 }
 
 /// A running member. Its key ends with its lease.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Presence {
     pub(crate) incarnation: u64,
     /// Where it serves gRPC, as HOST:PORT.
@@ -81,6 +103,11 @@ pub(crate) struct Presence {
     pub(crate) tls: bool,
     /// Whether it had seen a view when it wrote the key. Then there is a group, even if etcd has lost it.
     pub(super) has_seen_view: bool,
+    /// Its [rules](super::options::Rules), for members that start later. One of 0.2.0 tells neither.
+    #[serde(default)]
+    pub(super) in_sync_min: Option<usize>,
+    #[serde(default)]
+    pub(super) limits: BTreeMap<String, usize>,
 }
 
 /// The keys of a group at one moment.

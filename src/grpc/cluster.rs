@@ -1,4 +1,4 @@
-//! `ClusterService`. The cluster is this server or its group, and clients that join only watch it.
+//! `ClusterService`. The cluster is this server or its groups, and clients that join only watch it.
 
 use tokio::sync::watch;
 use tokio_stream::wrappers::ReceiverStream;
@@ -49,7 +49,9 @@ impl ClusterService for ClusterServer {
         let stream = match self.members.group.clone() {
             // The list of members never changes.
             None => self.streams.tell(watch::channel(own).1, move |own| answer(vec![own.clone()])),
-            Some(roster) => self.streams.tell(roster, move |roster| answer(own.all(roster))),
+            Some(topology) => self.streams.tell(topology, move |topology| {
+                answer(topology.shards().flat_map(|shard| own.all(topology, shard)).collect())
+            }),
         };
         stream.map(Response::new)
     }

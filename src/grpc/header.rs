@@ -47,6 +47,11 @@ pub(super) fn put_primary(metadata: &mut MetadataMap, address: &str) {
     put(metadata, PRIMARY_METADATA, address);
 }
 
+/// The address of the primary, in a member's refusal.
+pub(super) fn primary(metadata: &MetadataMap) -> Option<&str> {
+    metadata.get(PRIMARY_METADATA)?.to_str().ok()
+}
+
 pub(super) fn put_call(metadata: &mut MetadataMap, call: Call) {
     put_term(metadata, call.term);
     put_node(metadata, call.from);

@@ -55,13 +55,13 @@ impl MapServer {
     }
 
     /// Returns the term in which a member of a group serves a request.
-    fn admit(&self) -> Result<Option<u64>, Status> {
-        self.maps.admit().map_err(|refusal| refused(&refusal, self.maps.group_term()))
+    fn admit(&self, partition: Partition) -> Result<Option<u64>, Status> {
+        self.maps.admit_to(partition).map_err(|refusal| refused(&refusal, self.maps.group_term()))
     }
 
     /// The reason, if an error is the refusal of a member.
-    fn refusal(&self, error: &MapError) -> Option<Status> {
-        self.maps.refusal(error).map(|refusal| refused(&refusal, self.maps.group_term()))
+    fn refusal(&self, partition: Partition, error: &MapError) -> Option<Status> {
+        self.maps.refusal(partition, error).map(|refusal| refused(&refusal, self.maps.group_term()))
     }
 
     /// An answer. That of a member says who has given it, and in which term.
@@ -87,7 +87,7 @@ impl MapServer {
     }
 
     /// The status for a failed mutation. If the store takes no more writes, this also reports it to the health service.
-    async fn refuse(&self, error: MapError) -> Status {
+    async fn refuse(&self, partition: Partition, error: MapError) -> Status {
         use StoreError::{Closed, Failed, ReadOnly};
         // A full disk may pass, so it is left to the regular look at the health.
         if matches!(&error, MapError::Store(error @ (Closed | Failed { .. } | ReadOnly { .. })) if !error.is_disk_full())
@@ -96,7 +96,7 @@ impl MapServer {
                 self.health.set_service_status(service, ServingStatus::NotServing).await;
             }
         }
-        self.refusal(&error).unwrap_or_else(|| status(&error))
+        self.refusal(partition, &error).unwrap_or_else(|| status(&error))
     }
 }
 
@@ -114,7 +114,7 @@ impl MapService for MapServer {
         let sender = sender(request.extensions())?;
         let PutRequest { header, key, value } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_PUT, header, key)?;
-        let term = self.admit()?;
+        let term = self.admit(partition)?;
         // A missing value counts as empty (`atomix.md#operations`).
         let value = value.unwrap_or_default();
         let condition = Condition::of_version(value.version);
@@ -122,7 +122,7 @@ impl MapService for MapServer {
         let put = self.maps.put(partition, key, value.value, condition, &mut receipt).await;
         let version = match settled(put, receipt).await {
             Ok(version) => version,
-            Err(error) => return Err(self.refuse(error).await),
+            Err(error) => return Err(self.refuse(partition, error).await),
         };
         Ok(self.answer(term, PutResponse { header: header::ok(), version }))
     }
@@ -133,14 +133,15 @@ impl MapService for MapServer {
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_GET, header, key)?;
         let mut memory = self.allowance();
         loop {
-            let term = self.admit()?;
+            let term = self.admit(partition)?;
             let mut receipt = Receipt::default();
             let found = self.maps.get(partition, &key, &mut receipt).await;
             // The size is known only now. The value is not held while its memory is waited for.
             let size_bytes = value_bytes(found.as_ref().ok().and_then(Option::as_ref));
             if memory.try_take(size_bytes) {
                 let found = settled(found, receipt).await;
-                let found = found.map_err(|error| self.refusal(&error).unwrap_or_else(|| read_status(&error)))?;
+                let found =
+                    found.map_err(|error| self.refusal(partition, &error).unwrap_or_else(|| read_status(&error)))?;
                 let answer = GetResponse { header: header::ok(), value: found.map(header::value) };
                 return Ok(self.answer_within(term, answer, memory));
             }
@@ -153,13 +154,13 @@ impl MapService for MapServer {
         let sender = sender(request.extensions())?;
         let RemoveRequest { header, key, value } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_REMOVE, header, key)?;
-        let term = self.admit()?;
+        let term = self.admit(partition)?;
         let condition = Condition::of_version(value.unwrap_or_default().version);
         let mut receipt = Receipt::default();
         let removed = self.maps.remove(partition, key, condition, &mut receipt).await;
         let removed = match settled(removed, receipt).await {
             Ok(removed) => removed,
-            Err(error) => return Err(self.refuse(error).await),
+            Err(error) => return Err(self.refuse(partition, error).await),
         };
         let mut memory = self.allowance();
         memory.take(value_bytes(removed.as_ref())).await.map_err(no_memory)?;

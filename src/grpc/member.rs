@@ -1,11 +1,11 @@
-//! The servers that the partition and cluster services describe: this one alone, or those of its group.
+//! The servers that the partition and cluster services describe: this one alone, or those of its groups.
 
 use std::net::SocketAddr;
 
 use tokio::sync::watch;
 
 use super::options::GrpcOptions;
-use crate::group::Roster;
+use crate::group::{Shard, Topology};
 
 /// The name and address of a server.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub(super) struct Member {
 #[derive(Clone)]
 pub(super) struct Members {
     pub(super) own: Member,
-    pub(super) group: Option<watch::Receiver<Roster>>,
+    pub(super) group: Option<watch::Receiver<Topology>>,
 }
 
 impl Member {
@@ -33,13 +33,18 @@ impl Member {
     }
 
     /// The members of a group, in the namespace of this one.
-    pub(super) fn all(&self, roster: &Roster) -> Vec<Self> {
+    pub(super) fn all(&self, topology: &Topology, shard: &Shard) -> Vec<Self> {
         let member = |(name, address): &(String, String)| {
             let (host, port) = address.rsplit_once(':')?;
-            let (name, namespace, host) =
-                (name.clone(), self.namespace.clone(), host.trim_matches(['[', ']']).to_owned());
-            Some(Self { name, namespace, host, port: port.parse().ok()? })
+            let (name, host) = (unique_name(topology, shard, name), host.trim_matches(['[', ']']).to_owned());
+            Some(Self { name, namespace: self.namespace.clone(), host, port: port.parse().ok()? })
         };
-        roster.members.iter().filter_map(member).collect()
+        shard.roster.members.iter().filter_map(member).collect()
     }
+}
+
+/// Clients tell members by their names. So one that another group has too begins with that of its group.
+pub(super) fn unique_name(topology: &Topology, shard: &Shard, name: &str) -> String {
+    let has_it = |other: &&Shard| other.roster.members.iter().any(|(known, _)| known == name);
+    if topology.shards().filter(has_it).count() > 1 { format!("{}/{name}", shard.group) } else { name.to_owned() }
 }

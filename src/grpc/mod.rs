@@ -2,6 +2,7 @@
 //! Knows: the operations on maps, the group, TLS, permissions, tonic.
 //! Must not know: Riak's protocol, stores, the control socket.
 
+mod client;
 mod cluster;
 mod codec;
 mod connection;
@@ -26,6 +27,7 @@ mod standby;
 mod streams;
 mod trace;
 
+pub(crate) use self::client::{ClientError, MapClient};
 pub use self::feed::{FeedError, FeedLogin, FeedOptions, FeedPhase, FeedProgress, Tell, feed};
 pub(crate) use self::group::dial;
 pub use self::options::GrpcOptions;

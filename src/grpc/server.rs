@@ -107,7 +107,7 @@ impl GrpcServer {
     pub async fn serve(self, stopping: CancellationToken) {
         let Self { listener, entrance, logins, maps, options, health: server_health, group, answers } = self;
         let address = listener.address();
-        let members = Members { own: Member::new(&options, address), group: group.as_ref().map(Group::roster) };
+        let members = Members { own: Member::new(&options, address), group: group.as_ref().map(Group::topology) };
         let group = group.map(|group| GroupServer {
             group,
             partitions: maps.partitions(),

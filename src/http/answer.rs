@@ -16,6 +16,7 @@ use super::response::{Response, drop_body};
 use super::work::AtWork;
 use crate::budget::Reservation;
 use crate::door::Caller;
+use crate::engine::Engine;
 use crate::receipt::Receipt;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext, log_refusal};
 use crate::telemetry::requests::{Meter, Outcome};
@@ -45,6 +46,9 @@ pub(super) async fn answer<A: Api>(
             server.guests.check_host(&head)?;
             if let Some(preflight) = server.guests.preflight(&head) {
                 return Ok(preflight);
+            }
+            if let Some(engine) = api.engine().filter(|engine| engine.is_shared() && !label.is_of_server) {
+                Box::pin(catch_up(server, engine)).await;
             }
             let exchange = Exchange { head: &head, server, at_work: &at_work, held: &mut held };
             api.answer(&route, exchange, &mut receipt).await
@@ -89,6 +93,14 @@ pub(super) async fn answer<A: Api>(
     server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);
     at_work.spell(A::spellings(&response), head.headers.contains_key("expect")).await;
     response.map(|body| body.with(memory).keeping(at_work))
+}
+
+/// Takes in what other servers have changed of properties and users.
+async fn catch_up(server: &Server, engine: &Engine) {
+    engine.catch_up().await;
+    if let Some(logins) = &server.logins {
+        logins.catch_up().await;
+    }
 }
 
 /// The names of a request, for the log and for spans.

@@ -8,7 +8,7 @@ use super::request::Head;
 use super::response::Response;
 use super::spelling::Spellings;
 use crate::domain::key::BucketName;
-use crate::engine::EngineError;
+use crate::engine::{Engine, EngineError};
 use crate::receipt::{Receipt, StoreError};
 use crate::telemetry::request::Severity;
 use crate::telemetry::requests::RequestKind;
@@ -25,6 +25,11 @@ pub(super) trait Api {
     fn route(&self, head: &Head) -> Self::Route;
 
     fn label<'a>(head: &Head, route: &'a Self::Route) -> Label<'a>;
+
+    /// The engine, if the API uses one.
+    fn engine(&self) -> Option<&Engine> {
+        None
+    }
 
     /// Checks the origin and the login, and carries out the request.
     fn answer(

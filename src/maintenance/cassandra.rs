@@ -3,10 +3,12 @@
 use std::error::Error;
 
 use crate::cli::{CassandraCommand, DatabaseArg, Outcome, SlotLine, print_check, print_slots};
-use crate::config::Config;
+use crate::config::Settings;
+use crate::server::cassandra::{Tables, apply_schema};
 use crate::server::{self, Release};
 
-pub(crate) async fn run(command: &CassandraCommand, config: &Config) -> Result<Outcome, Box<dyn Error>> {
+pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Result<Outcome, Box<dyn Error>> {
+    let config = &settings.config;
     Ok(match command {
         CassandraCommand::Schema(args) if args.print => {
             let release = match args.database {
@@ -14,9 +16,9 @@ pub(crate) async fn run(command: &CassandraCommand, config: &Config) -> Result<O
                 DatabaseArg::Cassandra5 => Release::Cassandra5,
                 DatabaseArg::Scylla => Release::Scylla,
             };
-            Outcome::done(server::schema_script(config, release)?)
+            Outcome::done(Tables::of(settings)?.schema().script(release))
         }
-        CassandraCommand::Schema(_) => Outcome::done(match server::create_schema(config).await? {
+        CassandraCommand::Schema(_) => Outcome::done(match apply_schema(settings).await? {
             true => "The tables have been created\n",
             false => "The tables exist already\n",
         }),

@@ -14,7 +14,8 @@ use tokio::time::sleep;
 use super::directory::{check_owner, embedded_options, failed, not_opened};
 use super::terminal;
 use crate::cli::{CliError, Outcome};
-use crate::config::{Config, StoreKind};
+use crate::config::{Config, Settings, StoreKind, parse_partitions};
+use crate::domain::atomix::PartitionSet;
 use crate::dump::{self, Reader, Summary, Target};
 use crate::receipt::Receipt;
 use crate::server::cassandra::{connect, create_missing, slots};
@@ -44,10 +45,14 @@ pub struct RestoreArgs {
     /// Leave out the Atomix maps, which Cassandra cannot hold
     #[arg(long, conflicts_with = "verify")]
     without_atomix_maps: bool,
+    /// Of the Atomix maps, take only these partitions, such as 1-4: for a group with these group_partitions
+    #[arg(long, value_name = "RANGES", conflicts_with_all = ["verify", "without_atomix_maps"])]
+    only_partitions: Option<String>,
 }
 
 impl RestoreArgs {
-    pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+    pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
+        let (config, kept) = (&settings.config, self.kept_partitions(&settings.config)?);
         let input = self.open().map_err(|error| failed(format!("cannot read {}: {error}", self.from.display())))?;
         let block_bytes_max = config.frame_size_bytes_max.max(config.map_value_size_bytes_max) + BLOCK_MARGIN_BYTES;
         if self.verify {
@@ -60,11 +65,15 @@ impl RestoreArgs {
             if self.without_atomix_maps || config.store == StoreKind::Cassandra {
                 warnings.extend(self.leave_out_maps(&mut dump)?);
             }
+            if let Some(found) = dump.map_partitions().filter(|found| *found != map_options(config).partitions) {
+                return Err(failed(format!("the Atomix maps of the dump need map_partitions = {}", found.count())));
+            }
+            kept.inspect(|kept| dump.keep_only(kept));
             Ok(dump)
         };
         let summary = match config.store {
             StoreKind::Embedded => into_directory(open, config).await?,
-            StoreKind::Cassandra => into_keyspace(open()?, config).await?,
+            StoreKind::Cassandra => into_keyspace(open()?, settings).await?,
         };
         if let (StoreKind::Cassandra, seconds @ 1..) = (config.store, ahead_of_clock(&summary).as_secs()) {
             warnings.push(format!("some writes are {seconds} s ahead of this clock, and cannot be replaced till then"));
@@ -74,6 +83,16 @@ impl RestoreArgs {
         }
         let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
         Ok(Outcome { warning, ..Outcome::done(format!("The dump is restored\n{summary}")) })
+    }
+
+    fn kept_partitions(&self, config: &Config) -> Result<Option<PartitionSet>, CliError> {
+        let Some(text) = &self.only_partitions else { return Ok(None) };
+        let numbers = match config.store {
+            StoreKind::Embedded => parse_partitions(text, config.map_partitions),
+            StoreKind::Cassandra => Err("Cassandra cannot hold Atomix maps".to_owned()),
+        };
+        let numbers = numbers.map_err(|reason| CliError::Argument { argument: "--only-partitions", reason })?;
+        Ok(Some(numbers.into_iter().collect()))
     }
 
     fn open(&self) -> io::Result<Box<dyn Read + Send>> {
@@ -109,19 +128,16 @@ async fn into_directory(open: impl FnOnce() -> Result<Dump, CliError>, config: &
     }
     let store = Arc::new(staging.begin().map_err(not_opened)?);
     let dump = open().map_err(unfinished)?;
-    if let Some(found) = dump.map_partitions().filter(|found| *found != map_options(config).partitions) {
-        let count = found.count();
-        return Err(unfinished(format!("the Atomix maps of the dump need map_partitions = {count}")));
-    }
     let target = Target { store: store.clone(), maps: Some(store.clone()), writes_max: 1, may_have_floors: false };
     let summary = dump::restore(dump, target).await.map_err(unfinished)?;
     staging.commit(&store).map_err(|error| unfinished(not_opened(error)))?;
     Ok(summary)
 }
 
-async fn into_keyspace(dump: Dump, config: &Config) -> Result<Summary, CliError> {
+async fn into_keyspace(dump: Dump, settings: &Settings) -> Result<Summary, CliError> {
+    let config = &settings.config;
     if !config.cassandra_replication.is_empty() {
-        create_missing(config).await.map_err(failed)?;
+        create_missing(settings).await.map_err(failed)?;
     }
     let slots = slots(config)
         .await

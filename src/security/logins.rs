@@ -77,6 +77,11 @@ impl Logins {
         &self.0.proxies
     }
 
+    /// Takes in the changes of users and grants that other servers have acknowledged.
+    pub(crate) async fn catch_up(&self) {
+        self.0.security.catch_up().await;
+    }
+
     /// Whether new clients must log in.
     pub fn are_asked_for(&self) -> bool {
         self.0.security.directory().enabled

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::sync::{Mutex, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout_at};
 use zeroize::Zeroizing;
 
 use super::password::SALT_BYTES;
 use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
 use crate::receipt::{Receipt, StoreError};
-use crate::store::{Backoff, Records, SECURITY_RECORD, StoreBase};
+use crate::store::{Backoff, Records, SECURITY_RECORD, SharedRecords, StoreBase};
 use crate::telemetry::task;
 
 /// The key of the record. There is only one record, so that each change is atomic.
@@ -191,6 +191,18 @@ impl Security {
         audit: Audit,
         change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send,
     ) -> Result<(), SecurityError> {
+        self.change_here(audit, change).await?;
+        if let Some(records) = self.0.shared_records() {
+            records.propagate().await;
+        }
+        Ok(())
+    }
+
+    async fn change_here(
+        &self,
+        audit: Audit,
+        change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send,
+    ) -> Result<(), SecurityError> {
         let (mut backoff, mut is_refreshed) = (Backoff::default(), false);
         loop {
             let changing = self.0.changing.clone().lock_owned().await;
@@ -213,11 +225,12 @@ impl Security {
             }
             let (inner, Audit { by, command }) = (self.0.clone(), audit.clone());
             let writing = task::spawn("a change of users and permissions", async move {
-                inner.write(record).await?;
+                let version = inner.write(record).await?;
                 if inner.store.is_some() {
                     tracing::info!(by, command, "users and permissions were changed");
                 }
                 inner.replace(changed);
+                inner.version.store(version, Ordering::Release);
                 drop(changing);
                 Ok(())
             });
@@ -232,11 +245,18 @@ impl Security {
 
     /// Takes in all changes that other servers have acknowledged.
     pub(crate) async fn refresh(&self) -> Result<(), SecurityError> {
-        let Some(records) = self.0.store.as_ref().and_then(|store| store.abilities().shared_records) else {
-            return Ok(());
-        };
+        let Some(records) = self.0.shared_records() else { return Ok(()) };
         records.refresh().await?;
         self.0.reload().await
+    }
+
+    /// Takes in the changes of other servers that are due before a request. If that fails, the known directory stays.
+    pub(super) async fn catch_up(&self) {
+        let Some(records) = self.0.shared_records() else { return };
+        let (version, deadline) = records.due().await;
+        if self.0.version.load(Ordering::Acquire) < version {
+            drop(timeout_at(deadline, self.0.reload_to(version)).await);
+        }
     }
 
     /// Hashes a new password, on a thread for slow work.
@@ -263,14 +283,18 @@ impl Inner {
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
     }
 
-    async fn write(&self, record: Bytes) -> Result<(), StoreError> {
-        let Some(store) = &self.store else { return Ok(()) };
+    /// Returns the version of the records afterwards.
+    async fn write(&self, record: Bytes) -> Result<u64, StoreError> {
+        let Some(store) = &self.store else { return Ok(0) };
         let since = self.version.load(Ordering::Relaxed);
         let mut receipt = Receipt::default();
         let version = store.put_record(Bytes::from_static(RECORD), Some(record), Some(since), &mut receipt).await?;
         receipt.await?;
-        self.version.store(version, Ordering::Relaxed);
-        Ok(())
+        Ok(version)
+    }
+
+    fn shared_records(&self) -> Option<&dyn SharedRecords> {
+        self.store.as_ref()?.abilities().shared_records
     }
 
     fn is_known(&self) -> bool {
@@ -279,15 +303,23 @@ impl Inner {
 
     /// Reads the changes of other servers.
     async fn reload(&self) -> Result<(), SecurityError> {
+        self.reload_to(u64::MAX).await
+    }
+
+    /// Does the same, unless the directory shows a version of the records already.
+    async fn reload_to(&self, wanted: u64) -> Result<(), SecurityError> {
         let Some(store) = &self.store else { return Ok(()) };
         let _changing = self.changing.lock().await;
+        if self.version.load(Ordering::Relaxed) >= wanted {
+            return Ok(());
+        }
         let (version, directory) = read(&**store).await?;
-        self.version.store(version, Ordering::Relaxed);
         let directory = directory.unwrap_or_default();
         // Most changes are to other records.
         if *self.current().directory != directory {
             self.replace(directory);
         }
+        self.version.store(version, Ordering::Release);
         Ok(())
     }
 }
@@ -296,11 +328,8 @@ impl Inner {
 async fn follow(mut changes: watch::Receiver<u64>, security: Weak<Inner>) {
     while changes.changed().await.is_ok() {
         let Some(security) = security.upgrade() else { return };
-        // This server's own changes are already visible.
-        if *changes.borrow_and_update() <= security.version.load(Ordering::Relaxed) {
-            continue;
-        }
-        if let Err(error) = security.reload().await {
+        let version = *changes.borrow_and_update();
+        if let Err(error) = security.reload_to(version).await {
             // The next attempt often succeeds.
             if !security.is_known() {
                 tracing::warn!(%error, "changed users and permissions cannot be read");

@@ -9,31 +9,42 @@ use super::error::ServerError;
 use super::guard::named;
 use super::machine::random;
 use super::options::cassandra_options;
-use crate::config::{Config, StoreKind, WritingDatacenters, keyspace_by_n_val};
+use crate::config::{
+    ConditionScope, Config, Effective, Origin, Settings, StoreKind, WritingDatacenters, keyspace_by_n_val,
+};
 use crate::receipt::StoreError;
 use crate::store::cassandra::schema::{Release, Schema};
-use crate::store::cassandra::session::{ClusterOptions, Datacenters};
+use crate::store::cassandra::session::{CassandraSession, ClusterOptions, Datacenters};
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, PLACE_FOLLOWS, SlotState};
-use crate::store::cassandra::{CassandraStore, Checked, SystemClock};
+use crate::store::cassandra::{Behaviour, CassandraOptions, CassandraStore, Checked, SystemClock};
 use crate::store::{StoreBase, records};
 use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
-/// Connects to the cluster. Creates its tables first if the configuration says so.
-pub(super) async fn open_cassandra(config: &Config) -> Result<CassandraStore, ServerError> {
+/// Connects to the cluster. Creates its tables first if the configuration says so. Only one that `serves` clients must
+/// behave like the others.
+pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<CassandraStore, ServerError> {
+    let config = &settings.config;
     // The control socket is there.
     std::fs::create_dir_all(&config.data_dir)
         .map_err(|cause| ServerError::DataDir { data_dir: config.data_dir.clone(), cause })?;
     if !config.cassandra_replication.is_empty() {
-        create_missing(config).await?;
+        create_missing(settings).await?;
     }
-    connect_to_complete(config).await
+    if !serves {
+        return connect_to_complete(config).await;
+    }
+    let (session, claims) = setup::open_to_serve(&cluster(config)?, &behaviour(settings)).await.map_err(refused)?;
+    complete(open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?).await
 }
 
 /// Connects to the cluster, unless it has only a part of a dump.
 pub(crate) async fn connect_to_complete(config: &Config) -> Result<CassandraStore, ServerError> {
-    let store = connect(config).await?;
+    complete(connect(config).await?).await
+}
+
+async fn complete(store: CassandraStore) -> Result<CassandraStore, ServerError> {
     if records::find(&store.records().await.map_err(ServerError::Cluster)?.records, records::RESTORE).is_none() {
         return Ok(store);
     }
@@ -44,8 +55,26 @@ pub(crate) async fn connect_to_complete(config: &Config) -> Result<CassandraStor
 
 pub(crate) async fn connect(config: &Config) -> Result<CassandraStore, ServerError> {
     let session = setup::open(&cluster(config)?).await.map_err(refused)?;
-    let store = CassandraStore::open(Arc::new(session), Arc::new(SystemClock), cassandra_options(config, random()?));
-    store.await.map_err(ServerError::Cluster)
+    open_store(session, cassandra_options(config, random()?)).await
+}
+
+async fn open_store(session: CassandraSession, options: CassandraOptions) -> Result<CassandraStore, ServerError> {
+    CassandraStore::open(Arc::new(session), Arc::new(SystemClock), options).await.map_err(ServerError::Cluster)
+}
+
+/// The keys on which servers must agree, or else one of them would void a guarantee or delete the data of the others.
+fn behaviour(settings: &Settings) -> Behaviour {
+    let config = &settings.config;
+    let is_set = settings.origin("cassandra_conditional") != Origin::Default;
+    Behaviour {
+        claims: is_set.then_some(config.cassandra_conditional == ConditionScope::Cluster),
+        keys: vec![
+            ("cassandra_quorum_floor", config.cassandra_quorum_floor.to_string()),
+            ("bucket_defaults_allow_mult", config.bucket_defaults_allow_mult.to_string()),
+            ("bucket_defaults_last_write_wins", config.bucket_defaults_last_write_wins.to_string()),
+            ("expire_after_ms_default", settings.extra.expire_after_ms_default.to_string()),
+        ],
+    }
 }
 
 /// Creates the tables of the cluster, and returns `true`. If they exist, it returns `false`. Only one process may do
@@ -55,16 +84,19 @@ pub(crate) async fn connect(config: &Config) -> Result<CassandraStore, ServerErr
 /// # Errors
 /// When the configuration names no cluster, or the cluster cannot be reached or refuses.
 pub async fn create_schema(config: &Config) -> Result<bool, ServerError> {
-    let (cluster, replication) = (cluster(config)?, replication(config));
-    let schema = schema(config, &replication, &cluster.keyspaces_by_replicas, &cluster.settings)?;
-    setup::create_schema(&cluster, &schema).await.map_err(refused)
+    let tables = Tables::of(&Effective::of(config.clone()).into())?;
+    setup::create_schema(&cluster(config)?, &tables.schema()).await.map_err(refused)
+}
+
+/// Does the same, and also changes the [behaviour] that servers need.
+pub(crate) async fn apply_schema(settings: &Settings) -> Result<bool, ServerError> {
+    let (cluster, tables) = (cluster(&settings.config)?, Tables::of(settings)?);
+    setup::apply(&cluster, &tables.schema(), Some(&behaviour(settings))).await.map_err(refused)
 }
 
 /// Creates the tables that are missing, and changes no setting of the cluster.
-pub(crate) async fn create_missing(config: &Config) -> Result<bool, ServerError> {
-    let (cluster, replication) = (cluster(config)?, replication(config));
-    let schema = schema(config, &replication, &cluster.keyspaces_by_replicas, &cluster.settings)?;
-    setup::create_missing(&cluster, &schema).await.map_err(refused)
+pub(crate) async fn create_missing(settings: &Settings) -> Result<bool, ServerError> {
+    setup::create_missing(&cluster(&settings.config)?, &Tables::of(settings)?.schema()).await.map_err(refused)
 }
 
 /// The slots of the servers.
@@ -99,18 +131,34 @@ pub async fn check_cluster(config: &Config) -> Result<Checked, ServerError> {
 /// # Errors
 /// When the configuration names no cluster.
 pub fn schema_script(config: &Config, release: Release) -> Result<String, ServerError> {
-    let settings = settings(config)?;
-    Ok(schema(config, &replication(config), &keyspaces_by_replicas(config), &settings)?.script(release))
+    Ok(Tables::of(&Effective::of(config.clone()).into())?.schema().script(release))
 }
 
-fn schema<'a>(
-    config: &'a Config,
-    replication: &'a str,
-    keyspaces_by_replicas: &'a [(u32, String)],
-    settings: &'a [(&'static str, u64)],
-) -> Result<Schema<'a>, ServerError> {
-    let (keyspace, identity) = (&config.cassandra_keyspace, random()? as u64);
-    Ok(Schema { keyspace, replication, keyspaces_by_replicas, settings, identity })
+/// What a [`Schema`] borrows.
+pub(crate) struct Tables {
+    keyspace: String,
+    replication: String,
+    keyspaces_by_replicas: Vec<(u32, String)>,
+    settings: Vec<(&'static str, u64)>,
+    identity: u64,
+}
+
+impl Tables {
+    pub(crate) fn of(given: &Settings) -> Result<Self, ServerError> {
+        let config = &given.config;
+        Ok(Self {
+            keyspace: config.cassandra_keyspace.clone(),
+            replication: replication(config),
+            keyspaces_by_replicas: keyspaces_by_replicas(config),
+            settings: [settings(config)?, vec![behaviour(given).first_setting()]].concat(),
+            identity: random()? as u64,
+        })
+    }
+
+    pub(crate) fn schema(&self) -> Schema<'_> {
+        let Self { keyspace, replication, keyspaces_by_replicas, settings, identity } = self;
+        Schema { keyspace, replication, keyspaces_by_replicas, settings, identity: *identity }
+    }
 }
 
 fn keyspaces_by_replicas(config: &Config) -> Vec<(u32, String)> {

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::error::StartError;
 use super::guard::named;
-use crate::config::Settings;
+use crate::config::{Settings, parse_partitions};
+use crate::domain::atomix::PartitionSet;
 use crate::engine::atomix::Maps;
-use crate::group::{self, EtcdOptions, Group, GroupOptions, Rules, Running};
+use crate::group::{self, EtcdOptions, Group, GroupOptions, Rules, Running, Share};
 use crate::security::Logins;
 use crate::tls::{TlsClient, TlsClientFiles};
 use crate::{grpc, text_file};
@@ -44,7 +45,22 @@ pub(super) async fn open(
         group::note_start_alone(maps).await.map_err(|error| StartError::Group(error.to_string()))?;
         return Ok(None);
     };
+    let cluster = Some(extra.group_cluster.clone()).filter(|name| !name.is_empty());
+    let partitions = match &extra.group_partitions[..] {
+        "" => PartitionSet::all(maps.partitions()),
+        text => {
+            parse_partitions(text, config.map_partitions).map_err(|why| unfit(settings, &why))?.into_iter().collect()
+        }
+    };
+    let is_part = partitions != PartitionSet::all(maps.partitions());
+    let limits = [
+        ("map_key_size_bytes_max", config.map_key_size_bytes_max),
+        ("map_name_size_bytes_max", config.map_name_size_bytes_max),
+        ("map_value_size_bytes_max", config.map_value_size_bytes_max),
+    ];
     let rules = Rules {
+        share: cluster.clone().filter(|_| is_part).map(|cluster| Share { cluster, partitions }),
+        limits: limits.into_iter().map(|(key, bytes)| (key.to_owned(), bytes)).collect(),
         name: extra.group_member.clone(),
         address: if config.grpc_advertised.is_empty() { listening.to_string() } else { config.grpc_advertised.clone() },
         tls: named(&config.tls_certificate_file).is_some(),
@@ -52,7 +68,7 @@ pub(super) async fn open(
         lag_max: Duration::from_millis(extra.group_lag_ms_max.into()),
     };
     let lease = Duration::from_millis(extra.group_lease_ms.into());
-    let options = GroupOptions { name: extra.group_name.clone(), rules, lease, etcd };
+    let options = GroupOptions { name: extra.group_name.clone(), cluster, rules, lease, etcd };
     Group::open(maps.clone(), options).await.map(Some).map_err(|reason| unfit(settings, &reason))
 }
 
@@ -84,5 +100,11 @@ pub(super) fn announcement(settings: &Settings) -> Option<String> {
             "Riak's requests are not served without group_local_objects, since a group replicates only Atomix maps"
         }
     };
-    extra.is_member().then(|| format!("member {} of the group {}; {objects}", extra.group_member, extra.group_name))
+    let share = match (&extra.group_cluster[..], &extra.group_partitions[..]) {
+        ("", _) => String::new(),
+        (cluster, "") => format!(", with all partitions of the cluster {cluster}"),
+        (cluster, partitions) => format!(", with the partitions {partitions} of the cluster {cluster}"),
+    };
+    let (member, group) = (&extra.group_member, &extra.group_name);
+    extra.is_member().then(|| format!("member {member} of the group {group}{share}; {objects}"))
 }

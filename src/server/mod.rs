@@ -103,7 +103,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let etcd = group::etcd_options(effective)?;
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
-    let store = OpenStore::open(config, idleness).await?;
+    let store = OpenStore::open(effective, idleness, true).await?;
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };
     let engine =

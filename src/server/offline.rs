@@ -18,7 +18,7 @@ pub(crate) async fn with_engine<T>(
     work: impl AsyncFnOnce(&Engine) -> T,
 ) -> Result<T, ServerError> {
     let config = &settings.config;
-    let store = OpenStore::open(config, Arc::new(Idleness::new(0))).await?;
+    let store = OpenStore::open(settings, Arc::new(Idleness::new(0)), false).await?;
     // The server decides about these, and may have another configuration.
     let options =
         EngineOptions { delete_mode: DeleteMode::Keep, create_default_types: false, ..engine_options(config) };

@@ -7,7 +7,7 @@ use super::cassandra::open_cassandra;
 use super::error::ServerError;
 use super::machine::random;
 use super::options::{map_options, store_options};
-use crate::config::{Config, StoreKind};
+use crate::config::{Config, Settings, StoreKind};
 use crate::domain::dot::ActorId;
 use crate::fault;
 use crate::store::cassandra::CassandraStore;
@@ -22,10 +22,12 @@ pub(super) enum OpenStore {
 }
 
 impl OpenStore {
-    pub(super) async fn open(config: &Config, idleness: Arc<Idleness>) -> Result<Self, ServerError> {
+    /// `serves` tells a server from a command.
+    pub(super) async fn open(settings: &Settings, idleness: Arc<Idleness>, serves: bool) -> Result<Self, ServerError> {
+        let config = &settings.config;
         match config.store {
             StoreKind::Embedded => Ok(Self::Embedded(Arc::new(open_embedded(config, idleness)?))),
-            StoreKind::Cassandra => Ok(Self::Cassandra(Arc::new(open_cassandra(config).await?))),
+            StoreKind::Cassandra => Ok(Self::Cassandra(Arc::new(open_cassandra(settings, serves).await?))),
         }
     }
 

@@ -47,6 +47,7 @@ impl Service {
         let mut receipt = Receipt::default();
         // A refusal can hold much of the request, so the turn lasts until the reply is made.
         let mut turn = Turn::default();
+        self.catch_up().await;
         let answered = if state.login.is_some() {
             Box::pin(login::answer(self, state, code, payload)).await
         } else {

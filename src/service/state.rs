@@ -36,6 +36,20 @@ impl Service {
         ClientState { login, ..ClientState::new(caller) }
     }
 
+    /// Takes in what other servers have changed of properties and users. This comes before a connection or a request.
+    pub(crate) async fn catch_up(&self) {
+        if self.engine.is_shared() {
+            // The future is large, and the embedded store does not need it.
+            Box::pin(async {
+                self.engine.catch_up().await;
+                if let Some(logins) = &self.logins {
+                    logins.catch_up().await;
+                }
+            })
+            .await;
+        }
+    }
+
     /// Whether new clients have to log in.
     pub(super) fn asks_for_logins(&self) -> bool {
         self.logins.as_ref().is_some_and(Logins::are_asked_for)

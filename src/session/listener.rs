@@ -53,6 +53,7 @@ impl Client {
     async fn serve(self, stream: TcpStream, caller: Caller, stopping: CancellationToken) -> io::Result<()> {
         let Self { entrance, service, budget, options } = self;
         let time_for_login = entrance.login_timeout;
+        service.catch_up().await;
         let state = service.receive(caller, entrance.tls.is_some(), Instant::now() + time_for_login);
         let until = state.login_deadline().or_else(|| options.idle_timeout.map(|idle| Instant::now() + idle));
         let log = move |error: &io::Error| tls::log_failed_handshake(caller, error);

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+
 use super::StoreFuture;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::BucketName;
@@ -21,6 +24,13 @@ pub(crate) trait SharedRecords: Sync {
     /// # Errors
     /// When they cannot be read.
     fn refresh(&self) -> StoreFuture<'_, ()>;
+
+    /// The version of the records that a request which begins now must go by, and the time until which it should wait
+    /// for them. This is cheap, and waits only briefly for a database that does not answer.
+    fn due(&self) -> BoxFuture<'_, (u64, Instant)>;
+
+    /// Waits until the version that this server knows is [due](Self::due) at all servers.
+    fn propagate(&self) -> BoxFuture<'_, ()>;
 }
 
 /// Tells when objects were written last, at a cost that does not depend on their size.

@@ -12,6 +12,7 @@ mod examples;
 #[path = "../server/export/any_store.rs"]
 mod export;
 mod history;
+mod hopping;
 #[path = "../support/large.rs"]
 mod large;
 mod limits;

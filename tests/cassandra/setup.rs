@@ -6,13 +6,16 @@ use std::process::{Command, Output};
 use std::thread::sleep;
 use std::time::Duration;
 
+use ombak::message::{Reply, Request};
 use ombak::store::cassandra::session::connect;
+use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
 use crate::cluster::cluster_options;
 use crate::contract::CLUSTER;
 use crate::examples::{blocks, expect_output};
-use crate::support::{Server, cluster_env, ombak, serve, text};
+use crate::requests::put;
+use crate::support::{Server, cluster_env, hex, ombak, serve, text};
 
 const DOCUMENT: &str = "docs/cassandra.md";
 
@@ -255,6 +258,61 @@ fn servers_must_agree_on_datacenters_and_keyspaces() {
     assert!(apply.output().unwrap().status.success());
     Server::start_with(&keyspace.env(&[each, more])).create_type("one", r#"{"n_val":1}"#);
     assert!(keyspace.refused(&[]).contains("cassandra_datacenters"));
+}
+
+/// Whether the server claims an object for a conditional put: it waits for one that somebody else has claimed.
+fn claims_objects(keyspace: &Keyspace, server: &Server) -> bool {
+    let name = format!("key-{}", server.pid());
+    let parts = ["default", "b", &name].map(|part| [&(part.len() as u64).to_be_bytes(), part.as_bytes()].concat());
+    let id = hex(&Sha256::digest(parts.concat()));
+    execute(&[&format!("INSERT INTO {}.claims (id, holder) VALUES (0x{id}, 0x01) IF NOT EXISTS", keyspace.name)]);
+    let Request::Put(mut request) = put("default", "b", &name, "v") else { panic!() };
+    let mut connection = server.connect();
+    connection.ask(&put("default", "b", "warm", "v"));
+    (request.if_none_match, request.timeout) = (Some(true), Some(2_000));
+    matches!(connection.ask(&Request::Put(request)), Reply::Error(_))
+}
+
+#[test]
+fn a_new_keyspace_has_conditions_for_the_cluster_and_an_old_one_keeps_its_behaviour() {
+    let keyspace = Keyspace::new("conditional");
+    let [server, cluster] = ["server", "cluster"].map(|scope| [("OMBAK_CASSANDRA_CONDITIONAL", scope)]);
+    let claims = |env: &[(&str, &str)]| {
+        let mut server = Server::start_with(&keyspace.env(env));
+        // The put that waits is slow.
+        server.warnings();
+        claims_objects(&keyspace, &server)
+    };
+    let apply = |env: &[(&str, &str)]| {
+        let mut command = ombak();
+        command.envs(cluster_env()).env("OMBAK_CASSANDRA_KEYSPACE", &keyspace.name).envs(env.iter().copied());
+        assert!(command.args(["cassandra", "schema", "--apply"]).output().unwrap().status.success());
+    };
+    apply(&[]);
+    assert!(claims(&[]));
+    assert!(keyspace.refused(&server).contains(r#"cassandra_conditional is "server" here, but "cluster""#));
+    apply(&server);
+    assert!(keyspace.refused(&cluster).contains(r#"cassandra_conditional is "cluster" here, but "server""#));
+    // 0.2.0 has stored nothing.
+    execute(&[&format!("DELETE FROM {}.settings WHERE name = 'claims' IF EXISTS", keyspace.name)]);
+    apply(&[]);
+    assert!(!claims(&[]) && claims(&cluster));
+}
+
+#[test]
+fn only_a_server_that_runs_alone_may_change_the_defaults_of_buckets() {
+    let keyspace = Keyspace::new("defaults");
+    assert!(keyspace.schema(&["--apply"]).status.success());
+    let mut first = keyspace.start();
+    let keys = [("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "1000"), ("OMBAK_BUCKET_DEFAULTS_ALLOW_MULT", "true")];
+    for key in keys.into_iter().chain([("OMBAK_CASSANDRA_QUORUM_FLOOR", "false")]) {
+        let why = keyspace.refused(&[key]);
+        assert!(why.contains(&format!("{} is \"{}\" here", key.0[6..].to_lowercase(), key.1)), "{why}");
+    }
+    first.signal("TERM");
+    assert!(first.wait().success());
+    let _second = Server::start_with(&keyspace.env(&keys));
+    assert!(keyspace.refused(&[]).contains("all need the same value"));
 }
 
 #[test]

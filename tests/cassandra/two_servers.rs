@@ -5,7 +5,7 @@ use std::thread::scope;
 use ombak::message::Reply;
 
 use crate::requests::{allow_siblings, get, put};
-use crate::support::Server;
+use crate::support::{Server, text};
 
 #[test]
 fn two_servers_take_administration_and_large_values_from_both_sides() {
@@ -49,7 +49,13 @@ fn a_large_value_is_read_while_it_is_overwritten([one, other]: &[Server; 2]) {
     };
     write(0);
     scope(|scope| {
-        let writing = scope.spawn(|| (1..200).for_each(write));
+        let writing = scope.spawn(|| (1..300).for_each(write));
+        scope.spawn(|| {
+            for _ in 0..10 {
+                let output = other.ombak(&["backup", "--to", "-"]);
+                assert!(output.status.success(), "{}", text(&output.stderr));
+            }
+        });
         while !writing.is_finished() {
             let reply = reader.ask(&get("default", "b", "k"));
             let Reply::Get(found) = reply else { panic!("{reply:?}") };

@@ -1,4 +1,5 @@
 //! Faults under load. After each, the history is checked, and all members are compared. `OMBAK_GROUP_ROUNDS` repeats them.
+//! With `OMBAK_GROUP_SHARED`, a second group has half of the partitions in all of them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +14,7 @@ use tokio::runtime::Runtime;
 use crate::check;
 use crate::cluster::{Cluster, NAMES, until};
 use crate::disk::Disk;
-use crate::grpc_client::{everything, listed};
+use crate::grpc_client::{Everything, everything, listed};
 use crate::journal::{Journal, build_library, preload};
 use crate::load::{COUNTERS, Load, Outcome, Request};
 use crate::proxy::{Mode, Proxy};
@@ -25,6 +26,8 @@ const ORDERS: [[usize; 3]; 6] = [[2, 1, 0], [0, 1, 2], [1, 0, 2], [0, 2, 1], [1,
 struct Run {
     runtime: Runtime,
     cluster: Cluster,
+    /// A group of three with the partitions 5 to 8.
+    neighbour: Option<Cluster>,
     proxies: Vec<Proxy>,
     load: Arc<Load>,
     round: usize,
@@ -41,21 +44,37 @@ impl Run {
         Run::prepared(round, Cluster::new(env), count, |_, _| ())
     }
 
-    fn prepared(round: usize, mut cluster: Cluster, count: usize, prepare: impl Fn(usize, &mut Command)) -> Run {
+    fn prepared(round: usize, cluster: Cluster, count: usize, prepare: impl Fn(usize, &mut Command)) -> Run {
+        Run::start(round, cluster, count, prepare, std::env::var_os("OMBAK_GROUP_SHARED").is_some())
+    }
+
+    fn start(
+        round: usize,
+        mut cluster: Cluster,
+        count: usize,
+        prepare: impl Fn(usize, &mut Command),
+        shares: bool,
+    ) -> Run {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let proxies =
             (0..count).map(|member| Proxy::start(&runtime, cluster.proxy(member), cluster.grpc(member))).collect();
         cluster.has_proxies = true;
         cluster.start_etcd(&[]);
+        let mut neighbour = shares.then(|| cluster.neighbour("upper", "5-8"));
+        if let Some(neighbour) = &mut neighbour {
+            cluster.share("test", "1-4");
+            neighbour.form(3, |_, _| ());
+        }
         cluster.form(count, prepare);
-        let load = Load::new((0..count).map(|member| cluster.grpc(member)).collect());
+        let addresses = |group: &Cluster| group.running().into_iter().map(|member| group.grpc(member)).collect();
+        let load = Load::new(addresses(&cluster), neighbour.as_ref().map(addresses).unwrap_or_default());
         runtime.block_on(async {
             for key in COUNTERS {
                 load.session(0).insist(key, |load| load.put(0)).await;
             }
             load.start(round as u64);
         });
-        let run = Run { runtime, cluster, proxies, load, round };
+        let run = Run { runtime, cluster, neighbour, proxies, load, round };
         run.work();
         run
     }
@@ -63,7 +82,12 @@ impl Run {
     /// Waits until the group has acknowledged some more writes.
     #[track_caller]
     fn work(&self) {
-        let acknowledged = || self.load.acknowledged.load(Ordering::Relaxed);
+        self.work_in(0);
+    }
+
+    #[track_caller]
+    fn work_in(&self, group: usize) {
+        let acknowledged = || self.load.acknowledged[group].load(Ordering::Relaxed);
         let goal = acknowledged() + fastrand::u64(30..90);
         until("writes are acknowledged", || (acknowledged() >= goal).then_some(()));
     }
@@ -97,13 +121,26 @@ impl Run {
         })));
     }
 
+    /// The keys and values of a member that has stopped.
+    fn entries_of(&self, group: &Cluster, member: usize) -> Everything {
+        assert!(!group.log(member).contains("panic"));
+        let mut alone = Server::start_on(&group.data(member), &[]);
+        alone.warnings();
+        let mut entries = self.runtime.block_on(everything(alone.grpc.unwrap()));
+        // Each member forgets removals by itself.
+        entries.retain(|_, (_, value)| value.is_some());
+        entries
+    }
+
     /// Starts all members, and checks everything.
     fn finish(mut self) -> Result<(), String> {
         self.proxies.iter().for_each(|proxy| proxy.set(Mode::Open));
-        let all = 0..self.proxies.len();
-        let stopped: Vec<_> = all.clone().filter(|member| self.cluster.members[*member].is_none()).collect();
-        stopped.into_iter().for_each(|member| self.cluster.start(member));
-        self.cluster.wait_until_whole();
+        let counts = [self.proxies.len(), 3];
+        for (group, count) in [&mut self.cluster].into_iter().chain(&mut self.neighbour).zip(counts) {
+            let stopped: Vec<_> = (0..count).filter(|member| group.members[*member].is_none()).collect();
+            stopped.into_iter().for_each(|member| group.start(member));
+            group.wait_until_whole();
+        }
         self.work();
         self.load.is_paused.store(true, Ordering::Relaxed);
         until("the calls end", || {
@@ -111,25 +148,26 @@ impl Run {
         });
         let keys: BTreeSet<_> = self.load.calls.lock().unwrap().iter().map(|call| call.key.clone()).collect();
         self.insist(&Vec::from_iter(keys), |_| Request::Get);
-        until("all members have everything", || {
-            let (_, status) = self.cluster.whole_primary()?;
-            status["members"].as_array()?.iter().all(|member| member["behind"].as_u64().unwrap_or(0) == 0).then_some(())
-        });
-        all.clone().for_each(|member| self.cluster.kill(member));
+        for group in [&mut self.cluster].into_iter().chain(&mut self.neighbour) {
+            until("all members have everything", || {
+                let (_, status) = group.whole_primary()?;
+                let members = status["members"].as_array()?;
+                members.iter().all(|member| member["behind"].as_u64().unwrap_or(0) == 0).then_some(())
+            });
+            group.running().into_iter().for_each(|member| group.kill(member));
+        }
         let calls = self.load.calls.lock().unwrap().clone();
         check::history(&calls, self.cluster.dir.path())?;
-        let mut copies = all.map(|member| {
-            assert!(!self.cluster.log(member).contains("panic"));
-            let mut alone = Server::start_on(&self.cluster.data(member), &[]);
-            alone.warnings();
-            let mut entries = self.runtime.block_on(everything(alone.grpc.unwrap()));
-            // Each member forgets removals by itself.
-            entries.retain(|_, (_, value)| value.is_some());
-            entries
-        });
-        let first = copies.next().unwrap();
-        if copies.any(|copy| copy != first) {
-            return Err("the members differ".to_owned());
+        let partitions = if self.neighbour.is_some() { [1..=4, 5..=8] } else { [1..=8, 1..=8] };
+        for ((group, count), partitions) in
+            [&self.cluster].into_iter().chain(&self.neighbour).zip(counts).zip(partitions)
+        {
+            let mut copies = (0..count).map(|member| self.entries_of(group, member));
+            let first = copies.next().unwrap();
+            if copies.any(|copy| copy != first) {
+                return Err("the members differ".to_owned());
+            }
+            assert!(first.keys().all(|(partition, ..)| partitions.contains(partition)), "{:?}", first.keys());
         }
         let count = |outcome| calls.iter().filter(|call| call.outcome == outcome).count();
         let terms: BTreeSet<_> = calls.iter().filter_map(|call| call.by.as_ref()).collect();
@@ -154,6 +192,21 @@ fn the_primary_is_killed() {
         run.cluster.kill(primary);
         run.cluster.primary_among(&others);
         run.load.is_paused.store(false, Ordering::Relaxed);
+        run.finish()
+    });
+}
+
+#[test]
+fn one_of_two_groups_serves_while_the_other_is_lost() {
+    rounds(|round| {
+        let mut run = Run::start(round, Cluster::new(&[]), 3, |_, _| (), true);
+        let [primary, ..] = run.roles();
+        let neighbour = run.neighbour.as_mut().unwrap();
+        neighbour.kill(neighbour.wait_until_whole());
+        run.cluster.kill(primary);
+        [0, 1].into_iter().for_each(|group| run.work_in(group));
+        (0..3).for_each(|member| run.cluster.kill(member));
+        run.work_in(1);
         run.finish()
     });
 }
@@ -421,4 +474,30 @@ fn the_power_of_all_members_fails() {
 #[test]
 fn an_answer_before_the_disk_is_found() {
     expect_found(|round| cut_the_power(round, "ack-before-disk"), LOSS);
+}
+
+/// The release founds the group. Then its members are replaced one by one, under load.
+#[test]
+fn members_of_an_earlier_release_are_upgraded() {
+    let Some(program) = std::env::var_os("OMBAK_EARLIER_PROGRAM") else {
+        return println!("skipped: the upgrade, since OMBAK_EARLIER_PROGRAM names no program");
+    };
+    let as_earlier = |_, command: &mut Command| {
+        let mut earlier = Command::new(&program);
+        earlier.env_clear().args(command.get_args());
+        earlier.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        *command = earlier;
+    };
+    rounds(|round| {
+        let mut run = Run::start(round, Cluster::new(&[]), 3, as_earlier, false);
+        for member in ORDERS[round % ORDERS.len()] {
+            run.cluster.signal(member, "TERM");
+            assert!(run.cluster.wait_for_end(member).success());
+            run.work();
+            run.cluster.start(member);
+            run.cluster.wait_until_whole();
+            run.work();
+        }
+        run.finish()
+    });
 }

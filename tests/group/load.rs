@@ -73,15 +73,18 @@ impl Call {
 }
 
 pub struct Load {
+    /// Those of the first group, and then those of its neighbour.
     members: Vec<SocketAddr>,
+    first_group: usize,
     began: Instant,
     pub calls: Mutex<Vec<Call>>,
     values: AtomicU64,
-    pub acknowledged: AtomicU64,
+    /// The writes of each group.
+    pub acknowledged: [AtomicU64; 2],
     pub is_paused: AtomicBool,
 }
 
-/// One client. After a failure it turns to the next member, unless it is pinned.
+/// One client. After a failure it turns to the next member, unless it is pinned. With two groups, a refusal may name one.
 pub struct Session {
     load: Arc<Load>,
     member: usize,
@@ -90,13 +93,21 @@ pub struct Session {
 }
 
 impl Load {
-    pub fn new(members: Vec<SocketAddr>) -> Arc<Load> {
+    pub fn new(first: Vec<SocketAddr>, neighbours: Vec<SocketAddr>) -> Arc<Load> {
+        let (first_group, members) = (first.len(), [first, neighbours].concat());
         let (calls, values, acknowledged, is_paused) = Default::default();
-        Arc::new(Load { members, began: Instant::now(), calls, values, acknowledged, is_paused })
+        Arc::new(Load { members, first_group, began: Instant::now(), calls, values, acknowledged, is_paused })
     }
 
     pub fn session(self: &Arc<Self>, member: usize) -> Session {
         Session { load: self.clone(), member, is_pinned: false, client: None }
+    }
+
+    /// The member that a refusal names, by its own address or by that of its proxy.
+    fn redirect(&self, refusal: &Status) -> Option<usize> {
+        let primary: SocketAddr = refusal.metadata().get("ombak-primary")?.to_str().ok()?.parse().ok()?;
+        let is_it = |member: &SocketAddr| member.ip() == primary.ip() && member.port() % 10 == primary.port() % 10;
+        self.members.iter().position(is_it).filter(|_| self.members.len() > self.first_group)
     }
 
     fn unique(&self) -> u64 {
@@ -166,18 +177,20 @@ impl Session {
             calls.push(call.clone());
             calls.len() - 1
         };
+        let (group, mut redirect) = (usize::from(self.member >= self.load.first_group), None);
         match timeout(TIMEOUT, send(client, &call)).await {
             Ok(Ok((metadata, found, version))) => {
                 let text = |name| metadata.get(name).expect(name).to_str().unwrap().to_owned();
-                (call.outcome, call.by) = (Outcome::Done, Some((text("ombak-node"), text("ombak-term"))));
+                (call.outcome, call.by) =
+                    (Outcome::Done, Some((text("ombak-node"), format!("{} of group {group}", text("ombak-term")))));
                 call.version = found.as_ref().map_or(version, |found| found.version);
                 call.found = found.map(|found| String::from_utf8_lossy(&found.value).trim_end().to_owned());
-                self.load.acknowledged.fetch_add(call.written().is_some().into(), Ordering::Relaxed);
+                self.load.acknowledged[group].fetch_add(call.written().is_some().into(), Ordering::Relaxed);
             }
             Ok(Err(status)) if status.code() == Code::PermissionDenied => call.outcome = Outcome::LockFailure,
             // A broken connection has this code too, but the status is not the server's then.
             Ok(Err(status)) if status.code() == Code::Unavailable && status.metadata().contains_key("ombak-term") => {
-                call.outcome = Outcome::Refused;
+                (call.outcome, redirect) = (Outcome::Refused, self.load.redirect(&status));
             }
             _ => {}
         }
@@ -185,6 +198,7 @@ impl Session {
         self.load.calls.lock().unwrap()[at] = call.clone();
         if call.outcome == Outcome::Unknown || call.outcome == Outcome::Refused && !self.is_pinned {
             self.move_on();
+            self.member = redirect.unwrap_or(self.member);
         }
         Some(call)
     }

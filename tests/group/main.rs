@@ -23,5 +23,6 @@ mod released;
 #[path = "../server/releases/group.rs"]
 mod releases;
 mod security;
+mod shards;
 #[path = "../support/mod.rs"]
 mod support;

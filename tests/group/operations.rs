@@ -32,12 +32,12 @@ pub fn at_primary(cluster: &Cluster, arguments: &str) -> Json {
 
 /// The command must fail each time. Until the member has heard of the last change, it may give another reason.
 #[track_caller]
-fn expect_refusal(cluster: &Cluster, member: usize, arguments: &str, reason: &str) -> String {
+pub fn expect_refusal(cluster: &Cluster, member: usize, arguments: &str, reason: &str) -> String {
     until(reason, || Some(cluster.printed(member, arguments).unwrap_err()).filter(|error| error.contains(reason)))
 }
 
 #[track_caller]
-fn expect_no_member(cluster: &mut Cluster, member: usize, command: Command, reason: &str) {
+pub fn expect_no_member(cluster: &mut Cluster, member: usize, command: Command, reason: &str) {
     cluster.run(member, command);
     assert_eq!(cluster.wait_for_end(member).code(), Some(1));
     assert!(cluster.log(member).lines().last().unwrap().contains(reason), "{reason}");
@@ -62,6 +62,9 @@ fn a_founder_keeps_its_maps_and_a_server_with_other_maps_is_refused() {
     let mut command = cluster.command(3);
     command.env("OMBAK_MAP_PARTITIONS", "3");
     expect_no_member(&mut cluster, 3, command, "the group has 8 partitions");
+    let mut command = cluster.command(3);
+    command.env("OMBAK_GROUP_IN_SYNC_MIN", "2");
+    expect_no_member(&mut cluster, 3, command, "runs with group_in_sync_min = 0");
 
     cluster.wait_until_whole();
     cluster.kill(0);
@@ -134,7 +137,8 @@ async fn clients_find_the_primary_and_follow_a_handover() {
     assert_eq!((refusal.code(), refusal.message()), (Code::Unavailable, "not the primary"));
     let metadata = ["ombak-primary", "ombak-term"].map(|name| refusal.metadata().get(name).unwrap().to_str().unwrap());
     assert_eq!(metadata, [cluster.grpc(0).to_string(), term.to_string()]);
-    expect_refusal(&cluster, 1, "map get m k", &format!("not the primary, which is at {}", cluster.grpc(0)));
+    cluster.printed(1, "map put m k followed").unwrap();
+    assert!(cluster.printed(0, "map get m k").unwrap().contains("followed"));
     expect_refusal(&cluster, 0, &format!("map backup --once --to {}", cluster.grpc(1)), "feeds no standby");
     let version = put(&mut connect(cluster.grpc(0)).await, "k", "v", 0).await.unwrap();
 
@@ -384,9 +388,19 @@ fn a_renamed_member_counts_once() {
 
 #[test]
 fn the_script_starts_a_group_of_three() {
+    run_script(&[], 3);
+}
+
+#[test]
+fn the_script_starts_two_groups() {
+    run_script(&["--groups", "2"], 6);
+}
+
+fn run_script(flags: &[&str], members: usize) {
     let cluster = Cluster::new(&[]);
     let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/group.sh"));
     script
+        .args(flags)
         .arg(cluster.dir.path().join("group"))
         .env("OMBAK", ombak().get_program())
         .env("ADDRESS", cluster.host.to_string());
@@ -404,7 +418,9 @@ fn the_script_starts_a_group_of_three() {
             .output()
             .unwrap()
     };
-    until("a put", || ["a", "b", "c"].into_iter().find(|member| ask(member, "map put m k v").status.success()));
+    for (member, key) in NAMES[..members].iter().zip(["k", "l", "m", "n", "o", "p"]) {
+        until("a put", || ask(member, &format!("map put m {key} v")).status.success().then_some(()));
+    }
     script.signal("TERM");
     script.0.wait().unwrap();
     assert!(text(&ask("a", "map group status").stderr).contains("No Ombak server"));

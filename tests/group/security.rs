@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::cluster::{Cluster, NAMES};
+use crate::cluster::{Cluster, NAMES, until};
 use crate::operations::at_primary;
 
 /// Makes an authority, and certificates for the address of the cluster.
@@ -73,8 +73,8 @@ fn etcd_is_reached_with_tls_and_a_login_at_the_endpoint_that_answers() {
 fn with_security_a_primary_must_show_the_certificate_of_its_name() {
     let mut cluster = Cluster::new(&[("OMBAK_HTTP_LISTEN", "off"), ("OMBAK_TLS_REQUIRED", "true")]);
     certificates(&cluster);
-    std::fs::write(file(&cluster, "commands"), "add-user u password=p\nadd-source all 127.0.0.0/8 password\nenable\n")
-        .unwrap();
+    let commands = "add-user u password=p\nadd-source all 127.0.0.0/8 password\ngrant atomix.get on any to u\nenable\n";
+    std::fs::write(file(&cluster, "commands"), commands).unwrap();
     for (key, name) in [("OMBAK_SECURITY_FILE", "commands"), ("OMBAK_TLS_CA_FILE", "ca.pem")] {
         cluster.env.push((key.into(), file(&cluster, name)));
     }
@@ -114,4 +114,15 @@ fn with_security_a_primary_must_show_the_certificate_of_its_name() {
     at_primary(&cluster, "map put m k v");
     cluster.kill(cluster.wait_until_whole());
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "v");
+
+    // The control socket of a replica gives no rights at the primary.
+    std::fs::write(file(&cluster, "password"), "p").unwrap();
+    let get = format!("map get m k --tls-ca {}", file(&cluster, "ca.pem"));
+    let as_user = format!("{get} --user u --password-file {}", file(&cluster, "password"));
+    let at_replica = |arguments: &str| {
+        let primary = cluster.wait_until_whole();
+        cluster.printed(cluster.running().into_iter().find(|member| *member != primary).unwrap(), arguments)
+    };
+    until("a refusal", || at_replica(&get).err().filter(|error| error.contains("please authenticate")));
+    until("a value", || at_replica(&as_user).ok().filter(|printed| printed.contains(r#""v""#)));
 }

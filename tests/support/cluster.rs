@@ -87,6 +87,21 @@ impl Cluster {
         cluster
     }
 
+    /// Makes this a group with some partitions of the cluster `shop`.
+    pub fn share(&mut self, group: &str, partitions: &str) {
+        let keys = [("CLUSTER", "shop"), ("NAME", group), ("PARTITIONS", partitions)];
+        self.env.extend(keys.map(|(key, value)| (format!("OMBAK_GROUP_{key}"), value.to_owned())));
+    }
+
+    /// Another group of that cluster, with the etcd of this one. Nothing of it runs yet.
+    pub fn neighbour(&self, group: &str, partitions: &str) -> Cluster {
+        let mut neighbour = Cluster::new(&[]);
+        neighbour.env.clone_from(&self.env);
+        neighbour.env.push(("OMBAK_GROUP_ETCD_ENDPOINTS".to_owned(), format!("http://{}", self.etcd_address())));
+        neighbour.share(group, partitions);
+        neighbour
+    }
+
     /// Starts the first members. `prepare` may change the command of each.
     pub fn form(&mut self, count: usize, prepare: impl Fn(usize, &mut Command)) {
         for member in 0..count {

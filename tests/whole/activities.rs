@@ -8,7 +8,7 @@ use fastrand::Rng;
 use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
-use crate::jobs::{Job, copies, import, parts, properties, queries, readers, space, watches};
+use crate::jobs::{Job, administration, copies, import, parts, properties, queries, readers, space, watches};
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
 use crate::program::Place;
@@ -33,6 +33,9 @@ pub enum Role {
 
 /// These run in every round.
 const ALWAYS: [&str; 3] = ["bystander", "nested-maps", "python"];
+
+/// These need the embedded store.
+const EMBEDDED_ONLY: [&str; 3] = ["atomix", "checkpoint", "compaction"];
 
 /// The default of `object_size_bytes_max`, less the names, the index entry and the clock.
 const OBJECT_BYTES_MAX: usize = 50 * MIB - 1024;
@@ -62,6 +65,9 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
     let entry = |name, role, uses| Activity { name, role, uses };
     let (small, maps) = (|| Shape::Object(1..=4000), |name, writers| family(name, Shape::NestedMap, writers, scaled(100, 3000)));
     let seldom = scaled(8000, 30_000);
+    // Over Cassandra, an update has at most 4 MiB.
+    let within_limits = |size: usize, most| if SETTINGS.is_shared { size.min(most) } else { size };
+    let register = |least, mib| Shape::Register(least..=within_limits(mib, 3) * MIB);
     vec![
         // `conductor` and `health` use the commands and routes of the first entry.
         entry("bystander", Writers(vec![Family { rhythm: Steady, ..family("bystander", Shape::Object(1..=100), 2, 100) }]),
@@ -75,15 +81,15 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("bulk", Writers(vec![family("bulk", Shape::Object(5000..=1_200_000), 2, scaled(25, 1500))]), ""),
         entry("large-objects", Writers(vec![family("large", Shape::Object(MIB / 16..=OBJECT_BYTES_MAX), 1, scaled(2, 8))]), ""),
         entry("large-registers", Writers(vec![
-            family("registers", Shape::Register(1..=scaled(4, 48) * MIB), 1, 4),
-            family("largest-register", Shape::Register(MIB..=scaled(16, 100) * MIB), 1, 1),
+            family("registers", register(1, scaled(4, 48)), 1, 4),
+            family("largest-register", register(MIB, scaled(16, 100)), 1, 1),
         ]), ""),
         entry("sets", Writers(vec![family("sets", set(3, 200, 20), 1, scaled(100, 1000))]), ""),
         entry("large-members", Writers(vec![
             family("wide-sets", set(scaled(2, 24), 10, 100_000), 1, scaled(2, 4)),
             family("widest-set", set(scaled(2, 8), 2, MIB), 1, 1),
         ]), ""),
-        entry("large-sets", Writers(vec![family("long-set", set(scaled(5, 20), scaled(10_000, 200_000), 10), 1, 1)]), ""),
+        entry("large-sets", Writers(vec![family("long-set", set(scaled(5, 20), within_limits(scaled(10_000, 200_000), 30_000), 10), 1, 1)]), ""),
         entry("atomix", Writers(vec![
             Family { connect: atomix::connect, ..family("atomix", Shape::Atomix(1..=3 * MIB), 2, scaled(10, 300)) },
         ]), "MapService/Put, MapService/Get, MapService/Remove"),
@@ -112,6 +118,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),
+        entry("administration", Job(job(3000, administration::administer)), "ombak security"),
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),
         entry("checkpoint", Job(job(seldom, copies::checkpoint)), ""),
@@ -142,7 +149,13 @@ pub fn choose(random: &mut Rng) -> Vec<&'static Activity> {
     };
     let can_run = |activity: &&Activity| match activity.role {
         Role::Disk(_) => disk::can_mount(),
+        _ if EMBEDDED_ONLY.contains(&activity.name) => !SETTINGS.is_shared,
         _ => activity.name != "python" || SETTINGS.python.is_some(),
     };
-    ACTIVITIES.iter().filter(is_chosen).filter(can_run).collect()
+    let mut chosen: Vec<_> = ACTIVITIES.iter().filter(is_chosen).filter(can_run).collect();
+    // Over Cassandra, a write that is killed halfway can leave index entries for `ombak cassandra check`.
+    if SETTINGS.is_shared && chosen.iter().any(|activity| activity.name == "index-queries") {
+        chosen.retain(|activity| activity.name != "kill");
+    }
+    chosen
 }

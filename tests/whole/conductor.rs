@@ -1,4 +1,4 @@
-//! Plays a round: starts the server and the activities, leads through the phases, and ends the server between some.
+//! Plays a round: starts the servers and the activities, leads through the phases, and ends a server between some.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::activities::{Activity, Role};
+use crate::clients::json;
 use crate::disk::Disk;
 use crate::jobs::{Job, health};
 use crate::ledger::{Ledger, Rhythm};
-use crate::program;
+use crate::program::{self, Store};
 use crate::round::{Phase, Round, TICK};
-use crate::settings::scaled;
+use crate::settings::{SETTINGS, scaled};
 use crate::support::Server;
 use crate::worker::{self, Worker};
 
@@ -30,8 +31,9 @@ pub enum End {
 
 struct Conductor<'a> {
     round: &'a Round,
-    server: Server,
-    data_dir: PathBuf,
+    servers: Vec<Server>,
+    store: Store,
+    /// That of all servers.
     log: PathBuf,
     peak_bytes: u64,
     restarts: usize,
@@ -62,12 +64,15 @@ pub fn play(activities: &[&'static Activity], length: Duration, mut random: Rng)
     let fills_disk = activities.iter().any(|activity| matches!(activity.role, Role::Disk(_)));
     round.disk = fills_disk.then(|| Disk::mount(&disk_dir)).into();
 
-    let (round, data_dir) = (&round, disk_dir.join("data"));
-    let (server, place) = program::start(&data_dir, &log)?;
-    place.create_types();
-    health::prepare(&place);
-    *round.place.lock().unwrap() = Some(place);
-    let mut conductor = Conductor { round, server, data_dir, log, peak_bytes: 0, restarts: 0 };
+    let (round, store) = (&round, program::new_store());
+    let mut conductor = Conductor { round, servers: Vec::new(), store, log, peak_bytes: 0, restarts: 0 };
+    for name in if SETTINGS.is_shared { &["one", "other"][..] } else { &["data"] } {
+        let (server, place) = program::start_on(&conductor.store, &disk_dir.join(name), &conductor.log)?;
+        conductor.servers.push(server);
+        round.places.lock().unwrap().push(place);
+    }
+    round.place().unwrap().create_types();
+    health::prepare(&round.place().unwrap());
 
     let mut counts = thread::scope(|scope| {
         let mut threads = vec![spawn(scope, round, "health", || health::watch(round))];
@@ -134,7 +139,7 @@ impl Conductor<'_> {
             // Most copies need some phases without an end. But some servers end again right after their start.
             let end = random.choice(ends).filter(|_| is_short || random.u8(..5) == 0);
             if let Some(end) = end {
-                self.restart(*end, random.bool());
+                self.restart(fastrand::usize(..self.servers.len()), *end, random.bool());
             }
             is_short = end.is_some() && random.u8(..3) == 0;
             let name = *random.choice(&names).unwrap();
@@ -143,25 +148,27 @@ impl Conductor<'_> {
         }
     }
 
-    fn end_server(&mut self, end: End, by_command: bool) {
-        self.peak_bytes = self.peak_bytes.max(program::expect_peak_under_cap(&self.server));
+    fn end_server(&mut self, number: usize, end: End, by_command: bool) {
+        let server = &mut self.servers[number];
+        self.peak_bytes = self.peak_bytes.max(program::expect_peak_under_cap(server));
+        let place = self.round.places.lock().unwrap().iter().find(|place| place.pid == server.pid()).cloned().unwrap();
         match end {
-            End::Stop if by_command => drop(self.round.place().unwrap().run(&["stop"]).unwrap()),
-            End::Stop => self.server.signal("TERM"),
-            End::Kill => self.server.signal("KILL"),
+            End::Stop if by_command => drop(place.run(&["stop"]).unwrap()),
+            End::Stop => server.signal("TERM"),
+            End::Kill => server.signal("KILL"),
         }
-        *self.round.place.lock().unwrap() = None;
-        let status = self.server.wait();
+        self.round.places.lock().unwrap().retain(|other| *other != place);
+        let status = server.wait();
         assert_eq!(status.code(), (end == End::Stop).then_some(0), "{end:?} ends with {status}");
     }
 
-    fn restart(&mut self, end: End, by_command: bool) {
+    fn restart(&mut self, number: usize, end: End, by_command: bool) {
         let _spell = self.round.restarts.begin();
-        self.end_server(end, by_command);
+        self.end_server(number, end, by_command);
         let began = Instant::now();
         // A command that finds no server opens the directory itself.
         let (server, place) = loop {
-            match program::start(&self.data_dir, &self.log) {
+            match program::start_on(&self.store, &self.servers[number].data_dir, &self.log) {
                 Ok(started) => break started,
                 Err(log) => {
                     let why = log.lines().last().unwrap_or_default();
@@ -170,7 +177,8 @@ impl Conductor<'_> {
                 }
             }
         };
-        (self.server, *self.round.place.lock().unwrap()) = (server, Some(place));
+        self.servers[number] = server;
+        self.round.places.lock().unwrap().push(place);
         self.restarts += 1;
     }
 
@@ -182,8 +190,8 @@ impl Conductor<'_> {
                 self.round.fail(format!("{name}: does not end"));
             }
             if self.round.has_failed() {
-                *self.round.place.lock().unwrap() = None;
-                self.server.kill();
+                self.round.places.lock().unwrap().clear();
+                self.servers.iter_mut().for_each(Server::kill);
             }
             thread::sleep(TICK);
         }
@@ -191,14 +199,21 @@ impl Conductor<'_> {
     }
 
     fn finish(&mut self, fills_disk: bool) {
-        self.end_server(End::Stop, false);
+        let place = self.round.place().unwrap();
+        (0..self.servers.len()).for_each(|number| self.end_server(number, End::Stop, false));
         let is_fault = |line: &&str| line.contains("panicked") || line.contains(" ERROR ") && !fills_disk;
         assert_eq!(fs::read_to_string(&self.log).unwrap().lines().find(is_fault), None);
-        program::run_alone(&self.data_dir, &["check"]);
+        if SETTINGS.is_shared {
+            let checked = json::parse(&place.run(&["cassandra", "check", "--json"]).unwrap());
+            let missing = ["objects_were_missing_in_lists_of_keys", "index_entries_were_missing"];
+            assert!(missing.iter().all(|count| checked[count] == 0), "{checked}");
+        } else {
+            program::run_alone(&place.data_dir, &["check"]);
+        }
     }
 
     fn last_words(&mut self) -> String {
-        self.server.kill();
+        self.servers.iter_mut().for_each(Server::kill);
         let log = fs::read_to_string(&self.log).unwrap();
         let is_routine =
             |line: &&str| line.contains(" INFO ") || line.contains("slow") || line.contains("grows beyond");
@@ -206,9 +221,9 @@ impl Conductor<'_> {
             log.lines().filter(|line| !is_routine(line)).map(|line| format!("    {line:.300}")).collect();
         let last = lines[lines.len().saturating_sub(12)..].join("\n");
         format!(
-            "phase: {:?}\nthe server has ended with {}, and its log with:\n{last}",
+            "phase: {:?}\nthe servers have ended with {:?}, and their log with:\n{last}",
             self.round.phase(),
-            self.server.wait()
+            self.servers.iter_mut().map(|server| server.wait().to_string()).collect::<Vec<_>>()
         )
     }
 }

@@ -17,7 +17,7 @@ const EXCEPTIONS: [(&str, &str); 8] = [
     ("they need no server with an embedded store", "ombak cassandra, ombak config, ombak completions, ombak man-pages"),
     ("it is a generator of load, whose requests the activities make", "ombak bench"),
     ("it needs a stopped server and a damaged directory", "ombak repair"),
-    ("logins come before a request, and tests/server/logins has them", "ombak security, RpbStartTls"),
+    ("logins come before a request, and tests/server/logins has them", "RpbStartTls"),
     (
         "they need several servers, which tests/group and tests/server/grpc/crash.rs run under faults",
         "ombak map backup, ombak map group, ombak map list, ombak map keys, MapService/Backup, StandbyService/ListDigests, \

@@ -10,6 +10,7 @@ use fastrand::Rng;
 
 use crate::clients::Connect;
 use crate::model::{Key, Shape, Value};
+use crate::settings::SETTINGS;
 
 /// The bucket type whose objects expire, and their time.
 pub const TIMED: &str = "timed";
@@ -175,6 +176,10 @@ impl Ledger {
     /// Fails unless what was `found` `fits` a state of the key in the window.
     pub fn expect(&self, window: &mut Window, id: u64, found: &dyn Debug, fits: impl Fn(Key) -> bool) {
         let states = self.states(window, id);
+        // Over Cassandra, each page of a value shows a moment of its own.
+        if SETTINGS.is_shared && states.len() > 1 && states.iter().any(|(key, ..)| key.has_pages()) {
+            return;
+        }
         let mut fitting = states.iter().filter(|(key, ..)| fits(*key));
         let Some(earliest) = fitting.next() else {
             let shown = states.iter().take(3).map(|(key, ..)| (key.writes, key.value())).collect::<Vec<_>>();

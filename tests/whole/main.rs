@@ -1,5 +1,6 @@
 //! The test of the whole program. It plays rounds until its time is over. In each, a seed picks some
-//! [activities](activities), which run at once against one server under a cap on memory. Whatever runs, these hold:
+//! [activities](activities), which run at once under a cap on memory: against one server, or against two over Cassandra,
+//! between which all clients hop. Whatever runs, these hold:
 //!
 //! - Every answer and every finished copy agrees with the model ([`ledger`]).
 //! - Requests are answered, unless the server is ending or its disk is full ([`round`]).
@@ -38,7 +39,9 @@ use self::settings::{SETTINGS, scaled};
 
 #[test]
 fn the_promises_hold_whatever_runs() {
-    if let Some(status) = disk::run_in_namespace("the_promises_hold_whatever_runs") {
+    if !SETTINGS.is_shared
+        && let Some(status) = disk::run_in_namespace("the_promises_hold_whatever_runs")
+    {
         return assert!(status.success(), "the test has failed in its namespace");
     }
     if SETTINGS.python.is_none() {

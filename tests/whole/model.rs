@@ -224,6 +224,16 @@ impl Key {
         count == self.member_count() && *value == self.value()
     }
 
+    /// Whether Cassandra may return its rows in several pages.
+    pub fn has_pages(self) -> bool {
+        let nested = || self.map()["outer"]["inner"]["members"].as_array().map_or(0, Vec::len);
+        match self.shape {
+            Shape::NestedMap => nested() >= 100,
+            Shape::Set { member_bytes, .. } => self.member_count() * (1 + member_bytes / 8192) >= 100,
+            _ => false,
+        }
+    }
+
     /// The size of the value. A nested map counts as small.
     pub fn size_bytes(self) -> usize {
         match self.shape {

@@ -9,16 +9,30 @@ use std::process::{Child, Command, Stdio};
 use crate::clients::{Failure, Outcome};
 use crate::ledger::{EXPIRE_AFTER, TIMED};
 use crate::settings::SETTINGS;
-use crate::support::{Server, after_shell, ombak, serve};
+use crate::support::{Server, after_shell, cluster_env, ombak, serve};
 
 /// Where a server is, from one start to its end.
 #[derive(Clone, PartialEq)]
 pub struct Place {
-    pid: u32,
+    pub pid: u32,
+    /// The configuration of its store, which commands need too.
+    store: Store,
     pub data_dir: PathBuf,
     pub pbc: SocketAddr,
     pub http: SocketAddr,
-    pub grpc: SocketAddr,
+    pub grpc: Option<SocketAddr>,
+}
+
+/// Variables of the environment. The embedded store needs none.
+pub type Store = Vec<(String, String)>;
+
+/// A new keyspace, if the round runs over Cassandra.
+pub fn new_store() -> Store {
+    let keyspace = format!("whole_{}", fastrand::u64(..));
+    // Two cores serve the node, both servers and all clients.
+    let own = [("KEYSPACE", &keyspace[..]), ("WRITE_DEADLINE_MS", "20000"), ("LEASE_MS", "60000")];
+    let own = own.map(|(key, value)| (format!("OMBAK_CASSANDRA_{key}"), value.to_owned()));
+    if SETTINGS.is_shared { [cluster_env(), own.to_vec()].concat() } else { Store::new() }
 }
 
 fn capped(command: &Command) -> Command {
@@ -29,13 +43,26 @@ fn capped(command: &Command) -> Command {
     command
 }
 
-/// Starts a server. The error has its log.
+/// Starts a server with the embedded store. The error has its log.
 pub fn start(data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
-    let mut server = Server::try_spawn(capped(&serve(data_dir)), data_dir, log)?;
+    start_on(&Store::new(), data_dir, log)
+}
+
+pub fn start_on(store: &Store, data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
+    let mut command = capped(&serve(data_dir));
+    command.env_remove("OMBAK_STORE").envs(store.iter().cloned());
+    let mut server = Server::try_spawn(command, data_dir, log)?;
     // Slow requests and large objects are warnings, and they are allowed.
     server.warnings();
-    let (http, grpc) = (server.http.unwrap(), server.grpc.unwrap());
-    let place = Place { pid: server.pid(), data_dir: data_dir.to_owned(), pbc: server.address, http, grpc };
+    let (http, grpc) = (server.http.unwrap(), server.grpc);
+    let place = Place {
+        pid: server.pid(),
+        store: store.clone(),
+        data_dir: data_dir.to_owned(),
+        pbc: server.address,
+        http,
+        grpc,
+    };
     Ok((server, place))
 }
 
@@ -74,6 +101,7 @@ pub fn run_alone(data_dir: &Path, arguments: &[&str]) {
 impl Place {
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = command(&self.data_dir, arguments);
+        command.envs(self.store.iter().cloned());
         command.env("OMBAK_PBC_LISTEN", self.pbc.to_string()).env("OMBAK_HTTP_LISTEN", self.http.to_string());
         command
     }

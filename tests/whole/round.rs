@@ -67,8 +67,8 @@ pub struct Round {
     pub scratch: PathBuf,
     /// The server's disk, if it can be filled.
     pub disk: Mutex<Option<Disk>>,
-    /// `None` between two servers.
-    pub place: Mutex<Option<Place>>,
+    /// The servers that run.
+    pub places: Mutex<Vec<Place>>,
     pub phase: Mutex<Phase>,
     pub restarts: Spells,
     /// From when the disk is filled until the server takes writes again.
@@ -116,8 +116,14 @@ impl Round {
         !self.is_over()
     }
 
+    /// Any server that runs.
     pub fn place(&self) -> Option<Place> {
-        self.place.lock().unwrap().clone()
+        fastrand::choice(self.places.lock().unwrap().iter()).cloned()
+    }
+
+    /// The next server for a client that hops: another one if one runs, or else the same.
+    pub fn hop(&self, from: &Place) -> Place {
+        self.places.lock().unwrap().iter().find(|place| place.pid != from.pid).unwrap_or(from).clone()
     }
 
     pub fn phase(&self) -> Phase {

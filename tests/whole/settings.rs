@@ -4,6 +4,8 @@ use std::env;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use crate::support::cluster_env;
+
 const PREFIX: &str = "OMBAK_WHOLE_";
 
 pub struct Settings {
@@ -21,6 +23,8 @@ pub struct Settings {
     pub is_full_size: bool,
     /// `PYTHON`: a Python with Riak's client.
     pub python: Option<String>,
+    /// Whether the environment names a cluster of Cassandra, as `tests/cassandra/with.sh` does. Then there are two servers.
+    pub is_shared: bool,
 }
 
 pub static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
@@ -34,6 +38,7 @@ pub static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
         memory_bytes: number("MEMORY_BYTES").unwrap_or(0),
         is_full_size: number("FULL_SIZE").map_or(!cfg!(debug_assertions), |number| number != 0),
         python: text("PYTHON"),
+        is_shared: !cluster_env().is_empty(),
     }
 });
 
@@ -54,6 +59,7 @@ impl Settings {
         let names = names.map(|name| format!("{PREFIX}{name}")).into_iter().chain(["OMBAK_TEST_PROGRAM".to_owned()]);
         let kept: String = names.filter_map(|name| Some(format!("{name}={} ", env::var(&name).ok()?))).collect();
         let profile = if cfg!(debug_assertions) { "" } else { " --release" };
-        format!("{PREFIX}SEED={seed} {kept}cargo test{profile} --test whole -- --nocapture promises")
+        let with = if self.is_shared { "tests/cassandra/with.sh " } else { "" };
+        format!("{PREFIX}SEED={seed} {kept}{with}cargo test{profile} --test whole -- --nocapture promises")
     }
 }

@@ -1,6 +1,7 @@
 //! A worker writes the keys of its ledger, and compares what it reads with the model.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
@@ -10,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::model::{Key, Shape, Value};
 use crate::program::Place;
 use crate::round::{Round, TICK};
-use crate::settings::scaled;
+use crate::settings::{SETTINGS, scaled};
 
 /// The number of last writes whose keys count as new.
 const NEW_KEYS: usize = 32;
@@ -22,10 +23,10 @@ pub struct Worker<'a> {
     round: &'a Round,
     ledger: &'a Ledger,
     random: Rng,
-    /// The server of the connections.
-    place: Option<Place>,
-    /// The connections, by the index of their door. `None` is the family's own.
-    clients: HashMap<Option<usize>, Box<dyn Client>>,
+    /// The processes of all servers that it has used.
+    servers: HashSet<u32>,
+    /// The connections, by their server and the index of their door. `None` is the family's own.
+    clients: HashMap<(u32, Option<usize>), Box<dyn Client>>,
     new: VecDeque<u64>,
     /// The keys to read before anything else.
     unchecked: Vec<u64>,
@@ -33,8 +34,8 @@ pub struct Worker<'a> {
 
 impl<'a> Worker<'a> {
     pub fn new(round: &'a Round, ledger: &'a Ledger, random: Rng) -> Self {
-        let (place, clients, new, unchecked) = Default::default();
-        Self { round, ledger, random, place, clients, new, unchecked }
+        let (servers, clients, new, unchecked) = Default::default();
+        Self { round, ledger, random, servers, clients, new, unchecked }
     }
 
     /// Returns the number of its writes, which is at least 1.
@@ -71,8 +72,7 @@ impl<'a> Worker<'a> {
 
     /// Uses a connection to a door that can carry the value.
     fn call<T>(&mut self, place: &Place, key: Key, call: impl FnOnce(&mut dyn Client) -> Outcome<T>) -> Outcome<T> {
-        if self.place.as_ref() != Some(place) {
-            self.place = Some(place.clone());
+        if self.servers.insert(place.pid) {
             self.clients.clear();
             // A crash would lose the last writes first.
             self.unchecked = self.new.iter().copied().collect();
@@ -84,9 +84,9 @@ impl<'a> Worker<'a> {
         let door = Some(self.random.usize(..=doors.len()));
         let door = door.filter(|&door| roams && doors.get(door).is_some_and(|door| (door.carries)(key)));
         let connect: Connect = door.map_or(family.connect, |door| doors[door].connect);
-        let mut client = self.clients.remove(&door).map_or_else(|| connect(place), Ok)?;
+        let mut client = self.clients.remove(&(place.pid, door)).map_or_else(|| connect(place), Ok)?;
         let answer = call(&mut *client)?;
-        self.clients.insert(door, client);
+        self.clients.insert((place.pid, door), client);
         Ok(answer)
     }
 
@@ -125,6 +125,8 @@ impl<'a> Worker<'a> {
 
     /// Finds out what became of a write that has failed. If that cannot be told, it does no harm to repeat the write.
     fn has_taken_effect(&mut self, key: Key, is_unwritten: bool) -> bool {
+        // The node may still be applying the write of a server that was killed.
+        thread::sleep(Duration::from_secs(if SETTINGS.is_shared { 3 } else { 0 }));
         while !self.round.has_failed() {
             if let Some(found) = self.read(key.id) {
                 let has_effect = key.exists() && key.has(&found) && !key.after(key.writes - 1).has(&found);

@@ -23,13 +23,13 @@ impl Admin {
 
     pub(crate) async fn map_get(&self, at: MapPlace, receipt: &mut Receipt) -> Result<Option<MapValue>> {
         let (maps, partition, key) = self.locate(at)?;
-        Ok(explained(maps, maps.get(partition, &key, receipt).await)?.map(value_of))
+        Ok(explained(maps, partition, maps.get(partition, &key, receipt).await)?.map(value_of))
     }
 
     /// Stores a value if the key has this version, or `version` is 0. Returns the new version.
     pub(crate) async fn map_put(&self, at: MapPlace, value: Bytes, version: u64, receipt: &mut Receipt) -> Result<u64> {
         let (maps, partition, key) = self.locate(at)?;
-        explained(maps, maps.put(partition, key, value, Condition::of_version(version), receipt).await)
+        explained(maps, partition, maps.put(partition, key, value, Condition::of_version(version), receipt).await)
     }
 
     /// Removes a key if it has this version, or `version` is 0. Returns what it held.
@@ -40,7 +40,8 @@ impl Admin {
         receipt: &mut Receipt,
     ) -> Result<Option<MapValue>> {
         let (maps, partition, key) = self.locate(at)?;
-        Ok(explained(maps, maps.remove(partition, key, Condition::of_version(version), receipt).await)?.map(value_of))
+        Ok(explained(maps, partition, maps.remove(partition, key, Condition::of_version(version), receipt).await)?
+            .map(value_of))
     }
 
     /// A page of the keys of all maps, and where the next one begins. It has only what is on disk, and may be empty.
@@ -60,12 +61,13 @@ impl Admin {
 }
 
 /// Gives the refusal of a group's member its reason.
-fn explained<T>(maps: &Maps, outcome: std::result::Result<T, MapError>) -> Result<T> {
-    outcome
-        .map_err(|error| maps.refusal(&error).map_or_else(|| error.into(), |refusal| AdminError::Refused { refusal }))
+fn explained<T>(maps: &Maps, partition: Partition, outcome: std::result::Result<T, MapError>) -> Result<T> {
+    outcome.map_err(|error| {
+        maps.refusal(partition, &error).map_or_else(|| error.into(), |refusal| AdminError::Refused { refusal })
+    })
 }
 
-fn key_of(place: MapPlace) -> MapKey {
+pub(crate) fn key_of(place: MapPlace) -> MapKey {
     let map = MapName {
         protocol_namespace: place.protocol.0.into(),
         protocol_name: place.protocol.1.into(),
@@ -75,12 +77,12 @@ fn key_of(place: MapPlace) -> MapKey {
     MapKey { map, key: place.key.into() }
 }
 
-fn place_of(key: &MapKey) -> MapPlace {
+pub(crate) fn place_of(key: &MapKey) -> MapPlace {
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
     let [protocol_namespace, protocol, namespace, name] = key.map.parts().map(text);
     MapPlace { protocol: (protocol_namespace, protocol), map: (namespace, name), key: text(&key.key) }
 }
 
-fn value_of(found: Versioned) -> MapValue {
+pub(crate) fn value_of(found: Versioned) -> MapValue {
     MapValue { value: WireBytes(found.value), version: found.version }
 }

@@ -4,7 +4,7 @@
 pub(crate) mod bucket_types;
 mod buckets;
 mod inspect;
-mod maps;
+pub(crate) mod maps;
 mod self_test;
 pub(crate) mod types;
 

@@ -4,6 +4,7 @@
 mod numbers;
 mod page;
 mod partition;
+mod partition_set;
 mod standing;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ pub use numbers::Numbers;
 pub(crate) use page::ChangePage;
 pub use page::{Change, KeyPage, KeyState, PageLimits};
 pub use partition::{Partition, Partitions, fnv1a_32};
+pub(crate) use partition_set::PartitionSet;
 pub(crate) use standing::{Refusal, Role, Standing, Verdict};
 
 /// The name of a map. Two maps are the same if all four parts are equal (`atomix.md#partitions`).

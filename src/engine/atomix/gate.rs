@@ -1,6 +1,7 @@
 //! Holds back the requests to a member of a group: only the primary begins them, and their outcome waits for the
 //! backups.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -15,21 +16,29 @@ const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// Each write counts with so many bytes besides its key and value.
 const WRITE_BYTES: usize = 4096;
 
-/// The error for a request that was not begun. [`Maps::admit`](super::Maps::admit) has the reason.
+/// The error for a request that was not begun. [`Maps::refusal`](super::Maps::refusal) has the reason.
 pub(super) const REFUSED: MapError = MapError::Store(StoreError::NotGranted);
 
 pub(super) struct Gate {
     pub(super) standing: watch::Sender<Standing>,
+    /// The answers for the partitions that its group does not have.
+    pub(super) foreign: watch::Sender<BTreeMap<Partition, Refusal>>,
     window: Arc<Semaphore>,
 }
 
 impl Gate {
     pub(super) fn new() -> Self {
-        Self { standing: watch::Sender::default(), window: Arc::new(Semaphore::new(WINDOW_BYTES as usize)) }
+        let (standing, foreign) = Default::default();
+        Self { standing, foreign, window: Arc::new(Semaphore::new(WINDOW_BYTES as usize)) }
     }
 
     pub(super) fn admit(&self) -> Result<u64, Refusal> {
         self.standing.borrow().admit(clock::passed())
+    }
+
+    pub(super) fn admit_to(&self, partition: Partition) -> Result<u64, Refusal> {
+        let foreign = self.foreign.borrow().get(&partition).cloned();
+        foreign.map_or_else(|| self.admit(), Err)
     }
 
     /// Waits for a place in the window. A write larger than the window takes all of it.

@@ -17,7 +17,7 @@ impl Gate {
         key: &MapKey,
         receipt: &mut Receipt,
     ) -> Result<Option<MapEntry>, MapError> {
-        let term = self.admit().map_err(|_| REFUSED)?;
+        let term = self.admit_to(partition).map_err(|_| REFUSED)?;
         let entry = maps.store.map_entry(partition, key, receipt).await?;
         // A write holds the lock until its position is there.
         let position = maps.cell(partition).ledger.lock().await.numbers.position;
@@ -35,7 +35,7 @@ impl Gate {
         receipt: &mut Receipt,
     ) -> Result<Mutated, MapError> {
         // This is under the lock, which the next primary takes before it compares its keys with ours.
-        let term = self.admit().map_err(|_| REFUSED)?;
+        let term = self.admit_to(held.partition).map_err(|_| REFUSED)?;
         if held.numbers.term < term && fault::is_planted("reset-timestamp") {
             held.numbers.timestamp = 0;
         }

@@ -1,5 +1,6 @@
 //! The maps of a member, as its group reads and changes them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -37,9 +38,14 @@ impl Maps {
         self.inner.gate.get().map(|gate| gate.admit()).transpose()
     }
 
+    /// Does the same for a request to a partition, which another group may have.
+    pub(crate) fn admit_to(&self, partition: Partition) -> Result<Option<u64>, Refusal> {
+        self.inner.gate.get().map(|gate| gate.admit_to(partition)).transpose()
+    }
+
     /// The reason, if an error is a member's refusal to begin a request.
-    pub(crate) fn refusal(&self, error: &MapError) -> Option<Refusal> {
-        self.admit().err().filter(|_| matches!(error, MapError::Store(StoreError::NotGranted)))
+    pub(crate) fn refusal(&self, partition: Partition, error: &MapError) -> Option<Refusal> {
+        self.admit_to(partition).err().filter(|_| matches!(error, MapError::Store(StoreError::NotGranted)))
     }
 
     /// The latest term that this member knows.
@@ -93,7 +99,12 @@ impl Replicated {
         });
     }
 
-    /// The term and the role of that standing.
+    /// Sets the answers for the partitions that the group does not have.
+    pub(crate) fn refuse_foreign(&self, refusals: BTreeMap<Partition, Refusal>) {
+        self.gate.foreign.send_replace(refusals);
+    }
+
+    /// The term and the role of its standing.
     pub(crate) fn role(&self) -> (u64, Role) {
         let standing = self.gate.standing.borrow();
         (standing.term, standing.role)

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout_at};
 
 use self::records::{Change, Known, TypeRecord};
 use super::error::EngineError;
@@ -111,9 +111,12 @@ impl Shared {
         self.changing.clone().lock_owned().await
     }
 
-    /// Reads the records again, because others have changed them.
-    async fn reload(&self) -> Result<(), StoreError> {
+    /// Reads the records again, unless this server has a version of them already.
+    async fn reload_to(&self, version: u64) -> Result<(), StoreError> {
         let _turn = self.turn().await;
+        if self.known().version >= version {
+            return Ok(());
+        }
         let known = Known::load(&*self.store).await.map_err(|error| match error {
             EngineError::Store(error) => error,
             error => StoreError::failed(error.to_string()),
@@ -121,6 +124,11 @@ impl Shared {
         *self.known_mut() = known;
         self.changed.send_replace(());
         Ok(())
+    }
+
+    /// Reads the records again, because others have changed them.
+    async fn reload(&self) -> Result<(), StoreError> {
+        self.reload_to(u64::MAX).await
     }
 
     /// Writes a record. When it is durable, it takes effect for all requests at once.
@@ -145,11 +153,8 @@ impl Shared {
 async fn follow(mut changes: watch::Receiver<u64>, shared: Weak<Shared>) {
     while changes.changed().await.is_ok() {
         let Some(shared) = shared.upgrade() else { return };
-        // Changes of this server are known already.
-        if *changes.borrow_and_update() <= shared.known().version {
-            continue;
-        }
-        if let Err(error) = shared.reload().await {
+        let version = *changes.borrow_and_update();
+        if let Err(error) = shared.reload_to(version).await {
             // The next attempt often succeeds.
             if !shared.store.knows_records() {
                 tracing::warn!(%error, "changed bucket types and properties cannot be read");
@@ -189,12 +194,30 @@ impl Buckets {
         self.shared.reload().await
     }
 
+    /// Takes in the changes of other servers that are due before a request. If that fails, the known records stay.
+    pub(super) async fn catch_up(&self) {
+        let Some(records) = self.shared.store.abilities().shared_records else { return };
+        let (version, deadline) = records.due().await;
+        if self.shared.known().version < version {
+            drop(timeout_at(deadline, self.shared.reload_to(version)).await);
+        }
+    }
+
+    /// Makes a change, and waits until all servers go by it.
+    async fn change<E: From<StoreError>>(&self, decide: impl FnMut() -> Result<Option<Change>, E>) -> Result<(), E> {
+        self.change_here(decide).await?;
+        if let Some(records) = self.shared.store.abilities().shared_records {
+            records.propagate().await;
+        }
+        Ok(())
+    }
+
     /// Makes the change that `decide` returns, if any. If another server has changed something meanwhile, `decide` is
     /// called again.
     ///
     /// The write is a task of its own. So it takes effect here even if the caller's future is dropped, and not only
     /// after a restart.
-    async fn change<E: From<StoreError>>(
+    async fn change_here<E: From<StoreError>>(
         &self,
         mut decide: impl FnMut() -> Result<Option<Change>, E>,
     ) -> Result<(), E> {

@@ -1,5 +1,6 @@
-//! The keys of a group in etcd (`group-design.md#the-keys-in-etcd`).
+//! The keys of a group and of its cluster in etcd (`group-design.md#the-keys-in-etcd`).
 
+mod claims;
 mod connection;
 mod generated;
 
@@ -7,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tonic::Status;
 
@@ -21,6 +23,7 @@ use self::generated::{
 };
 use super::view::{Renewal, Snapshot, Transaction};
 
+pub(super) use self::claims::claim_key;
 pub(crate) use self::connection::EtcdOptions;
 
 /// A request has failed. A transaction may still happen.
@@ -45,7 +48,7 @@ impl Etcd {
         let connections = options.endpoints.iter().map(|url| {
             Connection::new(url, options, timeout).map_err(|reason| EtcdError { endpoint: url.clone(), reason })
         });
-        let (connections, prefix) = (connections.collect::<Result<_, _>>()?, format!("/ombak/groups/{group}/"));
+        let (connections, prefix) = (connections.collect::<Result<_, _>>()?, prefix_of(group));
         Ok(Self { connections, current: AtomicUsize::new(0), prefix, timeout })
     }
 
@@ -61,36 +64,28 @@ impl Etcd {
         })
     }
 
-    /// A linearizable read of all keys.
+    /// A linearizable read of all keys of this group.
     pub(super) async fn read(&self) -> Result<Snapshot, EtcdError> {
-        // `0` is the character after `/`.
-        let range_end = format!("{}0", &self.prefix[..self.prefix.len() - 1]);
-        let request = &RangeRequest { key: self.prefix.clone(), range_end };
-        self.ask(&|to| {
-            Box::pin(async move { self.snapshot(KvClient::new(to).range(request.clone()).await?.into_inner()) })
-        })
-        .await
+        self.range(&self.prefix, snapshot).await
     }
 
-    fn snapshot(&self, read: RangeResponse) -> Result<Snapshot, Status> {
-        let mut snapshot = Snapshot { raft_term: read.header.unwrap_or_default().raft_term, ..Snapshot::default() };
-        for KeyValue { key, mod_revision, value, lease } in read.kvs {
-            let key = String::from_utf8_lossy(&key);
-            let malformed = |error| Status::data_loss(format!("the key {key:?} is not as Ombak writes it: {error}"));
-            match key.strip_prefix(&self.prefix).unwrap_or_default() {
-                "view" => {
-                    snapshot.view = Some(serde_json::from_slice(&value).map_err(malformed)?);
-                    snapshot.revision = mod_revision;
-                }
-                "leader" => snapshot.leader = Some((serde_json::from_slice(&value).map_err(malformed)?, lease)),
-                other if let Some(name) = other.strip_prefix("members/") => {
-                    let presence = serde_json::from_slice(&value).map_err(malformed)?;
-                    snapshot.present.insert(name.to_owned(), (presence, lease));
-                }
-                _ => {}
-            }
-        }
-        Ok(snapshot)
+    /// The same for another group.
+    pub(super) async fn read_group(&self, group: &str) -> Result<Snapshot, EtcdError> {
+        self.range(&prefix_of(group), snapshot).await
+    }
+
+    /// Reads the keys with a prefix that ends with `/`, and decodes them.
+    async fn range<T>(
+        &self,
+        prefix: &str,
+        decode: fn(&str, RangeResponse) -> Result<T, Status>,
+    ) -> Result<T, EtcdError> {
+        // `0` is the character after `/`.
+        let request = &RangeRequest { key: prefix.to_owned(), range_end: format!("{}0", &prefix[..prefix.len() - 1]) };
+        self.ask(&|to| {
+            Box::pin(async move { decode(prefix, KvClient::new(to).range(request.clone()).await?.into_inner()) })
+        })
+        .await
     }
 
     /// Returns whether the condition held.
@@ -116,6 +111,10 @@ impl Etcd {
                 vec![Change::Delete(DeleteRangeRequest { key: key("leader") })],
             ),
         };
+        self.transact(compare, changes).await
+    }
+
+    async fn transact(&self, compare: Vec<Compare>, changes: Vec<Change>) -> Result<bool, EtcdError> {
         let success = changes.into_iter().map(|change| RequestOp { change: Some(change) }).collect();
         let request = &TxnRequest { compare, success };
         self.ask(&|to| {
@@ -150,7 +149,32 @@ impl Etcd {
     }
 }
 
+fn prefix_of(group: &str) -> String {
+    format!("/ombak/groups/{group}/")
+}
+
+fn snapshot(prefix: &str, read: RangeResponse) -> Result<Snapshot, Status> {
+    let mut snapshot = Snapshot { raft_term: read.header.unwrap_or_default().raft_term, ..Snapshot::default() };
+    for KeyValue { key, mod_revision, value, lease } in read.kvs {
+        let key = String::from_utf8_lossy(&key);
+        match key.strip_prefix(prefix).unwrap_or_default() {
+            "view" => (snapshot.view, snapshot.revision) = (Some(parse(&key, &value)?), mod_revision),
+            "leader" => snapshot.leader = Some((parse(&key, &value)?, lease)),
+            other if let Some(name) = other.strip_prefix("members/") => {
+                snapshot.present.insert(name.to_owned(), (parse(&key, &value)?, lease));
+            }
+            _ => {}
+        }
+    }
+    Ok(snapshot)
+}
+
+fn parse<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Status> {
+    let malformed = |error| Status::data_loss(format!("the key {key:?} is not as Ombak writes it: {error}"));
+    serde_json::from_slice(value).map_err(malformed)
+}
+
 fn json(value: impl Serialize) -> Vec<u8> {
-    // These types have no maps, and cannot fail.
+    // The keys of maps are strings, so this cannot fail.
     serde_json::to_vec(&value).unwrap_or_default()
 }

@@ -13,7 +13,8 @@ use super::world::Sim;
 use crate::domain::atomix::Partition;
 use crate::group::lead::Route;
 use crate::group::link::{Primary, replicate};
-use crate::group::machine::{Call, Machine, Rules};
+use crate::group::machine::{Call, Machine};
+use crate::group::options::Rules;
 use crate::group::view::{Renewal, Transaction};
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
@@ -27,8 +28,7 @@ pub(super) async fn supervise(sim: Rc<Sim>, index: usize) {
         }
         {
             let (node, name) = (&mut *sim.node(index), index.to_string());
-            let rules =
-                Rules { address: name.clone(), name, tls: false, in_sync_min: 0, lag_max: Duration::from_secs(2) };
+            let rules = Rules { address: name.clone(), name, lag_max: Duration::from_secs(2), ..Rules::default() };
             let stored_term = node
                 .store
                 .numbers
@@ -55,7 +55,7 @@ async fn watch(sim: Rc<Sim>, index: usize) {
         let is_urgent = {
             let node = &mut *sim.node(index);
             let machine = node.machine.as_mut().unwrap();
-            let is_urgent = machine.membership.see(&snapshot, &machine.rules.name, &node.store.positions()).unwrap();
+            let is_urgent = machine.membership.see(&snapshot, &machine.rules, &node.store.positions()).unwrap();
             if is_urgent || sim.random(0..3) == 0 {
                 node.save();
             }

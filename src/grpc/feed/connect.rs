@@ -14,17 +14,17 @@ use crate::tls::TlsClient;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a standby. It can be cloned.
-pub(super) type Standby = InterceptedService<Channel, FeedLogin>;
+pub(in crate::grpc) type Standby = InterceptedService<Channel, FeedLogin>;
 
 /// Opens connections to a standby.
-pub(super) struct Connector {
+pub(in crate::grpc) struct Connector {
     endpoint: Endpoint,
     tls: Option<TlsClient>,
     login: FeedLogin,
 }
 
 impl Connector {
-    pub(super) fn new(options: &FeedOptions) -> Result<Self, FeedError> {
+    pub(in crate::grpc) fn new(options: &FeedOptions) -> Result<Self, FeedError> {
         let FeedOptions { to, tls, login, .. } = options;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let url = if to.contains("://") { to.clone() } else { format!("{scheme}://{to}") };
@@ -45,7 +45,7 @@ impl Connector {
     }
 
     /// Connects to the standby. The error is one line.
-    pub(super) async fn connect(&self) -> Result<Standby, String> {
+    pub(in crate::grpc) async fn connect(&self) -> Result<Standby, String> {
         let channel = match &self.tls {
             None => self.endpoint.connect().await,
             Some(tls) => self.endpoint.connect_with_connector(tls.connector()).await,

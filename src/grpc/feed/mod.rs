@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use self::compare::Comparison;
-use self::connect::{Connector, Standby};
+pub(super) use self::connect::{Connector, Standby};
 use self::error::Lost;
 use self::follow::{Acknowledged, Follower};
 use self::progress::Progress;

@@ -28,6 +28,7 @@ use super::request::Head;
 use super::response::Response;
 use super::spelling::Spellings;
 use crate::door::Door;
+use crate::engine::Engine;
 use crate::receipt::Receipt;
 use crate::telemetry::requests::RequestKind;
 
@@ -53,6 +54,10 @@ impl Api for RiakApi {
 
     fn route(&self, head: &Head) -> Option<Route> {
         Route::of(head).filter(|route| !self.is_for_report || route.is_of_server())
+    }
+
+    fn engine(&self) -> Option<&Engine> {
+        Some(&self.engine)
     }
 
     fn label<'a>(head: &Head, route: &'a Option<Route>) -> Label<'a> {

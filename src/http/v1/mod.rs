@@ -25,6 +25,7 @@ use super::login::log_in;
 use super::problem::Problem;
 use super::request::Head;
 use super::response::{self, Response, set};
+use crate::engine::Engine;
 use crate::receipt::Receipt;
 use crate::security::Access;
 
@@ -40,6 +41,10 @@ impl Api for V1 {
 
     fn route(&self, head: &Head) -> Route {
         Route::of(head)
+    }
+
+    fn engine(&self) -> Option<&Engine> {
+        Some(&self.shared.engine)
     }
 
     fn label<'a>(_: &Head, route: &'a Route) -> Label<'a> {

@@ -4,6 +4,7 @@
 //! takes a slot, and raises its bound again and again. It never writes or acknowledges anything after the bound. So
 //! when another server takes the slot, all acknowledged writes of the previous one are complete.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use super::database::{Database, DatabaseError, Slot};
 use super::precautions::{Precaution, Precautions};
 use super::write_order::Flights;
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::receipt::StoreError;
 use crate::store::Grant;
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
@@ -54,12 +56,14 @@ pub(super) struct Leases {
     // Never held across an await.
     lease: Mutex<Option<Lease>>,
     clock_check: ClockCheck,
+    /// The time of the last dot that the store has drawn for itself.
+    drawn: AtomicU64,
 }
 
 impl Leases {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, options: LeaseOptions) -> Self {
         let clock_check = ClockCheck::new(clock.clone(), options.clock_skew_max);
-        Self { database, clock, options, lease: Mutex::default(), clock_check }
+        Self { database, clock, options, lease: Mutex::default(), clock_check, drawn: AtomicU64::new(0) }
     }
 
     fn lease(&self) -> MutexGuard<'_, Option<Lease>> {
@@ -88,6 +92,16 @@ impl Leases {
     pub(super) fn grant(&self) -> Option<Grant> {
         let Lease { actor, after, bound, .. } = self.to_write()?;
         Some(Grant { actor, after, until: bound })
+    }
+
+    /// Draws a dot for a name or a ticket. These have their own times, apart from those of requests.
+    pub(super) fn draw(&self) -> Result<Dot, StoreError> {
+        let grant = self.grant().ok_or(StoreError::NotGranted)?;
+        let wall = self.clock.wall();
+        let next = |drawn: u64| wall.0.max(drawn + 1).max(grant.after.0 + 1);
+        let drawn = self.drawn.fetch_update(Ordering::AcqRel, Ordering::Acquire, |drawn| Some(next(drawn)));
+        let time = Time(next(drawn.unwrap_or_else(|drawn| drawn)));
+        if time > grant.until { Err(StoreError::NotGranted) } else { Ok(Dot { actor: grant.actor, time }) }
     }
 
     /// Whether a write with this dot may begin.
@@ -208,10 +222,11 @@ impl Leases {
         ActorId(high ^ low.rotate_left(32) ^ u64::from(number).rotate_right(16))
     }
 
-    /// Frees the slot at once. `issued` is the last time that was used.
+    /// Frees the slot at once. `issued` is the last time of a request.
     pub(super) async fn end(&self, issued: Time) -> Result<(), DatabaseError> {
         let lease = self.lease().take();
         let Some(lease) = lease else { return Ok(()) };
+        let issued = issued.max(Time(self.drawn.load(Ordering::Acquire)));
         // With a bound of now, the next holder need not use times in the future. But if the clock was set back, later
         // times may have been used, so the bound stays.
         let wall = self.clock.wall();

@@ -10,11 +10,12 @@
 //! - `driver_errors`, `attempts`: what an error of the driver says about a request
 //! - [`schema`], [`setup`], `settings`, `admin_statements`: the tables, and the checks when a server starts
 //! - `rows`, `sections`, `long_names`: the encoding of cells and names in rows
-//! - `read_context`: which context a reader gets
+//! - `read_context`, `progress`: which context a reader gets
 //! - `write_order`, `lease`: the order of a server's writes, and its right to write as an actor
 //! - `requests`, `reads`, `writes`: requests to the database, and what happens when they fail
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
+//! - `record_checks`: when a change of bucket types or users holds at all servers
 //! - `replaced_chunks`: when the chunks of a large value are deleted
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
@@ -40,8 +41,10 @@ mod milestones;
 mod names;
 mod page_size;
 mod precautions;
+mod progress;
 mod read_context;
 mod reads;
+mod record_checks;
 mod records;
 mod replaced_chunks;
 mod requests;
@@ -66,7 +69,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::claims::{Claim, Claims};
@@ -75,6 +78,7 @@ use self::database::Database;
 use self::entries::postings;
 use self::lease::{LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
+use self::progress::Progress;
 use self::read_context::Bounds;
 use self::reads::{Found, Reader};
 use self::records::RecordKeeper;
@@ -102,6 +106,7 @@ use crate::telemetry::work::in_remote_store;
 pub use self::check::Checked;
 pub use self::clock::{Clock, SystemClock};
 pub use self::precautions::{Precaution, Precautions};
+pub(crate) use self::settings::Behaviour;
 
 /// How often a server tries to get a lease when it starts.
 const STARTS_MAX: usize = 3;
@@ -212,7 +217,9 @@ impl CassandraStore {
             holder: options.holder,
             precautions,
         };
+        let (progress, writes_ended) = Progress::new();
         let reader = Arc::new(Reader {
+            progress,
             leases: Leases::new(database.clone(), clock.clone(), lease),
             flights: Flights::new(options.turns),
             known: Known::new(options.known_objects_max),
@@ -253,7 +260,8 @@ impl CassandraStore {
         let is_closed = Arc::new(AtomicBool::new(false));
         task::spawn("what keeps the lease", keep_lease(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
-        task::spawn("what follows the records", records::follow(Arc::downgrade(&records)));
+        task::spawn("what publishes the progress", publish_progress(Arc::downgrade(&reader), writes_ended));
+        task::spawn("what follows the records", records::follow(Arc::downgrade(&records), records.checks.clone()));
         Ok(Self { identity, options, reader, writer, records, claims, is_closed })
     }
 
@@ -264,8 +272,7 @@ impl CassandraStore {
     pub async fn leave(&self) -> Result<(), StoreError> {
         self.close();
         self.writer.replaced_chunks.flush().await;
-        let issued = self.reader.flights.sent().max(self.writer.names.drawn());
-        self.reader.leases.end(issued).await.map_err(|error| error.told(true))
+        self.reader.leases.end(self.reader.flights.sent()).await.map_err(|error| error.told(true))
     }
 
     /// Compares all objects with their names and index entries, and repairs the differences.
@@ -355,6 +362,14 @@ async fn keep_lease(reader: Weak<Reader>, period: Duration) {
         if let Err(error) = reader.leases.keep(&reader.flights).await {
             tracing::warn!(%error, left = ?reader.leases.left(), "the lease cannot be renewed");
         }
+    }
+}
+
+/// Publishes the progress whenever writes have ended, until the store is dropped.
+async fn publish_progress(reader: Weak<Reader>, mut ended: mpsc::Receiver<()>) {
+    while ended.recv().await.is_some() {
+        let Some(reader) = reader.upgrade() else { return };
+        reader.progress.publish(&reader.requests, &reader.leases, reader.bounds.write_deadline).await;
     }
 }
 

@@ -60,8 +60,6 @@ pub(super) struct Names {
     /// When each name was last written. The keys are hashes of the names.
     written: Cache<u64, Duration>,
     hasher: RandomState,
-    /// The time of the last write of a name. Names have their own times.
-    drawn: AtomicU64,
     shown: AtomicU64,
 }
 
@@ -83,24 +81,8 @@ impl Names {
             options,
             written: Cache::new(options.remembered_max),
             hasher: RandomState::new(),
-            drawn: AtomicU64::new(0),
             shown: AtomicU64::new(0),
         }
-    }
-
-    /// Draws a new dot for a name.
-    fn draw(&self) -> Result<Dot, StoreError> {
-        let grant = self.reader.leases.grant().ok_or(StoreError::NotGranted)?;
-        let wall = self.reader.requests.clock.wall();
-        let next = |drawn: u64| wall.0.max(drawn + 1).max(grant.after.0 + 1);
-        let drawn = self.drawn.fetch_update(Ordering::AcqRel, Ordering::Acquire, |drawn| Some(next(drawn)));
-        let time = Time(next(drawn.unwrap_or_else(|drawn| drawn)));
-        if time > grant.until { Err(StoreError::NotGranted) } else { Ok(Dot { actor: grant.actor, time }) }
-    }
-
-    /// The time of the last write of a name.
-    pub(super) fn drawn(&self) -> Time {
-        Time(self.drawn.load(Ordering::Acquire))
     }
 
     fn is_written(&self, name: u64, relied_on: Duration) -> bool {
@@ -130,7 +112,7 @@ impl Names {
             return Ok(false);
         }
         let at = self.reader.requests.clock.passed();
-        let dot = self.draw()?;
+        let dot = self.reader.leases.draw()?;
         let (key, whole) = cut_name(&name.key);
         let mut mutations = vec![Mutation {
             partition: self.partition(name),
@@ -155,7 +137,7 @@ impl Names {
 
     /// Marks the name of an object that may be deleted soon.
     pub(super) async fn mark(&self, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
-        let dot = self.draw()?;
+        let dot = self.reader.leases.draw()?;
         let (key, _) = cut_name(&name.key);
         let columns = [None, Some(Bytes::from_static(&[1]))];
         let changes = vec![Change::Put { row: row_of(key, dot), columns, time: dot.time }];

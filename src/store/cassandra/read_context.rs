@@ -8,6 +8,9 @@
 //! during the read. Then the read may have missed an earlier write of the same actor, so the object is read again. The
 //! second read returns all earlier writes of that actor, because an actor begins a write only when more than half of
 //! the replicas have the one before.
+//!
+//! If the rows do not show that a write is complete, the reader waits until the [progress](super::progress) of its server
+//! does. So a context covers every write that was acknowledged before the read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,6 +52,15 @@ struct Last {
     /// How many rows of content it has put. `None` for a sibling, which is a single row, and so complete when it is
     /// read.
     rows: Option<u64>,
+    ticket: Option<Dot>,
+}
+
+/// A last write that may not be complete.
+pub(super) struct Incomplete {
+    pub(super) dot: Dot,
+    pub(super) ticket: Dot,
+    /// From this time on, its age makes it complete.
+    pub(super) at_latest: Time,
 }
 
 /// The last write of each actor, and the writes that their servers knew to be complete.
@@ -72,8 +84,8 @@ impl Shown {
     pub(super) fn by(rows: &[ObjectRow]) -> Result<Self, StoreError> {
         let mut shown = Self::default();
         for row in rows.iter().filter(|row| row.section == HEADS) {
-            let Head { written, rows, known } = Head::read(row)?;
-            shown.last.insert(row.actor, Last { time: row.time, written, rows: Some(rows) });
+            let Head { written, rows, known, ticket } = Head::read(row)?;
+            shown.last.insert(row.actor, Last { time: row.time, written, rows: Some(rows), ticket });
             shown.known.insert(row.actor, known);
         }
         for row in rows.iter().filter(|row| row.section == CONTENT) {
@@ -82,7 +94,7 @@ impl Shown {
         for row in rows.iter().filter(|row| row.section == SIBLINGS) {
             let time = row.time;
             if shown.last.get(&row.actor).is_none_or(|last| last.time < time) {
-                shown.last.insert(row.actor, Last { time, written: time, rows: None });
+                shown.last.insert(row.actor, Last { time, written: time, rows: None, ticket: None });
             }
         }
         Ok(shown)
@@ -119,7 +131,8 @@ impl Shown {
         let is_fresh = |(&actor, last): (&ActorId, &Last)| {
             let is_shown_before = before.and_then(|before| before.time_of(actor)).is_some_and(|time| time >= last.time);
             let may_be_begun_since = later(last.written, bounds.clock_skew_max) >= at.start;
-            let is_fresh = may_be_begun_since && !is_own(actor, last) && !is_shown_before;
+            let was_complete = is_own(actor, last) || at.known.covers(Dot { actor, time: last.time });
+            let is_fresh = may_be_begun_since && !was_complete && !is_shown_before;
             (actor, is_fresh && takes(Precaution::SecondLook))
         };
         let is_fresh: BTreeMap<ActorId, bool> = self.last.iter().map(is_fresh).collect();
@@ -142,6 +155,17 @@ impl Shown {
         };
         let is_complete = self.last.iter().map(is_complete).collect();
         Judged { is_fresh, is_complete }
+    }
+
+    /// The writes that a reader can wait for. Servers of 0.2.0 give no tickets.
+    pub(super) fn incomplete(&self, judged: &Judged, bounds: Bounds) -> Vec<Incomplete> {
+        let incomplete = self.last.iter().filter(|(actor, _)| !judged.is_complete[actor]);
+        let of = |(&actor, last): (&ActorId, &Last)| {
+            let at_latest =
+                later(last.written, bounds.write_deadline + bounds.clock_skew_max + Duration::from_micros(1));
+            Some(Incomplete { dot: Dot { actor, time: last.time }, ticket: last.ticket?, at_latest })
+        };
+        incomplete.filter_map(of).collect()
     }
 
     /// The context of a read that is not repeated. It leaves out the last write of an actor if that may not be

@@ -11,7 +11,8 @@ use super::database::{Partition, Slice};
 use super::lease::Leases;
 use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
-use super::read_context::{Beginning, Bounds, Shown};
+use super::progress::{self, Progress};
+use super::read_context::{Beginning, Bounds, Incomplete, Shown};
 use super::requests::{Effort, Merged, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
@@ -41,12 +42,13 @@ pub(super) struct Reader {
     pub(super) leases: Leases,
     pub(super) flights: Flights,
     pub(super) known: Known,
+    pub(super) progress: Progress,
     pub(super) bounds: Bounds,
 }
 
 /// The result of reading an object.
 pub(super) struct Look {
-    /// The state of this server when the last read began.
+    /// The state of this server when the last read began, and the writes that it has found complete.
     at: Beginning,
     shown: Shown,
     /// The presence of the root, and the plain values.
@@ -117,13 +119,25 @@ impl Reader {
         let partition = rows::partition(name);
         let mut before = None;
         let mut looks = 0;
+        // The writes that earlier looks have found complete, or have waited for.
+        let mut complete = CausalContext::new();
         loop {
             looks += 1;
-            let at = self.begin(name);
+            let mut at = self.begin(name);
+            at.known.join(&complete);
             let FirstRows { rows, is_whole } = self.first_rows(&partition, effort).await?;
             let shown = Shown::by(&rows)?;
             self.check_own(&at, &shown);
-            let judged = shown.judge(&at, before.as_ref().map(|(shown, _)| shown), self.bounds);
+            let mut judged = shown.judge(&at, before.as_ref().map(|(shown, _)| shown), self.bounds);
+            // Writes that only later looks show have begun during the read.
+            if looks == 1 {
+                complete = self.await_all(shown.incomplete(&judged, self.bounds), effort).await?;
+                // The content of a large object is still to be read.
+                if !is_whole {
+                    at.known.join(&complete);
+                    judged = shown.judge(&at, None, self.bounds);
+                }
+            }
             let is_enough = judged.is_at_rest() || (!is_whole && judged.has_all_siblings(&shown));
             let context = match &before {
                 _ if is_enough || !self.bounds.precautions.include(Precaution::SecondLook) => shown.context(&judged),
@@ -132,11 +146,14 @@ impl Reader {
                 }
                 _ => {
                     self.requests.counters.looks_repeated.count();
+                    complete.join(&shown.context(&judged));
                     before = Some((shown, judged));
                     continue;
                 }
             };
             self.known.learn(name, &context);
+            // Later pages may lack rows that were counted here.
+            at.known.join(&context);
             let mut siblings = rows::siblings(&rows)?;
             if let Some(memory) = memory {
                 let bytes = siblings.iter().map(|sibling| content_bytes(&sibling.content)).sum();
@@ -152,6 +169,21 @@ impl Reader {
             let content = if is_whole { Some(content.collect::<Result<_, _>>()?) } else { None };
             return Ok(Look { at, shown, values, content, context });
         }
+    }
+
+    /// Waits for some writes, and returns those that are complete then.
+    async fn await_all(&self, writes: Vec<Incomplete>, effort: Effort) -> Result<CausalContext, StoreError> {
+        let mut complete = CausalContext::new();
+        for Incomplete { dot, ticket, at_latest } in writes {
+            if self.leases.actor() != Some(ticket.actor) {
+                progress::await_complete(&self.requests, ticket, at_latest, effort).await?;
+            } else if !self.progress.has_ended(ticket.time) {
+                // It was not acknowledged before the read.
+                continue;
+            }
+            complete.see(dot);
+        }
+        Ok(complete)
     }
 
     /// The state of this server before a read.

@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::database::{Database, DatabaseError};
 use super::long_names::{NAME_BYTES_KEPT, cut};
+use super::record_checks::Checks;
 use super::requests::repeated;
 use crate::receipt::StoreError;
 use crate::store::{Records, SharedRecords, StoreFuture};
 
-/// How often a server reads the version, to notice the changes of others.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// When a server has not reached the database for this time, its records may be out of date.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
 /// The greatest number of attempts for a record that only this server uses. Others may change the version in between.
@@ -32,6 +32,7 @@ const NAME_AND_VALUE: u8 = 1;
 pub(super) struct RecordKeeper {
     database: Arc<dyn Database>,
     version: watch::Sender<u64>,
+    pub(super) checks: Arc<Checks>,
     // No task holds this lock across an `await`.
     known: Mutex<Known>,
 }
@@ -59,7 +60,7 @@ impl Known {
 impl RecordKeeper {
     pub(super) fn new(database: Arc<dyn Database>) -> Self {
         let known = Known { version: 0, held: Instant::now(), records: None };
-        Self { database, version: watch::Sender::default(), known: Mutex::new(known) }
+        Self { database, version: watch::Sender::default(), checks: Arc::new(Checks::new()), known: Mutex::new(known) }
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -79,7 +80,10 @@ impl RecordKeeper {
     fn notice(&self, version: u64) {
         self.version.send_if_modified(|known| {
             let is_new = version > *known;
-            *known = version.max(*known);
+            if is_new {
+                self.checks.note_new_version();
+                *known = version;
+            }
             is_new
         });
     }
@@ -177,14 +181,26 @@ impl SharedRecords for RecordKeeper {
         // The version alone is read from one datacenter, which may lag.
         Box::pin(async { self.reload().await.map(drop) })
     }
+
+    fn due(&self) -> BoxFuture<'_, (u64, Instant)> {
+        Box::pin(async {
+            self.checks.await_recent().await;
+            let version = *self.version.borrow();
+            (version, self.checks.reload_deadline())
+        })
+    }
+
+    fn propagate(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.checks.outlast())
+    }
 }
 
 /// Follows the changes of other servers, until the records are dropped.
-pub(super) async fn follow(keeper: Weak<RecordKeeper>) {
+pub(super) async fn follow(keeper: Weak<RecordKeeper>, checks: Arc<Checks>) {
+    let mut asked = Instant::now();
     loop {
-        sleep(LOOK_PAUSE).await;
+        asked = checks.next(asked).await;
         let Some(keeper) = keeper.upgrade() else { return };
-        let asked = Instant::now();
         match keeper.database.records_version().await {
             Ok(version) => {
                 let mut known = keeper.known();
@@ -193,6 +209,7 @@ pub(super) async fn follow(keeper: Weak<RecordKeeper>) {
                 }
                 drop(known);
                 keeper.notice(version);
+                checks.answered(asked);
             }
             // The known records stay in use.
             Err(error) => tracing::debug!(%error, "cannot tell whether bucket types have changed"),

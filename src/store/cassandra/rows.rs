@@ -2,7 +2,7 @@
 //!
 //! | section | place | value | record |
 //! |---|---|---|---|
-//! | 0, heads | `00` | how many rows the write put, and what its server knew | |
+//! | 0, heads | `00` | how many rows the write put, what its server knew, and its ticket | |
 //! | 1, siblings | a time | the value, if it is small | metadata, and what the put replaced |
 //! | 2, content | path and element | the payload | |
 //! | 3, chunks | the time of the sibling, and a number | a piece of its value | |
@@ -251,6 +251,8 @@ pub(super) struct Head {
     pub(super) rows: u64,
     /// The writes of the object that its server knew to be complete.
     pub(super) known: CausalContext,
+    /// The name of its write in the [progress](super::progress) of its server. 0.2.0 neither writes nor reads it.
+    pub(super) ticket: Option<Dot>,
 }
 
 impl Head {
@@ -264,6 +266,10 @@ impl Head {
         }
         encode_varint(self.rows, &mut out);
         put_context(&self.known, &mut out);
+        if let Some(Dot { actor, time }) = self.ticket {
+            out.put_u64(actor.0);
+            out.put_u64(time.0);
+        }
         out.freeze()
     }
 
@@ -276,7 +282,10 @@ impl Head {
                 _ => return None,
             };
             let rows = decode_varint(&mut value).ok()?;
-            Some(Self { written, rows, known: take_context(&mut value)? })
+            let known = take_context(&mut value)?;
+            let ticket = value.try_get_u64().ok().zip(value.try_get_u64().ok());
+            let ticket = ticket.map(|(actor, time)| Dot { actor: ActorId(actor), time: Time(time) });
+            Some(Self { written, rows, known, ticket })
         };
         read().ok_or(StoreError::Damaged { what: "head of an object" })
     }
@@ -409,6 +418,8 @@ pub(super) struct Surroundings<'a> {
     pub(super) own_place: Option<Place>,
     /// The writes that are known to be complete.
     pub(super) known: &'a CausalContext,
+    /// The ticket of the write, if it has a head.
+    pub(super) ticket: Option<Dot>,
     /// The latest time that a write of another actor can have.
     pub(super) latest: Time,
 }
@@ -454,7 +465,7 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
             (Element::Sibling(_), Payload::Content(content)) => {
                 put_sibling(cell.dot, content, &covered, delta, around, &mut written);
             }
-            _ if cell.key.is_root_presence() => written.changes.push(put_head(cell.dot, delta, around.known)),
+            _ if cell.key.is_root_presence() => written.changes.push(put_head(cell.dot, delta, around)),
             _ => {
                 let put = put_cell(cell);
                 written.changes.extend(milestones::spacers(&put));
@@ -541,7 +552,8 @@ fn put_cell(cell: &Cell) -> Change {
     put(row_at(CONTENT, cell.dot.actor, place), [Some(value.freeze()), None], cell.dot.time)
 }
 
-fn put_head(dot: Dot, delta: &Delta, known: &CausalContext) -> Change {
+fn put_head(dot: Dot, delta: &Delta, around: &Surroundings<'_>) -> Change {
+    let Surroundings { known, ticket, .. } = *around;
     let is_counted = |cell: &&Cell| {
         cell.dot == dot && !cell.key.is_root_presence() && !matches!(cell.key.element, Element::Sibling(_))
     };
@@ -554,7 +566,7 @@ fn put_head(dot: Dot, delta: &Delta, known: &CausalContext) -> Change {
         others.map(|&(actor, time)| Dot { actor, time }).collect()
     };
     let written = if dot == delta.dot { dot.time } else { delta.dot.time };
-    let head = Head { written, rows, known }.encode(dot.time);
+    let head = Head { written, rows, known, ticket }.encode(dot.time);
     put(row_at(HEADS, dot.actor, Bytes::from_static(HEAD)), [Some(head), None], dot.time)
 }
 
@@ -715,6 +727,7 @@ mod tests {
                 has_all_siblings: false,
                 own_place,
                 known: &CausalContext::new(),
+                ticket: None,
                 latest: Time(9),
             };
             object_changes(&Delta { dot: dot(9), puts: vec![cell], floors }, &around).own_place.unwrap().0
@@ -742,6 +755,7 @@ mod tests {
             has_all_siblings: true,
             own_place: None,
             known: &CausalContext::new(),
+            ticket: None,
             latest: Time(9),
         };
         assert_eq!(object_changes(&delta, &around).before.concat().len(), 2 * (CHUNKS_TOGETHER + 1));
@@ -750,8 +764,8 @@ mod tests {
     #[test]
     fn a_head_says_when_it_was_merged() {
         let known: CausalContext = [Dot { actor: ActorId(3), time: Time(4) }].into_iter().collect();
-        for written in [Time(9), Time(1 << 60)] {
-            let head = Head { written, rows: 300, known: known.clone() };
+        for (written, ticket) in [(Time(9), None), (Time(9), Some(DOT)), (Time(1 << 60), Some(DOT))] {
+            let head = Head { written, rows: 300, known: known.clone(), ticket };
             let row = stored(put(row_at(HEADS, DOT.actor, HEAD.into()), [Some(head.encode(DOT.time)), None], DOT.time));
             assert_eq!(Head::read(&row).unwrap(), head);
         }

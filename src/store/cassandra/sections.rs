@@ -8,3 +8,5 @@ pub(super) const SIBLINGS: i64 = 1;
 pub(super) const CONTENT: i64 = 2;
 /// Parts of large values.
 pub(super) const CHUNKS: i64 = 3;
+/// Not a part of an object: which writes of an actor are complete.
+pub(super) const PROGRESS: i64 = 4;

@@ -7,14 +7,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use scylla::client::session::Session;
 use thiserror::Error;
 
-use super::admin_statements::{self, ask, idempotent, rows};
+use super::admin_statements::{self, LeaseRow, ask, idempotent, rows};
 use super::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect};
 use super::database::DatabaseError;
 use super::driver_errors::{strange, told};
 use super::lease::RETIRED;
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
 use super::session::CassandraSession;
-use super::settings;
+use super::settings::{self, Behaviour};
 
 /// With fewer replicas, servers cannot write while a node is down.
 const REPLICAS_MIN: u32 = 3;
@@ -102,9 +102,18 @@ impl From<DatabaseError> for SetupError {
 /// # Errors
 /// When the database cannot be reached, or refuses.
 pub async fn create_schema(options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
+    apply(options, schema, None).await
+}
+
+/// Does the same, and also changes the behaviour that servers need.
+pub(crate) async fn apply(
+    options: &ClusterOptions,
+    schema: &Schema<'_>,
+    behaviour: Option<&Behaviour>,
+) -> Result<bool, SetupError> {
     let session = connect(options).await?;
     let creates = create(&session, options, schema).await?;
-    settings::change(&session, options).await?;
+    settings::change(&session, options, behaviour).await?;
     Ok(creates)
 }
 
@@ -169,6 +178,18 @@ pub async fn open(options: &ClusterOptions) -> Result<CassandraSession, SetupErr
     let connection = Connection::open(options).await?;
     let identity = check(&connection.session, options).await?;
     Ok(CassandraSession::new(connection, options, identity).await?)
+}
+
+/// Does the same for a server, whose behaviour must fit too. Also returns whether it must claim objects.
+pub(crate) async fn open_to_serve(
+    options: &ClusterOptions,
+    behaviour: &Behaviour,
+) -> Result<(CassandraSession, bool), SetupError> {
+    let connection = Connection::open(options).await?;
+    let session = &*connection.session;
+    let identity = check(session, options).await?;
+    let claims = settings::agree_on(session, options, behaviour, is_alone(session, options)).await?;
+    Ok((CassandraSession::new(connection, options, identity).await?, claims))
 }
 
 /// The version of the tables, if they are complete.
@@ -280,16 +301,26 @@ fn warn_of_replicas(replication: &HashMap<String, String>, options: &ClusterOpti
 /// Checks that no server writes in another datacenter.
 async fn check_alone(session: &Session, options: &ClusterOptions) -> Result<(), SetupError> {
     for datacenter in admin_statements::datacenters(session).into_iter().filter(|other| *other != options.datacenter) {
-        let leases = admin_statements::leases(session, &options.keyspace, &datacenter).await?;
-        let now = microseconds_since_1970();
-        let is_held = |(holder, bound, _): &admin_statements::LeaseRow| {
-            holder.as_ref().is_some_and(|holder| *holder != RETIRED.to_be_bytes()) && *bound > now
-        };
-        if leases.iter().any(is_held) {
+        if admin_statements::leases(session, &options.keyspace, &datacenter).await?.iter().any(is_held) {
             return Err(SetupError::AnotherDatacenter { datacenter });
         }
     }
     Ok(())
+}
+
+/// Whether no other server has a lease. One with the name and place of this server is from an earlier run.
+async fn is_alone(session: &Session, options: &ClusterOptions) -> Result<bool, SessionError> {
+    let is_of_other = |lease: &LeaseRow| is_held(lease) && lease.2.as_ref() != Some(&options.server_name);
+    for datacenter in admin_statements::datacenters(session) {
+        if admin_statements::leases(session, &options.keyspace, &datacenter).await?.iter().any(is_of_other) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn is_held((holder, bound, _): &LeaseRow) -> bool {
+    holder.as_ref().is_some_and(|holder| *holder != RETIRED.to_be_bytes()) && *bound > microseconds_since_1970()
 }
 
 pub(super) fn microseconds_since_1970() -> i64 {

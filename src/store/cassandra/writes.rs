@@ -128,7 +128,9 @@ impl Writer {
             None if touches_siblings(&delta) => reader.stored_siblings(&name, effort).await?,
             None => Vec::new(),
         };
-        let Steps { mut object, entries } = self.steps(&name, &delta, &siblings)?;
+        let has_head = delta.puts.iter().any(|cell| cell.key.is_root_presence());
+        let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
+        let Steps { mut object, entries } = self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
         let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
         let traces = Traces::of(&name, &delta, &object, is_shown);
         // This says whether a step has written something.
@@ -161,7 +163,7 @@ impl Writer {
         if let (Ok(()), Some(place)) = (&written, own_place) {
             self.places.put(&name, place);
         }
-        drop(flight);
+        drop((flight, ticket));
         if written.is_ok() && !replaced.is_empty() {
             let deletion = Mutation { partition: rows::partition(&name), changes: replaced };
             self.replaced_chunks.delete_later(reader.clone(), deletion);
@@ -207,7 +209,13 @@ impl Writer {
     }
 
     /// The changes for a delta, unless they are too large.
-    fn steps(&self, name: &ObjectName, delta: &Delta, siblings: &[StoredSibling]) -> Result<Steps, StoreError> {
+    fn steps(
+        &self,
+        name: &ObjectName,
+        delta: &Delta,
+        siblings: &[StoredSibling],
+        ticket: Option<Dot>,
+    ) -> Result<Steps, StoreError> {
         let reader = &self.reader;
         let latest = match reader.bounds.precautions.include(Precaution::NothingOfTheFuture) {
             true => later(reader.requests.clock.wall(), reader.bounds.clock_skew_max),
@@ -216,7 +224,8 @@ impl Writer {
         let is_sibling = |cell: &Cell| matches!(cell.key.element, Element::Sibling(_));
         let own_place = if delta.puts.iter().any(is_sibling) { self.places.take(name) } else { None };
         let has_all_siblings = self.options.quorum_floor;
-        let around = Surroundings { siblings, has_all_siblings, own_place, known: &reader.known.of(name), latest };
+        let known = &reader.known.of(name);
+        let around = Surroundings { siblings, has_all_siblings, own_place, known, ticket, latest };
         let mut object = rows::object_changes(delta, &around);
         if self.replaced_chunks.is_full() {
             object.changes.append(&mut object.later);

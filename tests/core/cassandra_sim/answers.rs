@@ -14,7 +14,7 @@ use ombak::message::{Reply, Request};
 use ombak::receipt::{Receipt, StoreError};
 use ombak::store::cassandra::database::{Change, Consistency, DatabaseError, Part, Table};
 use ombak::store::{Store, StoreBase};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cluster::{Call, Cluster, Network, TestClock};
 use super::front::{Front, LEASE};
@@ -257,11 +257,12 @@ async fn a_context_covers_what_another_server_wrote_as_the_former_actor_of_this_
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_gets_its_actor_back_writes_after_the_server_that_had_it() {
+    let began = Instant::now();
     let [first, second] = two_servers().await;
     lose_lease(&first, 30);
     lose_lease(&second, 20);
     // The first server takes its slot again just after the second one has left it.
-    sleep(Duration::from_millis(32_950)).await;
+    sleep_until(began + Duration::from_millis(32_950)).await;
     assert_eq!(second.outcome(&update("counters", "k", counter(1))).await, "ok");
     let actor = second.store.grant(Time(0)).unwrap().actor;
     second.store.leave().await.unwrap();

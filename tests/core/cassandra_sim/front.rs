@@ -35,6 +35,12 @@ impl Front {
         Self::join(Cluster::new(network, 0), 0, clock, change).await
     }
 
+    pub async fn two() -> [Self; 2] {
+        let cluster = Cluster::new(Network::Calm, 0);
+        let clock = TestClock::new(Instant::now(), Duration::from_micros(SystemClock.wall().0));
+        [Self::join(cluster.clone(), 0, clock.clone(), |_| {}).await, Self::join(cluster, 1, clock, |_| {}).await]
+    }
+
     /// Starts one of several servers.
     pub async fn join(
         cluster: Arc<Cluster>,

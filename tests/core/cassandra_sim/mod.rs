@@ -10,8 +10,10 @@ mod costs;
 mod data;
 mod front;
 mod histories;
+mod hopping;
 mod limits;
 mod overwrites;
+mod races;
 mod records;
 mod schedules;
 mod world;
@@ -24,7 +26,7 @@ const SEEDS: std::ops::Range<u64> = 0..1_000;
 
 /// The rules of the database and of the engine, each with the seed of a history that fails without it. The rules of the
 /// store have schedules instead.
-const NEEDED: [(&str, u64); 4] = [("draws_in_turn", 69), ("repairs", 40), ("read_quorum", 3), ("write_quorum", 8)];
+const NEEDED: [(&str, u64); 4] = [("draws_in_turn", 69), ("repairs", 36), ("read_quorum", 1), ("write_quorum", 8)];
 
 /// All rules but one.
 fn without(rule: &str) -> Rules {

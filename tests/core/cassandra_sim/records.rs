@@ -5,17 +5,10 @@ use std::time::Duration;
 use ombak::domain::key::BucketName;
 use ombak::domain::props::{Property, PropsChange};
 use ombak::security::{Algorithm, Audit, Directory, Refusal, RoleChange, Security};
-use ombak::store::cassandra::{Clock, SystemClock};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::cluster::{Call, Cluster, Network, TestClock};
+use super::cluster::{Call, Network};
 use super::front::Front;
-
-async fn two_servers() -> [Front; 2] {
-    let cluster = Cluster::new(Network::Calm, 0);
-    let clock = TestClock::new(Instant::now(), Duration::from_micros(SystemClock.wall().0));
-    [Front::join(cluster.clone(), 0, clock.clone(), |_| {}).await, Front::join(cluster, 1, clock, |_| {}).await]
-}
 
 async fn security(front: &Front) -> Security {
     Security::load(front.store.clone(), Algorithm::Pbkdf2 { iterations: 1 }).await.unwrap()
@@ -31,7 +24,7 @@ fn five_replicas() -> PropsChange {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_undoes_or_continues_a_change_of_properties_that_it_has_not_noticed() {
-    let (fronts, bucket) = (two_servers().await, BucketName::new(None, "b".into()));
+    let (fronts, bucket) = (Front::two().await, BucketName::new(None, "b".into()));
     let [one, other] = fronts.each_ref().map(|front| front.engine.buckets());
     one.set_props(bucket.clone(), five_replicas()).await.unwrap();
     other.reset_props(&bucket).await.unwrap();
@@ -43,7 +36,7 @@ async fn a_server_undoes_or_continues_a_change_of_properties_that_it_has_not_not
 
 #[tokio::test(start_paused = true)]
 async fn a_server_undoes_or_continues_a_change_of_users_that_it_has_not_noticed() {
-    let fronts = two_servers().await;
+    let fronts = Front::two().await;
     let (one, other) = (security(&fronts[0]).await, security(&fronts[1]).await);
     for (security, enabled) in [(&one, true), (&other, false)] {
         let switch = |directory: &mut Directory| {

@@ -1,9 +1,12 @@
 //! Schedules with fixed steps. In most of them, a reader gets a context that covers something that it was not shown. A
 //! removal with this context would destroy an acknowledged write. Each schedule runs with the rule that prevents this, and
 //! without it.
+//!
+//! The writer gives no tickets, like a server of 0.2.0. Otherwise the reader would wait for it, and need few of these rules.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +14,9 @@ use ombak::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use ombak::domain::content::Content;
 use ombak::domain::context::CausalContext;
 use ombak::domain::datatype::SetOperation;
+use ombak::domain::delta::Delta;
 use ombak::domain::dot::{Dot, Time};
+use ombak::domain::key::ObjectName;
 use ombak::domain::selection::Selection;
 use ombak::receipt::Receipt;
 use ombak::store::cassandra::database::Table;
@@ -54,6 +59,7 @@ impl Stage {
         let cluster = Cluster::new(Network::ByHand, 1);
         let world = World::new(cluster.clone(), precautions, true);
         let writer = world.start_server(WRITER, Duration::ZERO).await.unwrap();
+        writer.link.is_of_earlier_release.store(true, Ordering::Relaxed);
         let reader = world.start_server(READER, ahead).await.ok()?;
         let adds = (0..members).map(|number| Bytes::from(format!("{number:04}"))).collect();
         world.update(&writer, set(SetOperation { adds, removes: Vec::new() }), None).await.unwrap();
@@ -612,6 +618,41 @@ async fn each_precaution_is_needed() {
 async fn a_write_between_two_pages_is_not_taken_for_seen() {
     assert!(a_write_between_two_pages(Precautions::default()).await);
     assert!(!a_write_between_two_pages(Precautions::without(Precaution::Completeness)).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_waits_for_the_rest_of_a_write_whatever_later_writes_have_ended() {
+    for members in [1, 300] {
+        let stage = Stage::set(Precautions::default(), members).await;
+        let writer = stage.world.start_server_with(THIRD, Duration::ZERO, |options| options.turns = 1 << 16);
+        let (cluster, world, writer) = (&stage.cluster, &stage.world, writer.await.unwrap());
+        cluster.hold(|_, replica, message| replica != 0 && message == WRITE);
+        let reading = async {
+            settle().await;
+            cluster.hold(|_, _, _| false);
+            cluster.ask([0, 1]);
+            look_at_head(&stage.reader).await;
+            cluster.ask([1, 2]);
+            let presence = |dot| Cell {
+                key: CellKey { path: Path::root(), element: Element::Presence },
+                dot,
+                payload: Payload::Mark,
+            };
+            let later = |_, dot| Some(Delta { dot, puts: vec![presence(dot)], floors: Vec::new() });
+            world.write(&writer, &ObjectName { key: "other".into(), ..name() }, Vec::new(), later).await.unwrap();
+            let fetching = stage.fetch();
+            sleep(DEADLINE / 2).await;
+            assert!(!fetching.is_finished());
+            cluster.release().await;
+            fetching.await.unwrap()
+        };
+        let (added, seen) = tokio::join!(world.add(&writer, "zz"), reading);
+        added.unwrap();
+        assert!(stage.members().contains(&b"zz"[..]));
+        world.remove_set(&stage.reader, &seen).await.unwrap();
+        world.fetch(&stage.reader).await.unwrap();
+        assert_eq!(stage.members(), BTreeSet::new());
+    }
 }
 
 /// One replica misses the removal of a member. It is not repaired before the others have purged the tombstone.

@@ -390,6 +390,7 @@ fn reflects(cells: &[Cell], before: Instant, book: &Book, cell: &Cell) -> bool {
 /// The broken promises. Each has a letter:
 ///
 /// - `T`: a context covers an acknowledged write that was not shown
+/// - `C`: a context does not cover a write that is shown, and was acknowledged before the read began
 /// - `R`: a read does not show a write that was acknowledged before the read began
 /// - `M`: a read does not show what an earlier read has shown
 /// - `O`: an acknowledged removal was undone
@@ -408,6 +409,11 @@ pub fn broken(book: &Book, last: &[Cell], is_listed: bool, found: &BTreeSet<Byte
     let now = Instant::now();
     for shown in &book.shown {
         for asked in &done {
+            let dot = asked.delta.dot;
+            let is_shown = || shown.cells.iter().any(|cell| cell.dot == dot);
+            if asked.done.unwrap() < shown.begun && !shown.context.covers(dot) && is_shown() {
+                note('C', format!("{asked:?}, and {shown:?}"));
+            }
             for cell in &asked.delta.puts {
                 if !reflects(&shown.cells, shown.ended, book, cell) {
                     let what = || format!("{cell:?} acknowledged at {:?}, and {shown:?}", asked.done);

@@ -76,10 +76,11 @@ fn probes_fail_when_the_server_does() {
 fn bash_completes_commands_and_options_whatever_the_configuration_is() {
     let script = r#"source <("$0" completions bash)
         COMP_WORDS=(ombak wait) COMP_CWORD=1; _ombak ombak wait ombak; echo "${COMPREPLY[*]}"
+        COMP_WORDS=(ombak ma) COMP_CWORD=1; _ombak ombak ma ombak; echo "${COMPREPLY[*]}"
         COMP_WORDS=(ombak bucket-type list --j) COMP_CWORD=3; _ombak ombak --j list; echo "${COMPREPLY[*]}""#;
     let mut bash = Command::new("bash");
     let output = bash.args(["-c", script]).arg(ombak().get_program()).env("OMBAK_NO_KEY", "1").output().unwrap();
-    assert_eq!(text(&output.stdout), "wait-for-service\n--json\n", "{output:?}");
+    assert_eq!(text(&output.stdout), "wait-for-service\nmap\n--json\n", "{output:?}");
 }
 
 #[test]

@@ -234,7 +234,12 @@ fn mistakes_in_the_keys_of_a_group_are_named() {
     let names = "group_name = 'g'\ngroup_member = 'a'";
     let member = format!("group_etcd_endpoints = 'http://a:2379, https://b:2379/'\n{names}");
     folder.check(&format!("{member}\ngroup_lease_ms = '5s'\ngroup_local_objects = 'on'")).unwrap();
-    expect_cause(folder.check(names), "needs group_etcd_endpoints");
+    for partitions in ["3", "'1-4'", "' 1, 3 - 5,8'"] {
+        folder.check(&format!("{member}\ngroup_cluster = 'c'\ngroup_partitions = {partitions}")).unwrap();
+    }
+    for lone in [names, "group_cluster = 'c'", "group_partitions = '1'"] {
+        expect_cause(folder.check(lone), "needs group_etcd_endpoints");
+    }
     expect_cause(folder.check("group_etcd_endpoints = ['http://a:2379']"), "key `group_name`");
     expect_cause(folder.check(&format!("group_etcd_endpoints = ['a:2379']\n{names}")), "`a:2379` is no URL");
     expect_cause(folder.check(&member.replace("'a'", "'a/b'")), "key `group_member`");
@@ -244,6 +249,12 @@ fn mistakes_in_the_keys_of_a_group_are_named() {
         ("durability = 'relaxed:10'", "rely on each other's disks"),
         ("group_lease_ms = 2500", "whole seconds"),
         ("group_lease_ms = 1000", "not between 2000"),
+        ("group_partitions = '1-4'", "needs group_cluster"),
+        ("group_partitions = '0-4'", "there is no partition 0"),
+        ("group_partitions = '5-9'", "map_partitions is 8"),
+        ("group_partitions = '4-1'", "runs backwards"),
+        ("group_partitions = '1,,2'", "such as 1-4,7"),
+        ("group_cluster = 'a/b'", "key `group_cluster`"),
         ("group_in_sync_min = 6", "not between 0 and 5"),
         ("group_etcd_username = 'u'", "set together"),
         ("group_etcd_username = 'u'\ngroup_etcd_password_file = 'none'", "cannot read group_etcd_password_file"),

@@ -15,7 +15,7 @@ struct Atomix {
 
 pub fn connect(place: &Place) -> Outcome<Box<dyn Client>> {
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-    let client = wait(&runtime, grpc::Client::connect(format!("http://{}", place.grpc)))?;
+    let client = wait(&runtime, grpc::Client::connect(format!("http://{}", place.grpc.unwrap())))?;
     Ok(Box::new(Atomix { client, runtime }))
 }
 

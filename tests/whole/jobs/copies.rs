@@ -35,7 +35,7 @@ impl<'a> Copy<'a> {
         make(dir.path())?;
         for (ledger, window) in &mut parts {
             ledger.close(window);
-            window.is_one_moment = is_one_moment;
+            window.is_one_moment = is_one_moment && !SETTINGS.is_shared;
         }
         Ok(Self { parts, dir })
     }

@@ -12,6 +12,7 @@ use crate::clients::{Failure, Outcome};
 use crate::program::Place;
 use crate::requests::{get, put};
 use crate::round::{OWN, Phase, Round, TICK};
+use crate::settings::SETTINGS;
 use crate::support::text;
 
 /// The state may change between the questions, but not so many times in a row.
@@ -62,7 +63,9 @@ pub fn watch(round: &Round) -> u64 {
         round.attempt(|place| {
             let metrics = Metrics::of(place)?;
             assert_eq!(metrics.get("ombak_panics_total"), 0.0, "the server has panicked");
-            waits.check(round, &metrics);
+            if !SETTINGS.is_shared {
+                waits.check(round, &metrics);
+            }
             let read = Pbc::open(place)?.call(&get("default", &bucket(), "old"));
             let is_right =
                 matches!(&read, Ok(Reply::Get(reply)) if reply.content.len() == 1 && reply.content[0].value == "stays");
@@ -77,7 +80,7 @@ pub fn watch(round: &Round) -> u64 {
             let is_well = match (is_ready, status, &put) {
                 (true, Some(0), Ok(())) => true,
                 // A server whose writers all wait for memory is not ready either.
-                (_, Some(0 | 3), Ok(())) => have_writers_waited(&metrics, &Metrics::of(place)?),
+                (_, Some(0 | 3), Ok(())) if !SETTINGS.is_shared => have_writers_waited(&metrics, &Metrics::of(place)?),
                 _ => false,
             };
             let agree = is_well || matches!((is_ready, status, &put), (false, Some(3), Err(_)));

@@ -1,5 +1,6 @@
 //! What runs beside the writers. A job is repeated until the round is over, and checks its own results.
 
+pub mod administration;
 pub mod copies;
 pub mod health;
 pub mod import;

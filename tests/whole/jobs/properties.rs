@@ -35,9 +35,10 @@ pub fn change(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let of = if ledger.family.bucket_type != "default" && random.bool() { of_type } else { bucket };
     let number = random.u32(100..1_000_000);
     set(place, of, number, random)?;
-    assert_eq!(get(place, of, random)?, number, "{}", of.path());
+    let other = &round.hop(place);
+    assert_eq!(get(other, of, random)?, number, "{}", of.path());
     if random.bool() {
-        reset(place, ledger, random)?;
+        reset(other, ledger, random)?;
         assert_eq!(get(place, bucket, random)?, get(place, of_type, random)?, "{} after a reset", bucket.path());
     }
     Ok(())

@@ -8,11 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use ombak::store::cassandra::attempts::Attempts;
 use ombak::store::cassandra::database::{
-    Answer, Bookmark, ClockReading, Consistency, Database, DatabaseError, Mutation, Page, Partition, Query, Slot, Table,
+    Answer, Bookmark, Change, ClockReading, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
+    Query, Slot, Table,
 };
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Cluster, Network, REPLICAS, timed_out};
+use super::{Cluster, Network, REPLICAS, is_progress, timed_out};
 use crate::cassandra_sim::data::bytes_of;
 
 /// The driver sends a request to a second node after this time.
@@ -26,6 +27,9 @@ pub enum Call<'a> {
     /// A read of a whole table.
     Scan,
     PutRecord,
+    RecordsVersion,
+    /// A write of the server's progress.
+    Publish,
 }
 
 type Fault = Box<dyn FnMut(Call<'_>) -> Option<DatabaseError> + Send>;
@@ -40,12 +44,15 @@ pub struct ServerLink {
     stopped: Mutex<Option<Instant>>,
     /// Whether all transactions of the server are lost.
     is_undecided: AtomicBool,
+    /// Whether its heads lose their tickets, and so are those of 0.2.0.
+    pub is_of_earlier_release: AtomicBool,
     traffic: Mutex<Traffic>,
     /// Until then, all writes fail with this error before they are sent.
     outage: Mutex<Option<(Instant, DatabaseError)>>,
     fault: Mutex<Fault>,
     /// How long each read takes.
     latency: Mutex<Duration>,
+    write_latency: Mutex<Duration>,
     reading: AtomicUsize,
     /// The number of replicas that the server is told its keyspace has.
     pub replicas: AtomicUsize,
@@ -60,6 +67,8 @@ pub struct Traffic {
     pub rows_read: usize,
     pub bytes_read: usize,
     pub changes: usize,
+    /// These are not among the requests.
+    pub publications: usize,
     pub reads_failed: usize,
     pub page_bytes_max: usize,
     pub reads_at_once_max: usize,
@@ -74,10 +83,12 @@ impl ServerLink {
             clock_ahead_us,
             stopped: Mutex::default(),
             is_undecided: AtomicBool::new(false),
+            is_of_earlier_release: AtomicBool::new(false),
             traffic: Mutex::default(),
             outage: Mutex::default(),
             fault: Mutex::new(Box::new(|_| None)),
             latency: Mutex::default(),
+            write_latency: Mutex::default(),
             reading: AtomicUsize::new(0),
             replicas: AtomicUsize::new(REPLICAS),
             slot_timeouts: Mutex::default(),
@@ -92,6 +103,11 @@ impl ServerLink {
     /// Makes each later read take this long.
     pub fn delay_reads(&self, latency: Duration) {
         *self.latency.lock().unwrap() = latency;
+    }
+
+    /// Makes each later write wait this long before it is sent.
+    pub fn delay_writes(&self, latency: Duration) {
+        *self.write_latency.lock().unwrap() = latency;
     }
 
     fn pass(&self, call: Call<'_>) -> Result<(), DatabaseError> {
@@ -171,6 +187,17 @@ impl ServerLink {
     }
 }
 
+fn without_tickets(mut mutation: Mutation) -> Mutation {
+    for change in mutation.changes.iter_mut().filter(|_| mutation.partition.table == Table::Objects) {
+        if let Change::Put { row, columns: [Some(head), _], .. } = change
+            && row[0] == Part::Number(0)
+        {
+            head.truncate(head.len() - 16);
+        }
+    }
+    mutation
+}
+
 impl Database for ServerLink {
     fn read(&self, query: Query, consistency: Consistency, patience: Duration) -> Answer<'_, Page> {
         Box::pin(async move {
@@ -190,11 +217,24 @@ impl Database for ServerLink {
 
     fn write<'a>(&'a self, mutation: &'a Mutation, consistency: Consistency, patience: Duration) -> Answer<'a, ()> {
         let traffic = &mut self.traffic.lock().unwrap();
-        traffic.requests += 1;
-        traffic.changes += mutation.changes.len();
+        let call = if is_progress(&mutation.partition) {
+            traffic.publications += 1;
+            Call::Publish
+        } else {
+            traffic.requests += 1;
+            traffic.changes += mutation.changes.len();
+            Call::Write(mutation, consistency)
+        };
         Box::pin(self.when_awake(async move {
-            self.pass(Call::Write(mutation, consistency))?;
-            self.send(mutation, patience).await
+            self.pass(call)?;
+            let latency = *self.write_latency.lock().unwrap();
+            if !latency.is_zero() {
+                sleep(latency).await;
+            }
+            match self.is_of_earlier_release.load(Ordering::Relaxed) {
+                true => self.send(&without_tickets(mutation.clone()), patience).await,
+                false => self.send(mutation, patience).await,
+            }
         }))
     }
 
@@ -263,6 +303,9 @@ impl Database for ServerLink {
     }
 
     fn records_version(&self) -> Answer<'_, u64> {
+        if let Err(error) = self.pass(Call::RecordsVersion) {
+            return Box::pin(async { Err(error) });
+        }
         Box::pin(self.when_awake(self.cluster.decide(|state| state.records.0)))
     }
 

@@ -62,6 +62,18 @@ pub enum Message {
     Write(Table),
     /// What the replica lacked in a read.
     Repair,
+    /// A read or write of the row that says which writes of a server are complete.
+    Progress,
+}
+
+impl Message {
+    fn about(partition: &Partition, kind: fn(Table) -> Self) -> Self {
+        if is_progress(partition) { Self::Progress } else { kind(partition.table) }
+    }
+}
+
+fn is_progress(partition: &Partition) -> bool {
+    partition.table == Table::Objects && partition.key[1] == Part::Blob(Bytes::from_static(&[0]))
 }
 
 type Waiting = (usize, usize, Message, oneshot::Sender<()>);
@@ -165,7 +177,7 @@ impl Cluster {
 
     /// What the first replica has of the only object.
     pub fn object(&self) -> Data {
-        let partition = self.partitions(Table::Objects).remove(0);
+        let partition = self.partitions(Table::Objects).into_iter().find(|found| !is_progress(found)).unwrap();
         self.state().replicas[0][&partition].clone()
     }
 
@@ -327,8 +339,8 @@ impl Cluster {
         mutation: &Mutation,
         patience: Duration,
     ) -> Result<(), DatabaseError> {
-        let table = mutation.partition.table;
-        let parts = key_parts(table);
+        let message = Message::about(&mutation.partition, Message::Write);
+        let parts = key_parts(mutation.partition.table);
         let take = move |state: &mut State, replica: usize, mutation: &Mutation| {
             let data = state.replicas[replica].entry(mutation.partition.clone()).or_default();
             mutation.changes.iter().for_each(|change| data.apply(change, parts));
@@ -347,7 +359,7 @@ impl Cluster {
             let (cluster, mutation, told) = (self.clone(), mutation.clone(), told.clone());
             tokio::spawn(async move {
                 let take = |state: &mut State| take(state, replica, &mutation);
-                if cluster.take_in(server, replica, Message::Write(table), take).await {
+                if cluster.take_in(server, replica, message, take).await {
                     let _ = told.send(()).await;
                 }
                 if matches!(cluster.network, Network::Rough(_)) && cluster.chance(0.02) {
@@ -393,7 +405,7 @@ impl Cluster {
         let page_rows_max = if is_short { 1 + self.below(3) as usize } else { query.page_rows_max };
         let reading = async {
             let answers = asked.iter().map(async |&replica| {
-                if !self.travel(server, replica, Message::Read(query.partition.table)).await {
+                if !self.travel(server, replica, Message::about(&query.partition, Message::Read)).await {
                     return std::future::pending().await;
                 }
                 let answer = match self.state().replicas[replica].get(&query.partition) {

@@ -1,0 +1,85 @@
+//! Finds the primaries of partitions for `ombak map`, where the server of the data directory is a member of a group.
+
+use std::num::NonZeroU32;
+
+use bytes::Bytes;
+
+use super::CliError;
+use super::connection::SecurityArgs;
+use crate::config::Config;
+use crate::control::{self, CallReply, Location, MapPlace, Request, place_of};
+use crate::domain::atomix::{MapKey, Partition, Partitions};
+use crate::domain::printable;
+use crate::grpc::{ClientError, FeedLogin, MapClient};
+use crate::tls::TlsClient;
+
+pub(super) struct Primaries<'a> {
+    /// One for each partition, or none without a group.
+    locations: Vec<Location>,
+    security: &'a SecurityArgs,
+    config: &'a Config,
+}
+
+impl From<ClientError> for CliError {
+    fn from(error: ClientError) -> Self {
+        Self::failed(printable::line(error.to_string()))
+    }
+}
+
+impl<'a> Primaries<'a> {
+    pub(super) async fn ask(security: &'a SecurityArgs, config: &'a Config) -> Result<Self, CliError> {
+        let locations = match control::ask(&config.data_dir, &Request::GroupLocations).await? {
+            CallReply::Done { result } => result,
+            // A server of 0.2.0 does not know the request, and has all partitions.
+            CallReply::Failed { .. } => Vec::new(),
+        };
+        Ok(Self { locations, security, config })
+    }
+
+    fn partitions(&self) -> Option<Partitions> {
+        NonZeroU32::new(self.locations.len().try_into().ok()?).map(Partitions::new)
+    }
+
+    /// A client of the primary of a key. `None` if the server of the data directory must answer.
+    pub(super) fn of_key(&self, key: &MapKey) -> Result<Option<(MapClient, Partition)>, CliError> {
+        let Some(partition) = self.partitions().map(|partitions| partitions.home_of(&key.key)) else { return Ok(None) };
+        let location = &self.locations[partition.index()];
+        if location.is_own && location.elsewhere.is_none() {
+            return Ok(None);
+        }
+        Ok(Some((self.client(location)?, partition)))
+    }
+
+    /// Clients for the partitions of other groups. It is an error if one of them has no primary.
+    pub(super) fn of_other_groups(&self) -> Result<Vec<(MapClient, Partition)>, CliError> {
+        let all = self.locations.iter().zip(self.partitions().into_iter().flat_map(Partitions::all));
+        let foreign = all.filter(|(location, _)| !location.is_own);
+        foreign.map(|(location, partition)| Ok((self.client(location)?, partition))).collect()
+    }
+
+    fn client(&self, location: &Location) -> Result<MapClient, CliError> {
+        let Some(primary) = &location.elsewhere else {
+            return Err(CliError::failed(location.refusal.clone().unwrap_or_else(|| "there is no primary".to_owned())));
+        };
+        let files = self.security.tls_files_for(self.config, primary.tls);
+        let login = self.security.login()?.map(|login| FeedLogin::new(&login.user, &login.password));
+        let tls = files.as_ref().map(TlsClient::new).transpose()?;
+        Ok(MapClient::new(primary.address.clone(), tls, login.unwrap_or_default()))
+    }
+}
+
+/// Hands the keys of a partition to `take`, page by page. Returns `false` as soon as that does.
+pub(super) async fn scan(
+    (mut client, partition): (MapClient, Partition),
+    take: &mut impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>,
+) -> Result<bool, CliError> {
+    let mut after = Bytes::new();
+    loop {
+        let (keys, next) = client.keys(partition, after).await?;
+        let goes_on = take(keys.iter().map(place_of).collect())?;
+        if !goes_on || next.is_empty() {
+            return Ok(goes_on);
+        }
+        after = next;
+    }
+}
