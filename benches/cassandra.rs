@@ -99,7 +99,11 @@ struct Recorder {
 
 impl Recorder {
     fn record(&self, step: Step) {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner).push(step);
+        let (Step::Read(Query { partition, .. }) | Step::Write(Mutation { partition, .. })) = &step;
+        // The store writes its progress and its heartbeat in the background.
+        if partition.key[1] != Part::Blob(Bytes::from_static(&[0])) {
+            self.steps.lock().unwrap_or_else(PoisonError::into_inner).push(step);
+        }
     }
 
     fn take(&self) -> Vec<Step> {

@@ -113,6 +113,8 @@ pub struct Engine {
     late_races: Option<Reaper>,
     /// The task that removes expired objects. It ends with the last handle.
     _expirer: Option<Arc<AbortOnDropHandle<()>>>,
+    /// The same for the task that cleans up after crashed servers.
+    _recovery: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 /// The state that all operations share.

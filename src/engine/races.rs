@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_util::task::AbortOnDropHandle;
+
 use super::reaper::Reaper;
 use super::{Engine, EngineError, Inner};
 use crate::domain::context::CausalContext;
@@ -16,8 +18,9 @@ use crate::domain::key::ObjectName;
 use crate::domain::object;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::Receipt;
-use crate::store::Demand;
+use crate::receipt::{Receipt, StoreError};
+use crate::store::{Demand, StoreFuture};
+use crate::telemetry::task;
 
 /// If a write fails or its client leaves, the object is read after this time. By then, a replica that was away for a moment
 /// has passed the write on.
@@ -33,7 +36,10 @@ pub(super) struct Race<'a> {
 
 impl Drop for Race<'_> {
     fn drop(&mut self) {
-        self.later.inspect(|later| later.notice(self.name, CausalContext::new()));
+        if let (Some(later), Some(recovery)) = (self.later, self.inner.store.abilities().recovery) {
+            recovery.note_postponed();
+            later.notice(self.name, CausalContext::new());
+        }
     }
 }
 
@@ -73,19 +79,43 @@ impl Inner {
 
     /// Starts the task for the objects that are read later. `None` if no other server writes to the store.
     pub(super) fn start_late_races(self: &Arc<Self>) -> Option<Reaper> {
-        self.store.abilities().shared_records?;
+        self.store.abilities().recovery?;
         let inner = self.clone();
         let resolve = move |name, _| inner.clone().resolve_late_race(name);
         Some(Reaper::start(self.removers.clone(), LATE_DELAY, self.options.tombstones_waiting_bytes_max, resolve))
     }
 
     async fn resolve_late_race(self: Arc<Self>, name: ObjectName) -> Result<(), EngineError> {
-        let _permit = self.uncounted_permit(&name, 0, self.options.request_timeout_default).await?;
-        self.buckets.catch_up().await;
-        let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
-        if let Err(error) = self.remove_losers(&name, &props, self.majority_of(&props)).await {
-            tracing::debug!(%error, "a value that has lost a race may stay in indexes until the next write of its key");
+        if let (Err(error), Some(recovery)) = (self.resolve_race(&name).await, self.store.abilities().recovery) {
+            tracing::debug!(%error, "a value that has lost a race stays in indexes until the next sweep");
+            recovery.note_abandoned();
         }
         Ok(())
+    }
+
+    async fn resolve_race(&self, name: &ObjectName) -> Result<(), EngineError> {
+        self.buckets.catch_up().await;
+        let Some(props) = self.buckets.props(&name.bucket).filter(|props| !props.allow_mult) else { return Ok(()) };
+        let _permit = self.uncounted_permit(name, 0, self.options.request_timeout_default).await?;
+        self.remove_losers(name, &props, self.majority_of(&props)).await.map(drop)
+    }
+
+    /// Starts the task that cleans up after crashed servers, if the store needs one.
+    pub(super) async fn start_recovery(self: &Arc<Self>) -> Result<Option<AbortOnDropHandle<()>>, StoreError> {
+        let Some(recovery) = self.store.abilities().recovery else { return Ok(None) };
+        recovery.announce().await?;
+        let (inner, store) = (self.clone(), self.store.clone());
+        let resolve = move |name: ObjectName| -> StoreFuture<'static, ()> {
+            let inner = inner.clone();
+            Box::pin(
+                async move { inner.resolve_race(&name).await.map_err(|error| StoreError::failed(error.to_string())) },
+            )
+        };
+        let recovering = async move {
+            if let Some(recovery) = store.abilities().recovery {
+                recovery.run(&resolve).await;
+            }
+        };
+        Ok(Some(AbortOnDropHandle::new(task::spawn("what cleans up after crashes", recovering))))
     }
 }

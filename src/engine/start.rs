@@ -69,7 +69,8 @@ impl Engine {
                 Some(Reaper::start(inner.removers.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
             }
         };
+        let _recovery = inner.start_recovery().await?.map(Arc::new);
         let _expirer = expiry.sweeps.then(|| Arc::new(expirer::start(&inner)));
-        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _expirer })
+        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _expirer, _recovery })
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::StoreFuture;
 use crate::domain::index::{IndexRange, Posting};
-use crate::domain::key::BucketName;
+use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::Receipt;
 
 /// The abilities of a store.
@@ -15,6 +15,28 @@ use crate::receipt::Receipt;
 pub(crate) struct Abilities<'a> {
     pub(crate) ages: Option<&'a dyn Ages>,
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
+    pub(crate) recovery: Option<&'a dyn Recovery>,
+}
+
+/// Removes the values of an object that have lost a race between two servers.
+pub(crate) type ResolveRace = dyn Fn(ObjectName) -> StoreFuture<'static, ()> + Send + Sync;
+
+/// Writes in several steps, so a server that crashes can leave a stale key in listings and indexes.
+pub(crate) trait Recovery: Sync {
+    /// Call this before the first write, so that other servers can notice a crash of this one.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    fn announce(&self) -> StoreFuture<'_, ()>;
+
+    /// Removes what unfinished writes of any server have left, until the store is closed.
+    fn run<'a>(&'a self, resolve: &'a ResolveRace) -> BoxFuture<'a, ()>;
+
+    /// Notes that a write may have lost or won a race, which this server will resolve in about a minute.
+    fn note_postponed(&self);
+
+    /// Notes that it has given up on that.
+    fn note_abandoned(&self);
 }
 
 /// Has records that other servers change too. So its copy of them may be stale.

@@ -86,7 +86,7 @@ use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::measure::Measure;
 
-pub(crate) use self::abilities::{Abilities, Ages, SharedRecords};
+pub(crate) use self::abilities::{Abilities, Ages, Recovery, ResolveRace, SharedRecords};
 pub(crate) use self::backoff::Backoff;
 pub use self::grant::Grant;
 

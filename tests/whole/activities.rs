@@ -153,7 +153,7 @@ pub fn choose(random: &mut Rng) -> Vec<&'static Activity> {
         _ => activity.name != "python" || SETTINGS.python.is_some(),
     };
     let mut chosen: Vec<_> = ACTIVITIES.iter().filter(is_chosen).filter(can_run).collect();
-    // Over Cassandra, a write that is killed halfway can leave index entries for `ombak cassandra check`.
+    // Over Cassandra, a write that is killed halfway can leave index entries for two minutes.
     if SETTINGS.is_shared && chosen.iter().any(|activity| activity.name == "index-queries") {
         chosen.retain(|activity| activity.name != "kill");
     }

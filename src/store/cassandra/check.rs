@@ -20,9 +20,9 @@ use crate::domain::selection::Selection;
 use crate::receipt::StoreError;
 
 /// How many objects or index entries are checked at the same time.
-const TOGETHER: usize = 64;
+pub(super) const TOGETHER: usize = 64;
 /// The number of index entries in a page.
-const PAGE_ROWS: usize = 1_000;
+pub(super) const PAGE_ROWS: usize = 1_000;
 
 /// The result of a check. All differences were repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,10 +73,7 @@ impl Writer {
         for table in [Table::Objects, Table::Terms] {
             let mut after: Option<Bookmark> = None;
             loop {
-                let database = &self.reader.requests.database;
-                let (partitions, next) = repeated(SCAN_TIME, || database.partitions(table, after.clone()))
-                    .await
-                    .map_err(|error| error.told(true))?;
+                let (partitions, next) = self.partitions(table, after).await?;
                 match table {
                     Table::Objects => all += self.check_objects(&partitions).await?,
                     _ => all += self.check_entries(&partitions).await?,
@@ -90,7 +87,17 @@ impl Writer {
         Ok(all)
     }
 
-    fn effort_to_check(&self) -> Effort {
+    /// A page of the partitions of a table, and its end.
+    pub(super) async fn partitions(
+        &self,
+        table: Table,
+        after: Option<Bookmark>,
+    ) -> Result<(Vec<Partition>, Option<Bookmark>), StoreError> {
+        let database = &self.reader.requests.database;
+        repeated(SCAN_TIME, || database.partitions(table, after.clone())).await.map_err(|error| error.told(true))
+    }
+
+    pub(super) fn effort_to_check(&self) -> Effort {
         self.reader.requests.quorum_within(READ_TIME)
     }
 
@@ -148,7 +155,7 @@ impl Writer {
     async fn check_entries(&self, partitions: &[Partition]) -> Result<Checked, StoreError> {
         let mut all = Checked::default();
         for partition in partitions {
-            let Some((bucket, [Part::Blob(index), Part::Number(_)])) = whole_bucket(partition) else {
+            let Some((bucket, index)) = whole_index(partition) else {
                 all.unchecked += 1;
                 continue;
             };
@@ -185,14 +192,20 @@ impl Writer {
         }
         let name = ObjectName { bucket: bucket.clone(), key: entries::key_of(row)? };
         let siblings = self.reader.stored_siblings(&name, self.effort_to_check()).await?;
-        let has_value = entries::has_value(index, row, &siblings)?;
+        let has_value = entries::value_time(index, row, &siblings)?.is_some();
         Ok((!has_value).then(|| milestones::delete_row(row.key.clone(), time)))
     }
 }
 
 /// The bucket of a partition, and the other parts of its key. `None` if the name of the bucket or of its type was cut.
-fn whole_bucket(partition: &Partition) -> Option<(BucketName, &[Part])> {
+pub(super) fn whole_bucket(partition: &Partition) -> Option<(BucketName, &[Part])> {
     let [Part::Blob(bucket_type), Part::Blob(bucket), more @ ..] = &partition.key[..] else { return None };
     let is_whole = bucket_type.len() <= NAME_BYTES_KEPT && bucket.len() <= NAME_BYTES_KEPT;
     is_whole.then(|| (BucketName { bucket_type: bucket_type.clone(), bucket: bucket.clone() }, more))
+}
+
+/// The bucket and the index of a partition of entries. `None` if a name was cut.
+pub(super) fn whole_index(partition: &Partition) -> Option<(BucketName, &Bytes)> {
+    let (bucket, [Part::Blob(index), Part::Number(_)]) = whole_bucket(partition)? else { return None };
+    (index.len() <= NAME_BYTES_KEPT).then_some((bucket, index))
 }

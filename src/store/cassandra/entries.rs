@@ -36,6 +36,8 @@ pub(super) struct EntryChanges {
     pub(super) added: Vec<Mutation>,
     /// The removal of the entries of replaced values.
     pub(super) removed: Vec<Mutation>,
+    /// The entries of both. If the write fails, either may be left without a value.
+    pub(super) touched: Dated,
 }
 
 /// The changes of the indexes for a delta. `siblings` are the current values of the object.
@@ -59,14 +61,16 @@ pub(super) fn entry_changes(name: &ObjectName, shards: u16, delta: &Delta, sibli
     }
     removed.retain(|entry, _| !kept.contains(entry));
     let put = |row, whole, time| Change::Put { row, columns: [Some(whole), None], time };
+    let added = entries_of(delta);
     EntryChanges {
-        added: mutations(name, shards, entries_of(delta), put),
+        touched: removed.clone().into_iter().chain(added.clone()).collect(),
+        added: mutations(name, shards, added, put),
         removed: mutations(name, shards, removed, |row, _, time| milestones::delete_row(row, time)),
     }
 }
 
 /// The entries of the values that a delta puts.
-pub(super) fn entries_of(delta: &Delta) -> Dated {
+fn entries_of(delta: &Delta) -> Dated {
     let mut entries = Dated::new();
     for cell in &delta.puts {
         if let Payload::Content(content) = &cell.payload {
@@ -78,12 +82,25 @@ pub(super) fn entries_of(delta: &Delta) -> Dated {
 
 /// The entries of the current values of an object.
 pub(super) fn of_siblings(name: &ObjectName, shards: u16, siblings: &[StoredSibling]) -> Vec<Mutation> {
-    let mut entries = Dated::new();
-    siblings.iter().for_each(|sibling| add(&mut entries, sibling.content.index_entries(), sibling.dot));
-    mutations(name, shards, entries, |row, whole, time| Change::Put { row, columns: [Some(whole), None], time })
+    mutations(name, shards, living(siblings), |row, whole, time| Change::Put {
+        row,
+        columns: [Some(whole), None],
+        time,
+    })
 }
 
-/// The removal of the entries that a failed write has added. Entries stay if another value of the same actor has them.
+fn living(siblings: &[StoredSibling]) -> Dated {
+    let mut entries = Dated::new();
+    siblings.iter().for_each(|sibling| add(&mut entries, sibling.content.index_entries(), sibling.dot));
+    entries
+}
+
+/// Whether a failed write has renewed an entry of an earlier value.
+pub(super) fn outlast(touched: &Dated, siblings: &[StoredSibling]) -> bool {
+    living(siblings).iter().any(|(entry, of_value)| touched.get(entry).is_some_and(|time| time > of_value))
+}
+
+/// The removal of the entries that a failed write has touched. Entries stay if a value of the same actor has them.
 pub(super) fn undone(
     name: &ObjectName,
     shards: u16,
@@ -173,13 +190,14 @@ pub(super) fn key_of(row: &Row) -> Result<Bytes, StoreError> {
     term_and_key(row).map(|(_, key)| key).ok_or(DAMAGED)
 }
 
-/// Whether one of the current values of an object has this entry.
-pub(super) fn has_value(index: &Bytes, row: &Row, siblings: &[StoredSibling]) -> Result<bool, StoreError> {
+/// The time of the last of the current values of an object that has this entry.
+pub(super) fn value_time(index: &Bytes, row: &Row, siblings: &[StoredSibling]) -> Result<Option<Time>, StoreError> {
     let (term, _) = term_and_key(row).ok_or(DAMAGED)?;
     let is_same = |entry: IndexEntry| entry.index == *index && spelled(&entry.term) == term;
     let actor = row.key.last();
     let is_of_actor = |sibling: &&StoredSibling| actor == Some(&Part::Number(sibling.dot.actor.0.cast_signed()));
-    Ok(siblings.iter().filter(is_of_actor).any(|sibling| sibling.content.index_entries().any(is_same)))
+    let values = siblings.iter().filter(is_of_actor).filter(|sibling| sibling.content.index_entries().any(is_same));
+    Ok(values.map(|sibling| sibling.dot.time).max())
 }
 
 fn posting(row: &Row, kind: TermKind) -> Result<Posting, StoreError> {

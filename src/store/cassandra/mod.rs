@@ -16,6 +16,7 @@
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `record_checks`: when a change of bucket types or users holds at all servers
+//! - `recovery`, `sweep`: the removal of what a crashed server has left in lists of keys and indexes
 //! - `replaced_chunks`: when the chunks of a large value are deleted
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
@@ -46,6 +47,7 @@ mod read_context;
 mod reads;
 mod record_checks;
 mod records;
+mod recovery;
 mod replaced_chunks;
 mod requests;
 mod reusable_rows;
@@ -60,6 +62,7 @@ mod slow_nodes;
 mod snapshot;
 mod spurious_wakeups;
 pub mod statements;
+mod sweep;
 mod transactions;
 mod write_order;
 mod writes;
@@ -82,6 +85,7 @@ use self::progress::Progress;
 use self::read_context::Bounds;
 use self::reads::{Found, Reader};
 use self::records::RecordKeeper;
+use self::recovery::Heartbeat;
 use self::requests::{Effort, READ_TIME, Requests, SCAN_TIME, repeated};
 use self::snapshot::AllObjects;
 use self::write_order::{Flight, Flights};
@@ -196,6 +200,7 @@ pub struct CassandraStore {
     writer: Arc<Writer>,
     records: Arc<RecordKeeper>,
     claims: Arc<Claims>,
+    heartbeat: Heartbeat,
     is_closed: Arc<AtomicBool>,
 }
 
@@ -258,11 +263,12 @@ impl CassandraStore {
         let identity = database.identity().await.map_err(|error| error.told(true))?;
         let records = Arc::new(RecordKeeper::new(database));
         let is_closed = Arc::new(AtomicBool::new(false));
+        let heartbeat = Heartbeat::new(writer.clone(), options.holder, options.lease, is_closed.clone());
         task::spawn("what keeps the lease", keep_lease(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what publishes the progress", publish_progress(Arc::downgrade(&reader), writes_ended));
         task::spawn("what follows the records", records::follow(Arc::downgrade(&records), records.checks.clone()));
-        Ok(Self { identity, options, reader, writer, records, claims, is_closed })
+        Ok(Self { identity, options, reader, writer, records, claims, heartbeat, is_closed })
     }
 
     /// Ends the lease, so that another server can take it at once. Nothing can be written afterwards.
@@ -271,7 +277,7 @@ impl CassandraStore {
     /// When the database does not answer. Then other servers must wait until the lease ends.
     pub async fn leave(&self) -> Result<(), StoreError> {
         self.close();
-        self.writer.replaced_chunks.flush().await;
+        tokio::join!(self.writer.replaced_chunks.flush(), self.heartbeat.end());
         self.reader.leases.end(self.reader.flights.sent()).await.map_err(|error| error.told(true))
     }
 
@@ -432,7 +438,7 @@ impl StoreBase for CassandraStore {
 
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
-        Abilities { shared_records: Some(&*self.records), ..Abilities::default() }
+        Abilities { shared_records: Some(&*self.records), recovery: Some(&self.heartbeat), ..Abilities::default() }
     }
 
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {

@@ -410,6 +410,13 @@ fn place_of_name(row: &Row) -> (Bytes, bool) {
     }
 }
 
+/// The keys whose names were written or marked since a time, and whether a listing shows each without a check.
+pub(super) fn written_since(rows: Vec<Row>, since: Time) -> Result<Vec<(Bytes, bool)>, StoreError> {
+    let is_recent = |row: &Row| row.columns.iter().flatten().any(|column| column.time >= since);
+    let recent = listed(rows)?.into_iter().filter(|listed| listed.rows.iter().any(is_recent));
+    Ok(recent.map(|listed| (listed.key, listed.is_named && listed.marked.is_none())).collect())
+}
+
 /// Groups rows by name. The rows of each name must be complete and adjacent.
 fn listed(rows: Vec<Row>) -> Result<Vec<Listed>, StoreError> {
     let mut names: Vec<Listed> = Vec::new();

@@ -18,7 +18,6 @@ use super::requests::{Effort, Requests, Stream};
 use super::rows;
 use super::sections::PROGRESS;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 
 /// The least time between two publications. One serves all writes that have ended meanwhile.
@@ -95,10 +94,8 @@ impl Progress {
     }
 }
 
-/// A client may have an object with this name, but that has no rows in the section.
 fn partition(actor: ActorId) -> Partition {
-    let key = Bytes::copy_from_slice(&actor.0.to_be_bytes());
-    rows::partition(&ObjectName { bucket: BucketName::new(None, Bytes::from_static(&[0])), key })
+    rows::own_partition(&actor.0.to_be_bytes())
 }
 
 /// Whether a publication says that the write of a ticket is complete.

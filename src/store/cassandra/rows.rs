@@ -30,7 +30,7 @@ use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
-use crate::domain::key::ObjectName;
+use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 use crate::store::encoding::content_record;
 use crate::store::encoding::payload::{decode_payload, encode_payload};
@@ -64,6 +64,11 @@ const PAYLOAD_OF_CUT: u8 = 2;
 
 pub(super) fn partition(name: &ObjectName) -> Partition {
     partition_of(Table::Objects, &name.bucket, vec![Part::Blob(cut(&name.key, NAME_BYTES_KEPT))])
+}
+
+/// A partition for the store's own rows. A client may have an object with this name, but that has other sections.
+pub(super) fn own_partition(key: &[u8]) -> Partition {
+    partition(&ObjectName { bucket: BucketName::new(None, Bytes::from_static(&[0])), key: Bytes::copy_from_slice(key) })
 }
 
 fn actor_part(actor: ActorId) -> Part {

@@ -10,3 +10,5 @@ pub(super) const CONTENT: i64 = 2;
 pub(super) const CHUNKS: i64 = 3;
 /// Not a part of an object: which writes of an actor are complete.
 pub(super) const PROGRESS: i64 = 4;
+/// Not a part of an object: which servers run, or have left writes unfinished.
+pub(super) const SERVERS: i64 = 5;

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::cleaner::Cleaner;
 use super::clock::later;
@@ -15,6 +16,7 @@ use super::milestones;
 use super::names::Names;
 use super::precautions::Precaution;
 use super::reads::{Found, Reader, is_living};
+use super::recovery::Unfinished;
 use super::replaced_chunks::ReplacedChunks;
 use super::requests::{Effort, in_doubt};
 use super::reusable_rows::Places;
@@ -38,7 +40,7 @@ const CHANGES_MAX: usize = 60_000;
 /// How many parts of a value are written at the same time.
 const PIECES_TOGETHER: usize = 3;
 const TIDYING_PAUSE: Duration = Duration::from_secs(1);
-/// The greatest number of failed writes that are cleaned up at the same time. Further ones are not cleaned up.
+/// The greatest number of failed writes that are cleaned up at the same time. Further ones are left to a sweep.
 const TIDIED_MAX: usize = 10_000;
 
 /// The settings for writes.
@@ -62,6 +64,7 @@ pub(super) struct Writer {
     pub(super) names: Arc<Names>,
     pub(super) options: WriteOptions,
     pub(super) replaced_chunks: ReplacedChunks,
+    pub(super) unfinished: Unfinished,
     places: Places,
     cleaner: Cleaner,
     tidying: Arc<Semaphore>,
@@ -94,9 +97,15 @@ impl Writer {
             names,
             options,
             replaced_chunks: ReplacedChunks::default(),
+            unfinished: Unfinished::new(),
             places: Places::new(options.remembered_max),
             tidying: Arc::new(Semaphore::new(TIDIED_MAX)),
         }
+    }
+
+    /// For this time, the value of a failed write may still appear, and it needs its index entries.
+    pub(super) fn settling_time(&self) -> Duration {
+        self.reader.bounds.write_deadline + self.options.tidying_time
     }
 
     /// Writes a delta. `found` has the cells that were read in this turn. The turn ends when the outcome of the write
@@ -114,6 +123,7 @@ impl Writer {
         if !reader.leases.covers(delta.dot) {
             return Err(StoreError::NotGranted);
         }
+        let _running = self.unfinished.running.token();
         reader.flights.send(delta.dot.time);
         let time_to_write = if takes(Precaution::Deadline) { reader.bounds.write_deadline } else { Duration::MAX };
         let deadline = later(delta.dot.time, time_to_write);
@@ -130,9 +140,10 @@ impl Writer {
         };
         let has_head = delta.puts.iter().any(|cell| cell.key.is_root_presence());
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
-        let Steps { mut object, entries } = self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
+        let Steps { mut object, mut entries } =
+            self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
         let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
-        let traces = Traces::of(&name, &delta, &object, is_shown);
+        let traces = Traces::of(&name, &delta, &object, std::mem::take(&mut entries.touched), is_shown);
         // This says whether a step has written something.
         let mut prepared = Ok(false);
         if takes(Precaution::NamesFirst) {
@@ -142,11 +153,7 @@ impl Writer {
             let added = reader.requests.write_all(&entries.added, elsewhere).await;
             prepared = added.map(|()| is_begun || !entries.added.is_empty()).map_err(|error| in_doubt(error, is_begun));
         }
-        // Until then, the value of this write or of an earlier one may still appear, and it needs its index entries.
-        let undone_after = match takes(Precaution::LateUndoing) {
-            true => reader.bounds.write_deadline + self.options.tidying_time,
-            false => Duration::ZERO,
-        };
+        let undone_after = if takes(Precaution::LateUndoing) { self.settling_time() } else { Duration::ZERO };
         let is_begun = match prepared {
             Ok(is_begun) => is_begun,
             Err(error) => {
@@ -192,7 +199,7 @@ impl Writer {
         }
         let removed = reader.requests.write_all(&entries.removed, elsewhere).await;
         if removed.is_err() {
-            self.try_on(entries.removed);
+            self.try_on(delta.dot.time, entries.removed);
         }
         removed.map_err(|error| in_doubt(error, true))
     }
@@ -256,56 +263,66 @@ impl Writer {
         self.reader.requests.write(&of(object.changes), effort).await.map_err(|error| in_doubt(error, is_begun))
     }
 
-    /// Removes the traces of a failed write after `delay`, unless its value exists.
+    /// Removes the traces of a failed write after `delay`, as far as no value needs them.
     fn tidy_up(self: &Arc<Self>, name: ObjectName, traces: Traces, delay: Duration) {
-        let Traces { dot, is_named, entries, chunks } = traces;
-        if !is_named && entries.is_empty() && chunks.is_none() {
+        if !traces.is_named && traces.entries.is_empty() && traces.chunks.is_none() {
             return;
         }
-        let Ok(permit) = self.tidying.clone().try_acquire_owned() else { return };
+        let Some(tidying) = self.begin_tidying(traces.dot.time) else { return };
         let writer = self.clone();
         task::spawn("what tidies up after a failed write", async move {
             sleep(delay).await;
-            let requests = &writer.reader.requests;
-            let effort = requests.quorum_within(writer.options.tidying_time);
-            while effort.deadline > requests.clock.wall() {
-                if let Ok(siblings) = writer.reader.stored_siblings(&name, effort).await {
-                    if siblings.iter().any(|sibling| sibling.dot == dot) {
-                        break;
-                    }
-                    let spares_living = writer.reader.bounds.precautions.include(Precaution::UndoingSparesLiving);
-                    let undone =
-                        entries::undone(&name, writer.options.entry_shards, entries.clone(), &siblings, spares_living);
-                    let undone: Vec<Mutation> = undone.into_iter().chain(chunks.clone()).collect();
-                    let is_undone = requests.write_all(&undone, effort).await.is_ok();
-                    // A listing then checks whether the object exists.
-                    if is_undone && (!is_named || writer.names.mark(&name, effort).await.is_ok()) {
-                        break;
-                    }
-                }
-                sleep(TIDYING_PAUSE).await;
-            }
-            drop(permit);
+            writer.keep_trying(traces.dot.time, |effort| writer.remove_traces(&name, &traces, effort)).await;
+            drop(tidying);
         });
     }
 
-    /// Repeats the removal of old index entries until it succeeds.
-    fn try_on(self: &Arc<Self>, mutations: Vec<Mutation>) {
-        let Ok(permit) = self.tidying.clone().try_acquire_owned() else { return };
+    async fn remove_traces(&self, name: &ObjectName, traces: &Traces, effort: Effort) -> Result<(), StoreError> {
+        let siblings = self.reader.stored_siblings(name, effort).await?;
+        if entries::outlast(&traces.entries, &siblings) {
+            self.unfinished.note_outlasting(self.reader.requests.clock.wall());
+        }
+        let is_lost = siblings.iter().all(|sibling| sibling.dot != traces.dot);
+        let spares_living = !is_lost || self.reader.bounds.precautions.include(Precaution::UndoingSparesLiving);
+        let mut undone =
+            entries::undone(name, self.options.entry_shards, traces.entries.clone(), &siblings, spares_living);
+        undone.extend(traces.chunks.clone().filter(|_| is_lost));
+        self.reader.requests.write_all(&undone, effort).await?;
+        // A listing then checks whether the object exists.
+        if is_lost && traces.is_named { self.names.mark(name, effort).await } else { Ok(()) }
+    }
+
+    /// Repeats the removal of old index entries by the write with this time.
+    fn try_on(self: &Arc<Self>, write: Time, mutations: Vec<Mutation>) {
+        let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
         task::spawn("what removes old index entries", async move {
-            let requests = &writer.reader.requests;
-            let effort = requests.quorum_within(writer.options.tidying_time);
-            while effort.deadline > requests.clock.wall() && requests.write_all(&mutations, effort).await.is_err() {
-                sleep(TIDYING_PAUSE).await;
-            }
-            drop(permit);
+            writer.keep_trying(write, |effort| writer.reader.requests.write_all(&mutations, effort)).await;
+            drop(tidying);
         });
+    }
+
+    fn begin_tidying(&self, write: Time) -> Option<(OwnedSemaphorePermit, TaskTrackerToken)> {
+        let permit = self.tidying.clone().try_acquire_owned().inspect_err(|_| self.unfinished.abandon(write)).ok()?;
+        Some((permit, self.unfinished.running.token()))
+    }
+
+    /// Cleans up after the write with this time, or leaves that to a sweep.
+    async fn keep_trying<F: Future<Output = Result<(), StoreError>>>(&self, write: Time, tidy: impl Fn(Effort) -> F) {
+        let requests = &self.reader.requests;
+        let effort = requests.quorum_within(self.options.tidying_time);
+        while effort.deadline > requests.clock.wall() {
+            if tidy(effort).await.is_ok() {
+                return;
+            }
+            sleep(TIDYING_PAUSE).await;
+        }
+        self.unfinished.abandon(write);
     }
 }
 
 impl Traces {
-    fn of(name: &ObjectName, delta: &Delta, object: &ObjectChanges, is_shown: bool) -> Self {
+    fn of(name: &ObjectName, delta: &Delta, object: &ObjectChanges, entries: Dated, is_shown: bool) -> Self {
         let chunks = || {
             let changes = vec![Change::Delete { rows: rows::chunk_rows(delta.dot), time: delta.dot.time }];
             Mutation { partition: rows::partition(name), changes }
@@ -313,7 +330,7 @@ impl Traces {
         // This does not keep the value itself, which is large.
         let has_chunks = !object.before.is_empty();
         let is_named = !is_shown && delta.puts.iter().any(is_living);
-        Self { dot: delta.dot, is_named, entries: entries::entries_of(delta), chunks: has_chunks.then(chunks) }
+        Self { dot: delta.dot, is_named, entries, chunks: has_chunks.then(chunks) }
     }
 }
 

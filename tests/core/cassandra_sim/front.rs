@@ -36,9 +36,13 @@ impl Front {
     }
 
     pub async fn two() -> [Self; 2] {
+        Self::two_with(|_| {}).await
+    }
+
+    pub async fn two_with(change: fn(&mut CassandraOptions)) -> [Self; 2] {
         let cluster = Cluster::new(Network::Calm, 0);
         let clock = TestClock::new(Instant::now(), Duration::from_micros(SystemClock.wall().0));
-        [Self::join(cluster.clone(), 0, clock.clone(), |_| {}).await, Self::join(cluster, 1, clock, |_| {}).await]
+        [Self::join(cluster.clone(), 0, clock.clone(), change).await, Self::join(cluster, 1, clock, change).await]
     }
 
     /// Starts one of several servers.

@@ -15,6 +15,7 @@ mod limits;
 mod overwrites;
 mod races;
 mod records;
+mod recovery;
 mod schedules;
 mod world;
 

@@ -14,7 +14,7 @@ use crate::requests::{delete, get, put};
 use crate::support::text;
 
 /// The value is its own term. `delete` is a delete, and `plain` has no term.
-fn write(value: &'static str) -> Request {
+pub fn write(value: &'static str) -> Request {
     let Request::Put(mut put) = put("default", "b", "k", value) else { panic!() };
     let entry = RpbPair { key: Some("s_bin".into()), value: Some(value.into()) };
     put.content.as_mut().unwrap().indexes.extend((value != "plain").then_some(entry));
@@ -34,7 +34,7 @@ async fn race([one, other]: &[Front; 2], first: &'static str, second: &'static s
 }
 
 /// What a get shows, the terms that find the key, and whether it is listed.
-async fn found(front: &Front) -> (Option<String>, Vec<String>, bool) {
+pub async fn found(front: &Front) -> (Option<String>, Vec<String>, bool) {
     let [Reply::Get(got)] = &front.ask(&get("default", "b", "k")).await.unwrap()[..] else { panic!() };
     let query = RpbIndexReq {
         bucket: Some("b".into()),
@@ -53,7 +53,7 @@ async fn found(front: &Front) -> (Option<String>, Vec<String>, bool) {
     (got.content.first().map(|content| text(&content.value)), terms, is_listed)
 }
 
-fn only(value: &str) -> (Option<String>, Vec<String>, bool) {
+pub fn only(value: &str) -> (Option<String>, Vec<String>, bool) {
     let value = Some(value.to_owned()).filter(|value| value != "delete");
     (value.clone(), value.iter().filter(|value| *value != "plain").cloned().collect(), value.is_some())
 }
@@ -70,8 +70,7 @@ async fn indexes_and_listings_name_only_the_winner_once_both_writes_are_acknowle
 }
 
 /// The server whose write ends last cannot read the object again.
-async fn race_without_an_end(second: &'static str) -> [Front; 2] {
-    let fronts = Front::two().await;
+pub async fn race_without_an_end(fronts: [Front; 2], second: &'static str) -> [Front; 2] {
     let mut puts = 0;
     fronts[0].link.fail(move |call| {
         puts += usize::from(matches!(call, Call::Write(to, _) if to.partition.table == Table::Objects));
@@ -85,14 +84,14 @@ async fn race_without_an_end(second: &'static str) -> [Front; 2] {
 
 #[tokio::test(start_paused = true)]
 async fn a_loser_that_a_failure_leaves_goes_after_a_minute() {
-    let fronts = race_without_an_end("b").await;
+    let fronts = race_without_an_end(Front::two().await, "b").await;
     sleep(Duration::from_secs(61)).await;
     assert_eq!(found(&fronts[1]).await, only("b"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_further_delete_removes_the_loser_under_a_tombstone() {
-    let fronts = race_without_an_end("delete").await;
+    let fronts = race_without_an_end(Front::two().await, "delete").await;
     fronts[1].ask(&write("delete")).await.unwrap();
     assert_eq!(found(&fronts[1]).await, only("delete"));
 }

@@ -1,0 +1,223 @@
+//! Notices that a server has left writes unfinished, and starts a [sweep](super::sweep) for what they have left.
+//!
+//! Each server renews a row, its *heartbeat*, and deletes it if it stops with nothing unfinished. If it gives up cleaning up
+//! after a write, it writes a second row that it does not renew. The first of the living servers sweeps for all rows that
+//! are old, and then deletes them.
+//!
+//! A failed write may have renewed an index entry of the value that it was to replace. That entry *outlasts* the value,
+//! since its removal has the time of the value. While there are such entries, a third row asks for a sweep each day.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures_util::future::{BoxFuture, join};
+use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
+
+use super::clock::later;
+use super::database::{Change, Mutation, Part, Row, RowKey, Slice};
+use super::requests::{Effort, READ_TIME, Requests, Stream};
+use super::rows;
+use super::sections::SERVERS;
+use super::writes::Writer;
+use crate::domain::dot::Time;
+use crate::receipt::StoreError;
+use crate::store::{Recovery, ResolveRace, StoreFuture};
+
+// The kinds of rows. The value of each is the time of the first write that may be unfinished.
+const HEARTBEAT: i64 = 0;
+const ABANDONED: i64 = 1;
+const OUTLASTING: i64 = 2;
+
+const PAGE_ROWS: usize = 256;
+/// The pause after a sweep that has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(300);
+const DAY: Duration = Duration::from_secs(24 * 3_600);
+const NEVER: u64 = u64::MAX;
+
+/// The writes of this server that may have left something behind.
+pub(super) struct Unfinished {
+    /// Writes in flight, and the tasks that clean up after them.
+    pub(super) running: TaskTracker,
+    /// The time of the first write after which nobody cleans up, if no row says so yet.
+    abandoned: AtomicU64,
+    /// The same for an index entry that will outlast its value.
+    outlasting: AtomicU64,
+}
+
+impl Unfinished {
+    pub(super) fn new() -> Self {
+        Self { running: TaskTracker::new(), abandoned: NEVER.into(), outlasting: NEVER.into() }
+    }
+
+    /// Leaves what the write with this time has left behind to a sweep.
+    pub(super) fn abandon(&self, write: Time) {
+        self.abandoned.fetch_min(write.0, Ordering::AcqRel);
+    }
+
+    /// Notes an index entry that is later than its value.
+    pub(super) fn note_outlasting(&self, now: Time) {
+        self.outlasting.fetch_min(now.0, Ordering::AcqRel);
+    }
+}
+
+pub(super) struct Heartbeat {
+    writer: Arc<Writer>,
+    holder: Bytes,
+    period: Duration,
+    is_closed: Arc<AtomicBool>,
+    has_begun: AtomicBool,
+    /// Until then, the engine may have a race to resolve.
+    postponed_until: AtomicU64,
+}
+
+impl Heartbeat {
+    pub(super) fn new(writer: Arc<Writer>, holder: u128, period: Duration, is_closed: Arc<AtomicBool>) -> Self {
+        let holder = Bytes::copy_from_slice(&holder.to_be_bytes());
+        Self { writer, holder, period, is_closed, has_begun: false.into(), postponed_until: 0.into() }
+    }
+
+    fn requests(&self) -> &Requests {
+        &self.writer.reader.requests
+    }
+
+    fn effort(&self) -> Effort {
+        self.requests().quorum_within(self.writer.reader.bounds.write_deadline)
+    }
+
+    fn key(&self, kind: i64) -> RowKey {
+        let holder = if kind == OUTLASTING { Bytes::new() } else { self.holder.clone() };
+        vec![Part::Number(SERVERS), Part::Number(kind), Part::Blob(holder)]
+    }
+
+    /// A server has cleaned up after each write that is older than this, or has given up.
+    fn cleaning_time(&self) -> Duration {
+        self.writer.settling_time() * 2 + READ_TIME
+    }
+
+    fn earliest_unfinished(&self) -> u64 {
+        let cleaning_us = u64::try_from(self.cleaning_time().as_micros()).unwrap_or(u64::MAX);
+        self.requests().clock.wall().0.saturating_sub(cleaning_us)
+    }
+
+    async fn change(&self, changes: Vec<Change>) -> Result<(), StoreError> {
+        self.requests().write(&Mutation { partition: rows::own_partition(b"servers"), changes }, self.effort()).await
+    }
+
+    async fn put(&self, kind: i64, since: u64) -> Result<(), StoreError> {
+        let columns = [Some(Bytes::copy_from_slice(&since.to_be_bytes())), None];
+        self.change(vec![Change::Put { row: self.key(kind), columns, time: self.requests().clock.wall() }]).await
+    }
+
+    async fn rows(&self) -> Result<Vec<Row>, StoreError> {
+        let stream = Stream::new(rows::own_partition(b"servers"), Slice::of(vec![Part::Number(SERVERS)]), PAGE_ROWS);
+        self.requests().rows(stream, self.effort()).await
+    }
+
+    async fn beat(&self) -> Result<(), StoreError> {
+        let abandoned = self.writer.unfinished.abandoned.load(Ordering::Acquire);
+        self.put(HEARTBEAT, abandoned.min(self.earliest_unfinished())).await?;
+        self.ask_for_sweeps().await
+    }
+
+    async fn ask_for_sweeps(&self) -> Result<(), StoreError> {
+        let Unfinished { abandoned, outlasting, .. } = &self.writer.unfinished;
+        for (kind, first) in [(ABANDONED, abandoned), (OUTLASTING, outlasting)] {
+            // A row that still waits for its sweep must grow old, so it is not written again.
+            if first.load(Ordering::Acquire) != NEVER && self.rows().await?.iter().all(|row| row.key != self.key(kind))
+            {
+                let time = first.swap(NEVER, Ordering::AcqRel);
+                self.put(kind, time).await.inspect_err(|_| _ = first.fetch_min(time, Ordering::AcqRel))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sweeps if a row is old and this is the first living server.
+    async fn recover(&self, rows: &[Row], resolve: &ResolveRace) -> Result<(), StoreError> {
+        let now = self.requests().clock.wall();
+        let is_older = |row: &Row, age| row.columns[0].as_ref().is_some_and(|column| later(column.time, age) < now);
+        let first_living = rows.iter().find(|row| !is_older(row, self.period * 2));
+        let age = |row: &Row| match row.key == self.key(OUTLASTING) {
+            true => DAY,
+            false => self.period * 2 + self.writer.settling_time(),
+        };
+        let old = rows.iter().filter(|row| is_older(row, age(row)));
+        let old: Vec<_> = old.filter_map(|row| Some((&row.key, row.columns[0].as_ref()?))).collect();
+        let since = old.iter().map(|(_, column)| column.value.clone().try_get_u64().unwrap_or_default()).min();
+        let Some(since) = since.filter(|_| first_living.is_some_and(|row| row.key == self.key(HEARTBEAT))) else {
+            return Ok(());
+        };
+        tracing::info!("sweeping the lists of keys and the indexes for what unfinished writes have left");
+        let removed = self.writer.sweep(Time(since), resolve).await?;
+        tracing::info!(removed, "the sweep has ended");
+        let delete =
+            old.iter().map(|&(key, column)| Change::Delete { rows: Slice::of(key.clone()), time: column.time });
+        self.change(delete.collect()).await
+    }
+
+    /// Waits for a period. Returns whether the store is still open.
+    async fn pause(&self) -> bool {
+        sleep(self.period).await;
+        !self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Deletes the heartbeat of a closed store, unless something is unfinished.
+    pub(super) async fn end(&self) {
+        let (unfinished, now) = (&self.writer.unfinished, self.requests().clock.wall());
+        let is_finished = unfinished.running.is_empty()
+            && unfinished.abandoned.load(Ordering::Acquire) == NEVER
+            && self.postponed_until.load(Ordering::Acquire) < now.0;
+        // The time also covers a beat that is under way.
+        let delete = Change::Delete { rows: Slice::of(self.key(HEARTBEAT)), time: later(now, self.period) };
+        let ending = async {
+            self.ask_for_sweeps().await?;
+            self.change(vec![delete]).await
+        };
+        if is_finished
+            && self.has_begun.load(Ordering::Acquire)
+            && let Err(error) = ending.await
+        {
+            tracing::debug!(%error, "another server will sweep without need");
+        }
+    }
+}
+
+impl Recovery for Heartbeat {
+    fn announce(&self) -> StoreFuture<'_, ()> {
+        self.has_begun.store(true, Ordering::Release);
+        Box::pin(self.beat())
+    }
+
+    fn run<'a>(&'a self, resolve: &'a ResolveRace) -> BoxFuture<'a, ()> {
+        let beating = async {
+            while self.pause().await {
+                if let Err(error) = self.beat().await {
+                    tracing::debug!(%error, "the heartbeat cannot be written");
+                }
+            }
+        };
+        let recovering = async {
+            while self.pause().await {
+                let Ok(rows) = self.rows().await else { continue };
+                if let Err(error) = self.recover(&rows, resolve).await {
+                    tracing::warn!(%error, again_in = ?RETRY_PAUSE, "the sweep has failed");
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        };
+        Box::pin(async {
+            join(beating, recovering).await;
+        })
+    }
+
+    fn note_postponed(&self) {
+        self.postponed_until.store(later(self.requests().clock.wall(), self.cleaning_time()).0, Ordering::Release);
+    }
+
+    fn note_abandoned(&self) {
+        self.writer.unfinished.abandon(Time(self.earliest_unfinished()));
+    }
+}
