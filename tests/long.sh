@@ -14,7 +14,7 @@
 #   hopping    100,000 requests of a client that hops between two servers, and as many overwrites of a key, with times (OMBAK_TEST_REQUESTS)
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
-#   limits     the limits of docs/cassandra.md at their full size, on one node, with times
+#   limits     the limits of docs/cassandra.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
 #   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 0.2.0 for
 #              the upgrade, unless OMBAK_EARLIER_PROGRAM names a program. tests/cassandra/faults.sh says what it needs
@@ -96,7 +96,7 @@ cassandra() {
 histories() { OMBAK_SEEDS=${OMBAK_SEEDS:-0..20000} run core cassandra_sim::nothing_acknowledged; }
 limits() {
     OMBAK_TEST_FULL_SIZE=1 tests/cassandra/with.sh \
-        tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 limits::
+        tests/support/cargo_test.sh --release --test cassandra -- --nocapture --test-threads 1 limits:: sweep::
 }
 nodes() (
     OMBAK_TEST_NODES=$(mktemp -d)

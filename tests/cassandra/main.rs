@@ -26,6 +26,7 @@ mod requests;
 mod setup;
 #[path = "../support/mod.rs"]
 mod support;
+mod sweep;
 mod two_servers;
 #[path = "../support/v1.rs"]
 mod v1;
