@@ -42,16 +42,16 @@ pub struct CheckArgs {
 
 /// The arguments of `ombak cassandra schema`.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(group(clap::ArgGroup::new("action").args(["apply", "print"]).required(true)), after_help = "\
 Examples:
   ombak cassandra schema --apply
   ombak cassandra schema --print --for cassandra-4 | cqlsh 10.0.0.1")]
 pub struct SchemaArgs {
-    /// Create the keyspace and the tables, unless they exist; the user in the configuration needs the permission
+    /// Create the keyspace and the tables, unless they exist, and store the settings that servers share; the user in the configuration needs the permission
     #[arg(long)]
     pub apply: bool,
     /// Print the statements, without a connection to the cluster
-    #[arg(long, conflicts_with = "apply", required_unless_present = "apply")]
+    #[arg(long)]
     pub print: bool,
     /// The database for which the statements are
     #[arg(long = "for", value_name = "DATABASE", default_value = "cassandra-5", conflicts_with = "apply")]

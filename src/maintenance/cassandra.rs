@@ -18,10 +18,11 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
             };
             Outcome::done(Tables::of(settings)?.schema().script(release))
         }
-        CassandraCommand::Schema(_) => Outcome::done(match apply_schema(settings).await? {
-            true => "The tables have been created\n",
-            false => "The tables exist already\n",
-        }),
+        CassandraCommand::Schema(_) => {
+            let (is_created, changes) = apply_schema(settings).await?;
+            let done = if is_created { "The tables have been created\n" } else { "The tables exist already\n" };
+            Outcome { warning: (!changes.is_empty()).then(|| changes.join("; ")), ..Outcome::done(done) }
+        }
         CassandraCommand::Slots(args) if let Some(slot) = args.retire => match server::retire_slot(config, slot).await?
         {
             true => Outcome::done(format!("Slot {slot} is retired\n")),

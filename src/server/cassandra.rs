@@ -22,8 +22,8 @@ use crate::store::{StoreBase, records};
 use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
-/// Connects to the cluster. Creates its tables first if the configuration says so. Only one that `serves` clients must
-/// behave like the others.
+/// Connects to the cluster. Creates its tables first if the configuration says so. `serves` tells a server from a
+/// command.
 pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<CassandraStore, ServerError> {
     let config = &settings.config;
     // The control socket is there.
@@ -32,10 +32,8 @@ pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<
     if !config.cassandra_replication.is_empty() {
         create_missing(settings).await?;
     }
-    if !serves {
-        return connect_to_complete(config).await;
-    }
-    let (session, claims) = setup::open_to_serve(&cluster(config)?, &behaviour(settings)).await.map_err(refused)?;
+    let behaviour = Behaviour { serves, ..behaviour(settings) };
+    let (session, claims) = setup::open_behaving(&cluster(config)?, &behaviour).await.map_err(refused)?;
     complete(open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?).await
 }
 
@@ -68,6 +66,7 @@ fn behaviour(settings: &Settings) -> Behaviour {
     let is_set = settings.origin("cassandra_conditional") != Origin::Default;
     Behaviour {
         claims: is_set.then_some(config.cassandra_conditional == ConditionScope::Cluster),
+        serves: true,
         keys: vec![
             ("cassandra_quorum_floor", config.cassandra_quorum_floor.to_string()),
             ("bucket_defaults_allow_mult", config.bucket_defaults_allow_mult.to_string()),
@@ -88,10 +87,12 @@ pub async fn create_schema(config: &Config) -> Result<bool, ServerError> {
     setup::create_schema(&cluster(config)?, &tables.schema()).await.map_err(refused)
 }
 
-/// Does the same, and also changes the [behaviour] that servers need.
-pub(crate) async fn apply_schema(settings: &Settings) -> Result<bool, ServerError> {
+/// Does the same, and also stores the keys of the [behaviour] that are set. The sentences tell what has changed.
+pub(crate) async fn apply_schema(settings: &Settings) -> Result<(bool, Vec<String>), ServerError> {
+    let mut behaviour = behaviour(settings);
+    behaviour.keys.retain(|(key, _)| settings.origin(key) != Origin::Default);
     let (cluster, tables) = (cluster(&settings.config)?, Tables::of(settings)?);
-    setup::apply(&cluster, &tables.schema(), Some(&behaviour(settings))).await.map_err(refused)
+    setup::apply(&cluster, &tables.schema(), Some(&behaviour)).await.map_err(refused)
 }
 
 /// Creates the tables that are missing, and changes no setting of the cluster.

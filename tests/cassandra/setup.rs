@@ -313,6 +313,22 @@ fn only_a_server_that_runs_alone_may_change_the_defaults_of_buckets() {
     assert!(first.wait().success());
     let _second = Server::start_with(&keyspace.env(&keys));
     assert!(keyspace.refused(&[]).contains("all need the same value"));
+
+    let run = |env: &[(&str, &str)], arguments: &[&str]| {
+        let data_dir = TempDir::new().unwrap();
+        let mut command = ombak();
+        command.envs(cluster_env()).envs(keyspace.env(env)).arg("--data-dir").arg(data_dir.path());
+        let output = command.args(arguments).output().unwrap();
+        (output.status.success(), text(&output.stderr))
+    };
+    // The keys that are not set stay.
+    let (apply, export) = (["cassandra", "schema", "--apply"], ["export", "--to", "-"]);
+    assert_eq!(run(&[], &apply), (true, String::new()));
+    assert!(matches!(run(&[], &export), (false, why) if why.contains("all need the same value")));
+    assert!(run(&keys, &export).0);
+    let (_, told) = run(&[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "2s"), ("OMBAK_CASSANDRA_LEASE_MS", "20s")], &apply);
+    assert!(told.contains(r#"expire_after_ms_default was "1000", and is "2000" now"#), "{told}");
+    assert!(told.contains("cassandra_lease_ms stays 15000"), "{told}");
 }
 
 #[test]

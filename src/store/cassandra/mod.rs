@@ -16,7 +16,7 @@
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `record_checks`: when a change of bucket types or users holds at all servers
-//! - `recovery`, `sweep`: the removal of what a crashed server has left in lists of keys and indexes
+//! - `unfinished`, `recovery`, `sweep`: the removal of what a crashed server has left in lists of keys and indexes
 //! - `replaced_chunks`: when the chunks of a large value are deleted
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
@@ -64,6 +64,7 @@ mod spurious_wakeups;
 pub mod statements;
 mod sweep;
 mod transactions;
+mod unfinished;
 mod write_order;
 mod writes;
 

@@ -14,13 +14,13 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::{BoxFuture, join};
 use tokio::time::sleep;
-use tokio_util::task::TaskTracker;
 
 use super::clock::later;
 use super::database::{Change, Mutation, Part, Row, RowKey, Slice};
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows;
 use super::sections::SERVERS;
+use super::unfinished::{NEVER, Unfinished};
 use super::writes::Writer;
 use crate::domain::dot::Time;
 use crate::receipt::StoreError;
@@ -35,33 +35,6 @@ const PAGE_ROWS: usize = 256;
 /// The pause after a sweep that has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(300);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
-const NEVER: u64 = u64::MAX;
-
-/// The writes of this server that may have left something behind.
-pub(super) struct Unfinished {
-    /// Writes in flight, and the tasks that clean up after them.
-    pub(super) running: TaskTracker,
-    /// The time of the first write after which nobody cleans up, if no row says so yet.
-    abandoned: AtomicU64,
-    /// The same for an index entry that will outlast its value.
-    outlasting: AtomicU64,
-}
-
-impl Unfinished {
-    pub(super) fn new() -> Self {
-        Self { running: TaskTracker::new(), abandoned: NEVER.into(), outlasting: NEVER.into() }
-    }
-
-    /// Leaves what the write with this time has left behind to a sweep.
-    pub(super) fn abandon(&self, write: Time) {
-        self.abandoned.fetch_min(write.0, Ordering::AcqRel);
-    }
-
-    /// Notes an index entry that is later than its value.
-    pub(super) fn note_outlasting(&self, now: Time) {
-        self.outlasting.fetch_min(now.0, Ordering::AcqRel);
-    }
-}
 
 pub(super) struct Heartbeat {
     writer: Arc<Writer>,

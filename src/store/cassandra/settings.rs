@@ -8,6 +8,7 @@ use scylla::statement::Statement;
 
 use super::admin_statements::{ask, rows};
 use super::connection::{ClusterOptions, Datacenters, SessionError};
+use super::database::DatabaseError;
 use super::transactions::levels;
 
 /// Whether a keyspace has the table.
@@ -42,6 +43,8 @@ pub(crate) struct Behaviour {
     pub(crate) claims: Option<bool>,
     /// Keys of the configuration with their values. A server that starts alone may change them.
     pub(crate) keys: Vec<(&'static str, String)>,
+    /// Whether these are for a server. A command only compares them with those that are stored.
+    pub(crate) serves: bool,
 }
 
 /// The setting for `cassandra_conditional`: 1 for "cluster", and 0 for "server".
@@ -76,31 +79,38 @@ pub(super) async fn agree_on(
         return Ok(behaviour.claims.unwrap_or(false));
     };
     if behaviour.claims == Some(!claims) {
-        let scope = |claims| if claims { "cluster" } else { "server" };
         return Err(differs("cassandra_conditional", scope(!claims), scope(claims)));
     }
     let mut differing = Vec::new();
     for (name, here) in &behaviour.keys {
-        let found = choose(session, options, name, here).await?;
-        differing.extend((found != *here).then_some((name, here, found)));
+        let found = match behaviour.serves {
+            true => Some(choose(session, options, name, here).await?),
+            false => read(session, &options.keyspace, name).await?,
+        };
+        differing.extend(found.filter(|found| found != here).map(|found| (name, here, found)));
     }
     if let Some((name, here, found)) = differing.first()
-        && !is_alone.await?
+        && !(behaviour.serves && is_alone.await?)
     {
         return Err(differs(name, here, found));
     }
-    for (name, here, _) in differing {
+    for (name, here, found) in differing {
         replace(session, options, name, here).await?;
+        tracing::info!(name, from = found, to = here, "no other server runs, so the keyspace's setting has changed");
     }
     Ok(claims)
 }
 
+fn scope(claims: bool) -> &'static str {
+    if claims { "cluster" } else { "server" }
+}
+
 fn differs(name: &str, here: &str, found: &str) -> SessionError {
     let reason = format!(
-        "{name} is {here:?} here, but {found:?} for its other servers: all need the same value. To change it for all, \
+        "{name} is {here:?} here, but {found:?} in the keyspace: its servers all need the same value. To change it for all, \
          run `ombak cassandra schema --apply` with the new value"
     );
-    SessionError::Connect { reason }
+    DatabaseError::Refused { reason }.into()
 }
 
 /// Returns the value of a setting. If there is none, this one becomes it.
@@ -119,27 +129,45 @@ async fn replace(session: &Session, options: &ClusterOptions, name: &str, here: 
     ask(session, transaction(update, options), (here, name)).await.map(drop)
 }
 
-/// Replaces the choices that the cluster has made with those of this configuration.
+/// The key in the configuration for a setting that is fixed when the tables are created.
+pub(super) fn key_of(name: &'static str) -> &'static str {
+    match name {
+        "write_deadline_ms" => "cassandra_write_deadline_ms",
+        "clock_skew_ms_max" => "cassandra_clock_skew_ms_max",
+        "lease_ms" => "cassandra_lease_ms",
+        other => other,
+    }
+}
+
+/// Replaces the choices that the cluster has made with those of this configuration. Returns a sentence for each change, and for
+/// each setting that differs and cannot change.
 pub(super) async fn change(
     session: &Session,
     options: &ClusterOptions,
     behaviour: Option<&Behaviour>,
-) -> Result<(), SessionError> {
-    let mut wanted = choices(options).to_vec();
-    if let Some(Behaviour { claims, keys }) = behaviour {
-        wanted.extend(keys.iter().cloned());
-        if let Some(claims) = claims.map(|claims| u8::from(claims).to_string()) {
-            choose(session, options, CLAIMS, &claims).await?;
-            wanted.push((CLAIMS, claims));
-        }
-    }
+) -> Result<Vec<String>, SessionError> {
+    let (mut wanted, mut told) = (choices(options).to_vec(), Vec::new());
+    let changed =
+        |name: &str, from: &str, to: &str| format!("{name} was {from:?}, and is {to:?} now: restart all servers");
+    wanted.extend(behaviour.iter().flat_map(|behaviour| behaviour.keys.iter().cloned()));
     for (name, here) in wanted {
-        if read(session, &options.keyspace, name).await?.is_some_and(|found| found != here) {
+        if let Some(found) = read(session, &options.keyspace, name).await?.filter(|found| *found != here) {
             replace(session, options, name, &here).await?;
-            tracing::warn!(name, value = here, "the setting has changed: restart all servers with it");
+            told.push(changed(name, &found, &here));
         }
     }
-    Ok(())
+    if let Some(claims) = behaviour.and_then(|behaviour| behaviour.claims) {
+        let here = u8::from(claims).to_string();
+        if choose(session, options, CLAIMS, &here).await? != here {
+            replace(session, options, CLAIMS, &here).await?;
+            told.push(changed("cassandra_conditional", scope(!claims), scope(claims)));
+        }
+    }
+    for &(name, here) in &options.settings {
+        let found = read(session, &options.keyspace, name).await?.filter(|found| *found != here.to_string());
+        told.extend(found.map(|found| format!("{} stays {found}, since it cannot be changed", key_of(name))));
+    }
+    Ok(told)
 }
 
 fn transaction(text: String, options: &ClusterOptions) -> Statement {

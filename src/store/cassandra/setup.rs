@@ -102,19 +102,18 @@ impl From<DatabaseError> for SetupError {
 /// # Errors
 /// When the database cannot be reached, or refuses.
 pub async fn create_schema(options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
-    apply(options, schema, None).await
+    Ok(apply(options, schema, None).await?.0)
 }
 
-/// Does the same, and also changes the behaviour that servers need.
+/// Does the same, and also changes the behaviour that servers need. The sentences tell what has changed.
 pub(crate) async fn apply(
     options: &ClusterOptions,
     schema: &Schema<'_>,
     behaviour: Option<&Behaviour>,
-) -> Result<bool, SetupError> {
+) -> Result<(bool, Vec<String>), SetupError> {
     let session = connect(options).await?;
     let creates = create(&session, options, schema).await?;
-    settings::change(&session, options, behaviour).await?;
-    Ok(creates)
+    Ok((creates, settings::change(&session, options, behaviour).await?))
 }
 
 /// Like [`create_schema`], but it changes no setting. This is for a server that starts.
@@ -180,8 +179,8 @@ pub async fn open(options: &ClusterOptions) -> Result<CassandraSession, SetupErr
     Ok(CassandraSession::new(connection, options, identity).await?)
 }
 
-/// Does the same for a server, whose behaviour must fit too. Also returns whether it must claim objects.
-pub(crate) async fn open_to_serve(
+/// Does the same for a server or a command, whose behaviour must fit too. Also returns whether it must claim objects.
+pub(crate) async fn open_behaving(
     options: &ClusterOptions,
     behaviour: &Behaviour,
 ) -> Result<(CassandraSession, bool), SetupError> {
@@ -215,7 +214,7 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
     for &(name, wanted) in &options.settings {
         let found = settings::read(session, keyspace, name).await?.unwrap_or_default();
         if found != wanted.to_string() {
-            return Err(SetupError::Setting { name, wanted, found });
+            return Err(SetupError::Setting { name: settings::key_of(name), wanted, found });
         }
     }
     let release = release(session).await?;

@@ -16,6 +16,8 @@ const NOTICED: Duration = Duration::from_secs(120);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const DOWN: DatabaseError = DatabaseError::Unavailable { wanted: 2, had: 0 };
 
+type Step = fn(&Call<'_>) -> bool;
+
 async fn two() -> [Front; 2] {
     Front::two_with(|options| options.lease = Duration::from_secs(15)).await
 }
@@ -31,7 +33,7 @@ fn removes_entries(call: &Call<'_>) -> bool {
 }
 
 /// The server reaches the cluster no more from one step of a write on.
-async fn cut_off_in(front: &Front, value: &'static str, step: fn(&Call<'_>) -> bool) {
+async fn cut_off_in(front: &Front, value: &'static str, step: Step) {
     let mut is_cut_off = false;
     front.link.fail(move |call| {
         is_cut_off |= step(&call);
@@ -52,7 +54,7 @@ fn count_scans(front: &Front) -> Arc<AtomicUsize> {
 
 #[tokio::test(start_paused = true)]
 async fn another_server_removes_what_a_crash_at_any_step_has_left_and_sweeps_once() {
-    let steps: [(_, _, fn(&Call<'_>) -> bool, _); 5] = [
+    let steps: [(_, _, Step, _); 5] = [
         (None, "new", writes_object, "delete"),
         (None, "plain", writes_object, "delete"),
         (Some("old"), "new", writes_object, "old"),
