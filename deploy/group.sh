@@ -62,7 +62,7 @@ END
 done
 set +m
 for name in "${names[@]}"; do
-    "$ombak" --config "$dir/$name.toml" wait-for-service --timeout 60 >/dev/null || { tail -n 5 "$dir"/*.log >&2; exit 1; }
+    "$ombak" --config "$dir/$name.toml" wait-for-service --timeout 60 >/dev/null 2>&1 || { tail -n 5 "$dir"/*.log >&2; exit 1; }
 done
 
 "$ombak" --config "$dir/a.toml" map group status || true

@@ -14,7 +14,7 @@ use super::call::call;
 use super::connection::SecurityArgs;
 use super::group::{self, GroupCommand};
 use super::output::{ListPrinter, warn};
-use super::primaries::{self, Primaries};
+use super::primaries::Primaries;
 use super::target::read_value;
 use super::{CliError, Outcome};
 use crate::config::Config;
@@ -22,8 +22,9 @@ use crate::control::{
     self, ControlReply, MapChange, MapKeyPage, MapPlace, MapValue, Request, StandbyLogin, StandbyPhase,
     StandbyProgress, StandbyRequest, WireBytes, key_of, value_of,
 };
-use crate::domain::atomix::Versioned;
+use crate::domain::atomix::{MapKey, Partition, Versioned};
 use crate::domain::printable;
+use crate::grpc::MapClient;
 use crate::json::value::bytes;
 use crate::tls::TlsClientFiles;
 
@@ -167,20 +168,37 @@ pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<Outcome
 
 /// Reads or changes a key at the server of the data directory, or at the primary that it names.
 async fn ask(args: &KeyArgs, change: Option<MapChange>, config: &Config) -> Result<ControlReply, CliError> {
-    let (place, primaries) = (place(args), Primaries::ask(&args.security, config).await?);
-    let key = key_of(place.clone());
-    let Some((mut client, partition)) = primaries.of_key(&key)? else {
-        let request = match change {
-            None => Request::MapGet { place },
-            Some(change) => Request::MapChange { place, change },
+    let key = key_of(place(args));
+    loop {
+        let primaries = Primaries::ask(&args.security, config).await?;
+        let Some((client, partition)) = primaries.of_key(&key)? else {
+            let request = match change {
+                None => Request::MapGet { place: place(args) },
+                Some(change) => Request::MapChange { place: place(args), change },
+            };
+            return Ok(control::ask(&config.data_dir, &request).await?);
         };
-        return Ok(control::ask(&config.data_dir, &request).await?);
-    };
+        match primaries.unless_replaced(partition, ask_primary(client, partition, &key, change.clone())).await {
+            Some(reply) => return reply,
+            None if change.is_some() => {
+                return Err(CliError::failed("the primary has changed: outcome unknown".to_owned()));
+            }
+            None => {}
+        }
+    }
+}
+
+async fn ask_primary(
+    mut client: MapClient,
+    partition: Partition,
+    key: &MapKey,
+    change: Option<MapChange>,
+) -> Result<ControlReply, CliError> {
     let found = match change {
-        None => client.get(partition, &key).await?,
-        Some(MapChange::Remove { version }) => client.remove(partition, &key, version).await?,
+        None => client.get(partition, key).await?,
+        Some(MapChange::Remove { version }) => client.remove(partition, key, version).await?,
         Some(MapChange::Put { value: WireBytes(value), version }) => {
-            let version = client.put(partition, &key, Versioned { value, version }).await?;
+            let version = client.put(partition, key, Versioned { value, version }).await?;
             return Ok(ControlReply::MapPut { version });
         }
     };
@@ -193,8 +211,9 @@ async fn scan(
     config: &Config,
     mut take: impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>,
 ) -> Result<(), CliError> {
-    for foreign in Primaries::ask(security, config).await?.of_other_groups()? {
-        if !primaries::scan(foreign, &mut take).await? {
+    let primaries = Primaries::ask(security, config).await?;
+    for foreign in primaries.of_other_groups()? {
+        if !primaries.scan(foreign, &mut take).await? {
             return Ok(());
         }
     }

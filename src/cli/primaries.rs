@@ -1,8 +1,10 @@
 //! Finds the primaries of partitions for `ombak map`, where the server of the data directory is a member of a group.
 
 use std::num::NonZeroU32;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::sleep;
 
 use super::CliError;
 use super::connection::SecurityArgs;
@@ -13,6 +15,9 @@ use crate::domain::printable;
 use crate::grpc::{ClientError, FeedLogin, MapClient};
 use crate::tls::TlsClient;
 
+/// How often a command that waits for a primary asks whether it has a successor.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 pub(super) struct Primaries<'a> {
     /// One for each partition, or none without a group.
     locations: Vec<Location>,
@@ -22,7 +27,9 @@ pub(super) struct Primaries<'a> {
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
-        Self::failed(printable::line(error.to_string()))
+        let text = printable::line(error.to_string());
+        let advice = if text.ends_with("please authenticate") { ", with --user and --password-file" } else { "" };
+        Self::failed(text + advice)
     }
 }
 
@@ -57,6 +64,45 @@ impl<'a> Primaries<'a> {
         foreign.map(|(location, partition)| Ok((self.client(location)?, partition))).collect()
     }
 
+    /// Runs a call to the primary of a partition. `None` if that has got a successor before it has answered.
+    pub(super) async fn unless_replaced<T>(&self, partition: Partition, call: impl Future<Output = T>) -> Option<T> {
+        let asked = &self.locations[partition.index()].elsewhere;
+        let is_replaced =
+            |now: &Location| now.refusal.is_none() || (now.elsewhere.is_some() && now.elsewhere != *asked);
+        let replaced = async {
+            loop {
+                sleep(POLL_INTERVAL).await;
+                let now = Self::ask(self.security, self.config).await;
+                if now.is_ok_and(|now| now.locations.get(partition.index()).is_some_and(is_replaced)) {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            answer = call => Some(answer),
+            () = replaced => None,
+        }
+    }
+
+    /// Hands the keys of a partition to `take`, page by page. Returns `false` as soon as that does.
+    pub(super) async fn scan(
+        &self,
+        (mut client, partition): (MapClient, Partition),
+        take: &mut impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>,
+    ) -> Result<bool, CliError> {
+        let mut after = Bytes::new();
+        loop {
+            let page = self.unless_replaced(partition, client.keys(partition, after)).await;
+            let (keys, next) =
+                page.ok_or_else(|| CliError::failed("a primary has changed: run the command again".to_owned()))??;
+            let goes_on = take(keys.iter().map(place_of).collect())?;
+            if !goes_on || next.is_empty() {
+                return Ok(goes_on);
+            }
+            after = next;
+        }
+    }
+
     fn client(&self, location: &Location) -> Result<MapClient, CliError> {
         let Some(primary) = &location.elsewhere else {
             return Err(CliError::failed(location.refusal.clone().unwrap_or_else(|| "there is no primary".to_owned())));
@@ -65,21 +111,5 @@ impl<'a> Primaries<'a> {
         let login = self.security.login()?.map(|login| FeedLogin::new(&login.user, &login.password));
         let tls = files.as_ref().map(TlsClient::new).transpose()?;
         Ok(MapClient::new(primary.address.clone(), tls, login.unwrap_or_default()))
-    }
-}
-
-/// Hands the keys of a partition to `take`, page by page. Returns `false` as soon as that does.
-pub(super) async fn scan(
-    (mut client, partition): (MapClient, Partition),
-    take: &mut impl FnMut(Vec<MapPlace>) -> Result<bool, CliError>,
-) -> Result<bool, CliError> {
-    let mut after = Bytes::new();
-    loop {
-        let (keys, next) = client.keys(partition, after).await?;
-        let goes_on = take(keys.iter().map(place_of).collect())?;
-        if !goes_on || next.is_empty() {
-            return Ok(goes_on);
-        }
-        after = next;
     }
 }

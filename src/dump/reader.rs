@@ -70,7 +70,7 @@ pub(crate) struct Reader<R> {
     ahead: Option<Item>,
     pub(super) partitions: BTreeMap<Partition, PartitionState>,
     /// The numbers of the partitions whose entries are passed over.
-    left_out: BTreeSet<u32>,
+    pub(super) left_out: BTreeSet<u32>,
     pub(super) summary: Summary,
 }
 

@@ -51,6 +51,10 @@ pub(crate) async fn restore(reader: Reader<impl Read + Send + 'static>, target: 
     let (loader, partitions) = (Loader::new(target.store.clone())?, reader.partitions.clone());
     let mut restore = Restore { target, loader, partitions, settled: Bytes::from_static(DEFAULT_TYPE) };
     restore.begin().await?;
+    if !reader.left_out.is_empty() {
+        let numbers = reader.left_out.iter().flat_map(|number| number.to_be_bytes());
+        restore.put_record(records::MAP_LEFT_OUT.into(), Some(numbers.collect())).await?;
+    }
     let mut batches = read_ahead(reader)?;
     loop {
         let Batch { map_entries, settings, objects, summary } = batches.recv().await.ok_or(DumpError::Ended)??;

@@ -19,7 +19,7 @@ pub struct Summary {
     pub(super) bucket_types: u64,
     pub(super) buckets: u64,
     pub(super) users: usize,
-    pub(super) map_keys: u64,
+    pub(crate) map_keys: u64,
     values: u64,
     tombstones: u64,
     members: u64,

@@ -72,6 +72,13 @@ impl Group {
         let partitions = rules.share.as_ref().map(|share| share.partitions.clone());
         let partitions = partitions.unwrap_or_else(|| PartitionSet::all(maps.partitions()));
         check_partitions(&maps, &partitions)?;
+        let lacking = maps.left_out().await.map_err(|error| error.to_string())?.intersection(&partitions);
+        if !lacking.is_empty() {
+            return Err(format!(
+                "the restore of this data directory has left out the partitions {lacking}, and nothing was changed: correct \
+                 group_partitions, or restore again with `--only-partitions {partitions}`"
+            ));
+        }
         let etcd = Etcd::new(&etcd, &name, lease / 3).map_err(|error| error.to_string())?;
         let membership = record::load(&maps, &name).await.map_err(|error| error.to_string())?;
         // Such a member stays outside, and can still be read and backed up.

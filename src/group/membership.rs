@@ -28,7 +28,8 @@ pub(super) struct Membership {
 pub(super) enum Unfit {
     #[error(
         "this data directory has maps that are not the group's, and nothing was changed: join with an empty directory, \
-         or found another group with them"
+         or found another group with them. If the group was founded by mistake, stop its members, empty their directories, and \
+         delete its keys under /ombak/groups/ in etcd"
     )]
     OtherMaps,
     #[error("the group has {0} partitions: set map_partitions to that")]

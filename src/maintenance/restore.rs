@@ -78,6 +78,9 @@ impl RestoreArgs {
         if let (StoreKind::Cassandra, seconds @ 1..) = (config.store, ahead_of_clock(&summary).as_secs()) {
             warnings.push(format!("some writes are {seconds} s ahead of this clock, and cannot be replaced till then"));
         }
+        if let Some(kept) = self.only_partitions.as_ref().filter(|_| summary.map_keys == 0) {
+            warnings.push(format!("the dump has no keys in the partitions {kept}"));
+        }
         if summary.is_without_security() {
             warnings.push("the dump has no users and grants, so security is off until you set it up".to_owned());
         }

@@ -21,12 +21,14 @@ pub(crate) const MAP_STANDBYS: &str = "map_standby/";
 pub(crate) const MAP_COPY: &str = "map_copy";
 /// The group whose member has these maps.
 pub(crate) const MAP_GROUP: &str = "map_group";
+/// The partitions of a dump that its restore has left out.
+pub(crate) const MAP_LEFT_OUT: &str = "map_left_out";
 /// The id of the dump whose restore into Cassandra has begun, and is not complete.
 pub(crate) const RESTORE: &str = "restore";
 
 /// Whether a backup and a restore copy a record.
 pub(crate) fn is_dumped(name: &[u8]) -> bool {
-    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, RESTORE];
+    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT, RESTORE];
     !own.iter().any(|own| name.starts_with(own.as_bytes()))
 }
 

@@ -101,6 +101,20 @@ async fn any_member_tells_where_each_partition_is_and_commands_follow() {
 }
 
 #[test]
+fn a_command_that_reads_goes_on_to_the_successor_of_a_primary_that_hangs() {
+    let mut lower = Cluster::new(&[]);
+    lower.share("lower", "1-4");
+    lower.start_etcd(&[]);
+    lower.form(1, |_, _| ());
+    let (mut upper, key) = (lower.neighbour("upper", "5-8"), key_in(5));
+    upper.form(2, |_, _| ());
+    until("a put", || lower.printed(0, &format!("map put m {key} v")).ok());
+    upper.signal(upper.wait_until_whole(), "STOP");
+    let printed = lower.printed(0, &format!("map get m {key}")).unwrap();
+    assert!(printed.contains(r#""v""#), "{printed}");
+}
+
+#[test]
 fn a_claim_that_overlaps_or_changes_is_refused_and_leaves_nothing() {
     let mut lower = lower_group(1);
     let mut other = lower.neighbour("other", "4-8");
@@ -117,6 +131,9 @@ fn a_claim_that_overlaps_or_changes_is_refused_and_leaves_nothing() {
     let keys = || lower.etcdctl(&["get", "--prefix", "--keys-only", "/ombak/clusters/"]);
     let claimed = ["/ombak/clusters/shop/groups/lower", "/ombak/clusters/shop/partitions"];
     assert_eq!(keys().split_whitespace().collect::<Vec<_>>(), claimed);
+    // A member of 0.2.0 needs this field, and would serve all partitions.
+    let view = lower.etcdctl(&["get", "--print-value-only", "/ombak/groups/lower/view"]);
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&view).unwrap().get("term"), None);
     // A group that runs does not lose its partitions.
     lower.etcdctl(&["del", claimed[0]]);
     until("the claim is back", || keys().contains(claimed[0]).then_some(()));
@@ -147,6 +164,9 @@ async fn a_group_is_split_as_the_runbook_says() {
     halves[0].printed(2, &format!("restore --from {dump}")).unwrap();
     let command = halves[0].command(2);
     expect_no_member(&mut halves[0], 2, command, "has maps in the partitions 5-8");
+    halves[1].printed(2, &format!("restore --from {dump} --only-partitions 5-7")).unwrap();
+    let command = halves[1].command(2);
+    expect_no_member(&mut halves[1], 2, command, "has left out the partitions 8");
     let command = halves[0].command(0);
     expect_no_member(&mut halves[0], 0, command, "delete the key /ombak/clusters/shop/groups/whole");
     whole.etcdctl(&["del", "/ombak/clusters/shop/groups/whole"]);

@@ -11,11 +11,11 @@ use super::gate::{Gate, REFUSED};
 use super::partitions::{Entries, Held, Inner, brought_bytes};
 use super::{MapError, Maps};
 use crate::domain::atomix::{
-    ChangePage, KeyState, Numbers, PageLimits, Partition, Partitions, Refusal, Role, Standing,
+    ChangePage, KeyState, Numbers, PageLimits, Partition, PartitionSet, Partitions, Refusal, Role, Standing,
 };
 use crate::fault;
 use crate::receipt::{FailureKind, Receipt, StoreError};
-use crate::store::records::{self, MAP_GROUP};
+use crate::store::records::{self, MAP_GROUP, MAP_LEFT_OUT};
 
 const PAGE: PageLimits = PageLimits { entries_max: 1024, size_bytes_max: 1024 * 1024 };
 
@@ -56,6 +56,12 @@ impl Maps {
     /// The position of each partition's last change.
     pub(crate) fn positions(&self) -> Vec<u64> {
         self.inner.written.borrow().positions.clone()
+    }
+
+    /// The partitions of a dump that the restore of these maps has left out.
+    pub(crate) async fn left_out(&self) -> Result<PartitionSet, StoreError> {
+        let record = records::find(&self.inner.store.records().await?.records, MAP_LEFT_OUT).cloned();
+        Ok(record.unwrap_or_default().as_chunks().0.iter().map(|number| u32::from_be_bytes(*number)).collect())
     }
 
     /// What the store remembers of its group.

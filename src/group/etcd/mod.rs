@@ -7,8 +7,8 @@ mod generated;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tonic::Status;
 
@@ -21,7 +21,7 @@ use self::generated::{
     Compare, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseRequest, PutRequest, RangeRequest, RangeResponse,
     RequestOp, TxnRequest,
 };
-use super::view::{Renewal, Snapshot, Transaction};
+use super::view::{Renewal, Snapshot, Transaction, View};
 
 pub(super) use self::claims::claim_key;
 pub(crate) use self::connection::EtcdOptions;
@@ -101,10 +101,10 @@ impl Etcd {
             }
             Transaction::Claim { revision, view, lease } => (
                 vec![is_at("view", *revision), is_at("leader", 0)],
-                vec![put("view", json(view), 0), put("leader", json(view.term), *lease)],
+                vec![put("view", stored(view), 0), put("leader", json(view.term), *lease)],
             ),
             Transaction::Change { revision, view } => {
-                (vec![is_at("view", *revision)], vec![put("view", json(view), 0)])
+                (vec![is_at("view", *revision)], vec![put("view", stored(view), 0)])
             }
             Transaction::Release { term } => (
                 vec![has("leader", Target::Value, Some(Expected::Value(json(term))))],
@@ -158,7 +158,10 @@ fn snapshot(prefix: &str, read: RangeResponse) -> Result<Snapshot, Status> {
     for KeyValue { key, mod_revision, value, lease } in read.kvs {
         let key = String::from_utf8_lossy(&key);
         match key.strip_prefix(prefix).unwrap_or_default() {
-            "view" => (snapshot.view, snapshot.revision) = (Some(parse(&key, &value)?), mod_revision),
+            "view" => {
+                let view = parse(&key, &value).map(|OfCluster { of_cluster }| of_cluster);
+                (snapshot.view, snapshot.revision) = (Some(view.or_else(|_| parse(&key, &value))?), mod_revision);
+            }
             "leader" => snapshot.leader = Some((parse(&key, &value)?, lease)),
             other if let Some(name) = other.strip_prefix("members/") => {
                 snapshot.present.insert(name.to_owned(), (parse(&key, &value)?, lease));
@@ -167,6 +170,16 @@ fn snapshot(prefix: &str, read: RangeResponse) -> Result<Snapshot, Status> {
         }
     }
     Ok(snapshot)
+}
+
+/// The view of a group with a part of the partitions. A member of 0.2.0 cannot read this, and so cannot lead and serve them all.
+#[derive(Serialize, Deserialize)]
+struct OfCluster<V> {
+    of_cluster: V,
+}
+
+fn stored(view: &View) -> Vec<u8> {
+    if view.share.is_some() { json(OfCluster { of_cluster: view }) } else { json(view) }
 }
 
 fn parse<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Status> {

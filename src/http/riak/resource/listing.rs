@@ -101,6 +101,6 @@ impl Resource for Names {
             }
             _ => None,
         };
-        Ok(Items::Names(self.open(ask)?).answer(format, member, shown, ask.receipt).await?)
+        Ok(Items::Names(Box::new(self.open(ask)?)).answer(format, member, shown, ask.receipt).await?)
     }
 }

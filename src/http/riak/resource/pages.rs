@@ -17,7 +17,7 @@ use crate::riak::stream_error;
 
 /// Where the pages come from.
 pub(super) enum Items {
-    Names(Listing),
+    Names(Box<Listing>),
     Postings(Box<Results>),
 }
 
