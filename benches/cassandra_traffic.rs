@@ -205,7 +205,9 @@ fn main() {
     let node = std::env::var("OMBAK_CASSANDRA_CONTACT_POINTS").expect("run this with tests/cassandra/with.sh");
     let tap = Arc::new(Mutex::default());
     let address = proxy(node.parse().unwrap(), tap.clone()).to_string();
-    let mut server = Server::start_with(&[("OMBAK_CASSANDRA_CONTACT_POINTS", &address)]);
+    // With the longest lease, hardly a renewal or heartbeat is counted.
+    let mut server =
+        Server::start_with(&[("OMBAK_CASSANDRA_CONTACT_POINTS", &address), ("OMBAK_CASSANDRA_LEASE_MS", "600000")]);
     server.warnings();
     let mut connection = server.connect();
     println!("| request | reads | writes | statements | bytes sent | bytes received |\n|---|---|---|---|---|---|");

@@ -98,10 +98,15 @@ impl<R: Read> Reader<R> {
         self.partitions.values().next().map(|state| state.partitions)
     }
 
-    /// Leaves out all other partitions of the Atomix maps.
-    pub(crate) fn keep_only(&mut self, kept: &PartitionSet) {
+    /// Leaves out all other partitions of the Atomix maps. The dump must have these.
+    pub(crate) fn keep_only(&mut self, kept: &PartitionSet) -> Result<(), DumpError> {
+        let lacking = self.summary.partitions_lacking().intersection(kept);
+        if !lacking.is_empty() {
+            return Err(DumpError::Refused(format!("the dump lacks the partitions {lacking} of the Atomix maps")));
+        }
         let left_out = self.partitions.extract_if(.., |partition, _| !kept.contains(*partition));
         self.left_out.extend(left_out.map(|(partition, _)| partition.number()));
+        Ok(())
     }
 
     /// Reads past the Atomix maps, which come first. Returns the names of the first few that have keys.
@@ -118,6 +123,7 @@ impl<R: Read> Reader<R> {
             }
         };
         self.partitions.clear();
+        self.summary.header.partitions_lacking.clear();
         self.summary.map_keys = 0;
         Ok(names.into_iter().chain(has_more.then(|| "and more".to_owned())).collect())
     }

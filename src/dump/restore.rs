@@ -51,9 +51,9 @@ pub(crate) async fn restore(reader: Reader<impl Read + Send + 'static>, target: 
     let (loader, partitions) = (Loader::new(target.store.clone())?, reader.partitions.clone());
     let mut restore = Restore { target, loader, partitions, settled: Bytes::from_static(DEFAULT_TYPE) };
     restore.begin().await?;
-    if !reader.left_out.is_empty() {
-        let numbers = reader.left_out.iter().flat_map(|number| number.to_be_bytes());
-        restore.put_record(records::MAP_LEFT_OUT.into(), Some(numbers.collect())).await?;
+    let lacking = reader.summary.partitions_lacking().numbers().chain(reader.left_out.iter().copied()).collect();
+    if let Some(record) = records::encode_left_out(&lacking) {
+        restore.put_record(records::MAP_LEFT_OUT.into(), Some(record)).await?;
     }
     let mut batches = read_ahead(reader)?;
     loop {

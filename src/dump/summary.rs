@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::error::shown;
 use super::generated as pb;
+use crate::domain::atomix::PartitionSet;
 use crate::domain::cell::{Cell, Element, Payload};
 use crate::domain::dot::Time;
 
@@ -30,6 +31,11 @@ pub struct Summary {
 impl Summary {
     pub(crate) fn is_without_security(&self) -> bool {
         self.header.without_security
+    }
+
+    /// The partitions of the Atomix maps that the store of the dump did not have.
+    pub(crate) fn partitions_lacking(&self) -> PartitionSet {
+        self.header.partitions_lacking.iter().copied().collect()
     }
 
     pub(super) fn count_cell(&mut self, cell: &Cell) {
@@ -58,6 +64,10 @@ impl fmt::Display for Summary {
             true => writeln!(f, "users: left out")?,
             false => writeln!(f, "users: {}", self.users)?,
         }
-        writeln!(f, "keys of Atomix maps: {}", self.map_keys)
+        writeln!(f, "keys of Atomix maps: {}", self.map_keys)?;
+        match self.partitions_lacking() {
+            lacking if lacking.is_empty() => Ok(()),
+            lacking => writeln!(f, "partitions of Atomix maps that the dump lacks: {lacking}"),
+        }
     }
 }

@@ -96,6 +96,7 @@ impl Encoder {
             without_security,
             partition_count: partitions.first().map_or(0, |state| state.partitions.count()),
             partitions: partitions.iter().map(encode_partition).collect(),
+            partitions_lacking: records::left_out(&settings).numbers().collect(),
         };
         self.push(Kind::Header(header))?;
         while let Some((partition, key, entry)) = self.snapshot.next_map_entry().await? {

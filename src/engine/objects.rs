@@ -418,8 +418,8 @@ impl Engine {
             }
             let delete = Delete { context, deleted_at: inner.clock.wall() };
             let Some(tombstone) = delete.tombstone(&seen, &props) else {
-                // A server that has crashed, or one of 0.2.0, may have left the loser of a race.
-                return if self.is_shared() { inner.without_losers(&seen, &props) } else { Ok(None) };
+                // The tombstone may hide the loser of a race, or a sibling from a time with `allow_mult`.
+                return inner.without_losers(&seen, &props);
             };
             // Riak checks the write only when there is something to write.
             write.check(&props)?;

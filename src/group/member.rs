@@ -72,15 +72,16 @@ impl Group {
         let partitions = rules.share.as_ref().map(|share| share.partitions.clone());
         let partitions = partitions.unwrap_or_else(|| PartitionSet::all(maps.partitions()));
         check_partitions(&maps, &partitions)?;
-        let lacking = maps.left_out().await.map_err(|error| error.to_string())?.intersection(&partitions);
-        if !lacking.is_empty() {
-            return Err(format!(
-                "the restore of this data directory has left out the partitions {lacking}, and nothing was changed: correct \
-                 group_partitions, or restore again with `--only-partitions {partitions}`"
-            ));
-        }
         let etcd = Etcd::new(&etcd, &name, lease / 3).map_err(|error| error.to_string())?;
         let membership = record::load(&maps, &name).await.map_err(|error| error.to_string())?;
+        let lacking = maps.left_out().await.map_err(|error| error.to_string())?.intersection(&partitions);
+        // Once it has joined, the group's view tells it the right partitions.
+        if !lacking.is_empty() && !membership.has_seen_view() {
+            return Err(format!(
+                "this data directory lacks the partitions {lacking}, and nothing was changed: correct group_partitions, or \
+                 restore a dump that has the partitions {partitions} into an empty directory"
+            ));
+        }
         // Such a member stays outside, and can still be read and backed up.
         if maps.failure().is_none() {
             record::save(&maps, &name, membership.clone()).await.map_err(|error| error.to_string())?;
@@ -146,6 +147,9 @@ impl Group {
     pub(super) async fn save(&self) -> Result<(), StoreError> {
         let _waiting = self.0.disk_wait.lock().await;
         let membership = self.machine().membership.clone();
+        if membership.has_seen_view() {
+            self.0.maps.note_only(&self.0.partitions).await?;
+        }
         record::save(&self.0.maps, &self.0.name, membership).await
     }
 

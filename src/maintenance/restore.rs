@@ -68,7 +68,7 @@ impl RestoreArgs {
             if let Some(found) = dump.map_partitions().filter(|found| *found != map_options(config).partitions) {
                 return Err(failed(format!("the Atomix maps of the dump need map_partitions = {}", found.count())));
             }
-            kept.inspect(|kept| dump.keep_only(kept));
+            kept.map_or(Ok(()), |kept| dump.keep_only(&kept)).map_err(failed)?;
             Ok(dump)
         };
         let summary = match config.store {
@@ -80,6 +80,11 @@ impl RestoreArgs {
         }
         if let Some(kept) = self.only_partitions.as_ref().filter(|_| summary.map_keys == 0) {
             warnings.push(format!("the dump has no keys in the partitions {kept}"));
+        }
+        if let (None, lacking) = (&self.only_partitions, summary.partitions_lacking())
+            && !lacking.is_empty()
+        {
+            warnings.push(format!("the dump lacks the partitions {lacking} of the Atomix maps"));
         }
         if summary.is_without_security() {
             warnings.push("the dump has no users and grants, so security is off until you set it up".to_owned());

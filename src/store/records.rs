@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::domain::atomix::PartitionSet;
+
 // These belong to the data.
 /// Bucket types.
 pub(crate) const TYPES: &str = "type/";
@@ -21,7 +23,7 @@ pub(crate) const MAP_STANDBYS: &str = "map_standby/";
 pub(crate) const MAP_COPY: &str = "map_copy";
 /// The group whose member has these maps.
 pub(crate) const MAP_GROUP: &str = "map_group";
-/// The partitions of a dump that its restore has left out.
+/// The partitions that these maps lack: those of other groups, or those that a restore has left out.
 pub(crate) const MAP_LEFT_OUT: &str = "map_left_out";
 /// The id of the dump whose restore into Cassandra has begun, and is not complete.
 pub(crate) const RESTORE: &str = "restore";
@@ -35,4 +37,15 @@ pub(crate) fn is_dumped(name: &[u8]) -> bool {
 /// The value of one among all records.
 pub(crate) fn find<'a>(records: &'a [(Bytes, Bytes)], name: &str) -> Option<&'a Bytes> {
     records.iter().find(|(found, _)| found == name).map(|(_, value)| value)
+}
+
+/// The partitions in the record [`MAP_LEFT_OUT`].
+pub(crate) fn left_out(records: &[(Bytes, Bytes)]) -> PartitionSet {
+    let record = find(records, MAP_LEFT_OUT).map_or(&[][..], |record| record);
+    record.as_chunks().0.iter().map(|number| u32::from_be_bytes(*number)).collect()
+}
+
+/// The value of that record, if it is needed.
+pub(crate) fn encode_left_out(partitions: &PartitionSet) -> Option<Bytes> {
+    (!partitions.is_empty()).then(|| partitions.numbers().flat_map(u32::to_be_bytes).collect())
 }

@@ -311,15 +311,11 @@ fn a_client_that_hops_gets_the_answers_of_the_embedded_store() {
         for (client, servers) in clients[1..].iter().zip(["one server", "two servers"]) {
             let differs = (checked..done).find(|&at| client.history[at].1 != clients[0].history[at].1);
             if let Some(at) = differs {
-                let before: Vec<_> = client.history[at.saturating_sub(12)..=at]
-                    .iter()
-                    .map(|(request, answer)| format!("{request:.400}\n    {answer:.400}"))
-                    .collect();
-                panic!(
-                    "request {at} to {servers}:\n{}\nshould be {:.400}",
-                    before.join("\n"),
-                    clients[0].history[at].1
-                );
+                let lines = client.history[..=at].iter().map(|(request, answer)| format!("{request}\n    {answer}\n"));
+                let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("hopping.txt");
+                std::fs::write(&file, lines.collect::<String>()).unwrap();
+                let ((request, answer), right) = (&client.history[at], &clients[0].history[at].1);
+                panic!("{request} to {servers}:\n{answer:.400}\nshould be {right:.400}\nall requests: {file:?}");
             }
         }
     }

@@ -166,7 +166,7 @@ async fn a_group_is_split_as_the_runbook_says() {
     expect_no_member(&mut halves[0], 2, command, "has maps in the partitions 5-8");
     halves[1].printed(2, &format!("restore --from {dump} --only-partitions 5-7")).unwrap();
     let command = halves[1].command(2);
-    expect_no_member(&mut halves[1], 2, command, "has left out the partitions 8");
+    expect_no_member(&mut halves[1], 2, command, "lacks the partitions 8");
     let command = halves[0].command(0);
     expect_no_member(&mut halves[0], 0, command, "delete the key /ombak/clusters/shop/groups/whole");
     whole.etcdctl(&["del", "/ombak/clusters/shop/groups/whole"]);
@@ -184,4 +184,16 @@ async fn a_group_is_split_as_the_runbook_says() {
     assert!(at_primary(&halves[0], "map put m k7 v")["version"].as_u64().unwrap() > last_version);
     let command = whole.command(0);
     expect_no_member(&mut whole, 0, command, "the group lower has the partitions 1-4 already");
+
+    // The backup of a member that was not restored does not pass for a whole one either.
+    let part = format!("{dump}-lower");
+    halves[0].printed(1, &format!("backup --to {part}")).unwrap();
+    let verified = halves[0].printed(1, &format!("restore --verify --from {part}")).unwrap();
+    assert!(verified.contains("partitions of Atomix maps that the dump lacks: 5-8\n"), "{verified}");
+    let mut wider = whole.neighbour("wider", "1-6");
+    let refusal = wider.printed(0, &format!("restore --from {part} --only-partitions 1-6")).unwrap_err();
+    assert!(refusal.contains("the dump lacks the partitions 5-6"), "{refusal}");
+    wider.printed(1, &format!("restore --from {part}")).unwrap();
+    let command = wider.command(1);
+    expect_no_member(&mut wider, 1, command, "lacks the partitions 5-6");
 }

@@ -27,6 +27,14 @@ impl PartitionSet {
     pub(crate) fn intersection(&self, other: &Self) -> Self {
         Self(&self.0 & &other.0)
     }
+
+    pub(crate) fn without(&self, other: &Self) -> Self {
+        Self(&self.0 - &other.0)
+    }
+
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> {
+        self.0.iter().copied()
+    }
 }
 
 impl FromIterator<u32> for PartitionSet {
@@ -37,7 +45,7 @@ impl FromIterator<u32> for PartitionSet {
 
 impl fmt::Display for PartitionSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let numbers: Vec<u32> = self.0.iter().copied().collect();
+        let numbers: Vec<u32> = self.numbers().collect();
         let range = |run: &[u32]| match run {
             [first, .., last] => format!("{first}-{last}"),
             one => one[0].to_string(),

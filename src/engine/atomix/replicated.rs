@@ -58,10 +58,20 @@ impl Maps {
         self.inner.written.borrow().positions.clone()
     }
 
-    /// The partitions of a dump that the restore of these maps has left out.
+    /// The partitions that these maps lack.
     pub(crate) async fn left_out(&self) -> Result<PartitionSet, StoreError> {
-        let record = records::find(&self.inner.store.records().await?.records, MAP_LEFT_OUT).cloned();
-        Ok(record.unwrap_or_default().as_chunks().0.iter().map(|number| u32::from_be_bytes(*number)).collect())
+        Ok(records::left_out(&self.inner.store.records().await?.records))
+    }
+
+    /// Notes that they have only these partitions, so that a backup says so. The next membership makes this durable.
+    pub(crate) async fn note_only(&self, own: &PartitionSet) -> Result<(), StoreError> {
+        let others = PartitionSet::all(self.partitions()).without(own);
+        if self.left_out().await? != others {
+            let record = records::encode_left_out(&others);
+            let put = self.inner.store.put_record(MAP_LEFT_OUT.into(), record, None, &mut Receipt::default()).await;
+            put.inspect_err(|_| self.seal())?;
+        }
+        Ok(())
     }
 
     /// What the store remembers of its group.

@@ -283,6 +283,24 @@ fn siblings_are_kept_and_resolved() {
 }
 
 #[test]
+fn a_delete_removes_the_sibling_that_a_tombstone_hides() {
+    let server = Server::start_with(&[("OMBAK_DELETE_MODE", "keep")]);
+    let mut connection = server.connect();
+    let allow_mult = |is_on| {
+        let props = Some(RpbBucketProps { allow_mult: Some(is_on), ..Default::default() });
+        Request::SetBucket(Box::new(RpbSetBucketReq { bucket: Some("b".into()), props, ..Default::default() }))
+    };
+    let Request::Delete(bare) = delete("default", "k") else { unreachable!() };
+    let blind = Request::Delete(RpbDelReq { vclock: Some(Bytes::new()), ..bare.clone() });
+    let value = put("default", "b", "k", "v");
+    for request in [allow_mult(true), value, blind, allow_mult(false), Request::Delete(bare), allow_mult(true)] {
+        assert!(!matches!(connection.ask(&request), Reply::Error(_)), "{request:?}");
+    }
+    let Reply::Get(found) = connection.ask(&get("default", "b", "k")) else { panic!("a get") };
+    assert_eq!(shown(&found.content), []);
+}
+
+#[test]
 fn of_two_faults_in_a_conditional_put_the_condition_is_named() {
     let server = Server::start();
     let mut connection = server.connect();
