@@ -295,7 +295,15 @@ impl Rules {
         let context = match (context, self.objects.get(&name)) {
             (Some(context), _) => context,
             (None, Some(object)) if shown(&props, object).iter().any(|content| !content.deleted) => object.seen.clone(),
-            (None, _) => return Ok(()),
+            (None, None) => return Ok(()),
+            (None, Some(_)) => {
+                // No further tombstone is written. The siblings that the newest one hides are removed.
+                let siblings = &mut self.objects.get_mut(&name).unwrap().siblings;
+                if !props.allow_mult {
+                    siblings.drain(..siblings.len() - 1);
+                }
+                return Ok(());
+            }
         };
         // The quorums of a write matter only if there is something to write.
         let n = n()?;
