@@ -23,6 +23,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
     let descriptors = protox::compile(RIAK, ["proto"])?;
     std::fs::write(out_dir.join("schema.rs"), schema(&descriptors))?;
+    let mut without_comments = descriptors.clone();
+    without_comments.file.iter_mut().for_each(|file| file.source_code_info = None);
+    std::fs::write(out_dir.join("riak_descriptors.bin"), without_comments.encode_to_vec())?;
     prost_build::Config::new()
         // Fields of bytes are slices of the received frame, so that values are not copied.
         .bytes(["."])

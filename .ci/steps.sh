@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tools() {
     local missing=() tool sudo=()
     for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven \
-        etcd:etcd-server etcdctl:etcd-client go:golang-go faketime; do
+        etcd:etcd-server etcdctl:etcd-client go:golang-go faketime protoc:protobuf-compiler nc:netcat-openbsd; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
@@ -121,7 +121,7 @@ case $1 in
         benches/chart.py | cmp - docs/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
-    transcripts | compat | http | metrics | prometheus | security | grpc | console) "tests/suites/$1/run.sh" ;;
+    transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
@@ -137,7 +137,7 @@ case $1 in
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,properties,administration,backup,stop \
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,administration,backup,stop \
             OMBAK_WHOLE_SECONDS=25 exec .ci/steps.sh whole ;;
     cassandra-login) tests/cassandra/login.sh ;;
     # The environment names the cluster.

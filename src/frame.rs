@@ -40,6 +40,16 @@ pub fn header(code: u8, payload_bytes: usize) -> Result<[u8; HEADER_BYTES], Fram
     Ok([a, b, c, d, code])
 }
 
+/// Says how a frame is cut, of which only these bytes have arrived.
+pub(crate) fn cut(arrived: &[u8]) -> String {
+    match FrameCodec::announced_bytes(arrived) {
+        Some(length) => {
+            format!("it is cut after {} of the {length} bytes that its length announces", arrived.len() - LENGTH_BYTES)
+        }
+        None => format!("it is cut after {} of the {LENGTH_BYTES} bytes of its length", arrived.len()),
+    }
+}
+
 /// An error in reading or writing frames.
 #[derive(Debug, Error)]
 pub enum FrameError {

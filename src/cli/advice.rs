@@ -4,7 +4,7 @@ use crate::client::ClientError;
 use crate::domain::printable;
 
 /// Parts of error texts, each with its advice.
-const ADVICE: [(&[&str], &str); 10] = [
+const ADVICE: [(&[&str], &str); 12] = [
     (
         &["no_type", "No bucket-type named", "Error no bucket type"],
         "the bucket type is unknown or not active: see `ombak bucket-type list`. Write a bucket with a slash in its name as default/BUCKET",
@@ -26,14 +26,30 @@ const ADVICE: [(&[&str], &str); 10] = [
         &["wrong version number", "packet length too long"],
         "this port does not speak TLS: check the address, and the server's tls_certificate_file",
     ),
+    (&["{too_large,"], "the object would have so many bytes: see object_size_bytes_max"),
+    (&["{too_many_siblings,"], "the object would have so many siblings: put it with its vclock, or see siblings_max"),
     (&["match_found"], "the object exists, and --if-none-match was given"),
 ];
 
 /// The error in one line. A server's text may have what other clients have stored.
 pub(super) fn explained(error: &ClientError) -> String {
     let text = printable::line(error.to_string());
+    if let Some(missing) = not_present(&text) {
+        return format!("{missing}, and a remove without --context needs it ({text})");
+    }
     match ADVICE.iter().find(|(parts, _)| parts.iter().any(|part| text.contains(part))) {
         Some((_, advice)) => format!("{text} ({advice})"),
         None => text,
     }
+}
+
+/// The words of `/v1` for the remove of what does not exist.
+fn not_present(text: &str) -> Option<String> {
+    let term = text.strip_prefix("{precondition,{not_present,")?.strip_suffix("}}")?;
+    let (words, binary) = match term.strip_prefix('{') {
+        Some(field) => ("the map has no such field", field.rsplit_once(',')?.0),
+        None => ("the set has no member", term),
+    };
+    let name = binary.strip_prefix("<<\"").and_then(|rest| rest.strip_suffix("\">>"));
+    Some(format!("{words} `{}`", name.unwrap_or(binary)))
 }

@@ -95,7 +95,7 @@ impl ServerArgs {
     }
 
     /// `default` tells the listener to use without `--host`, with TLS or without.
-    fn server_or<'a>(
+    pub(super) fn server_or<'a>(
         &self,
         config: &Config,
         default: impl FnOnce(bool) -> Result<&'a str, CliError>,
@@ -112,6 +112,10 @@ impl ServerArgs {
 }
 
 impl Server {
+    pub(super) fn is_at(&self, listener: &str) -> bool {
+        self.address == connectable(listener)
+    }
+
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
         Client::connect_with(&self.address, &self.entry).await
     }

@@ -21,8 +21,8 @@ pub enum CliError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The operation is malformed.
-    #[error(transparent)]
-    Operation(#[from] OperationError),
+    #[error("{}", printable::line(.0.to_string()))]
+    Operation(OperationError),
     /// An argument is invalid.
     #[error("{argument}: {reason}")]
     Argument {
@@ -61,6 +61,12 @@ pub enum CliError {
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
         Self::Client(error)
+    }
+}
+
+impl From<OperationError> for CliError {
+    fn from(error: OperationError) -> Self {
+        Self::Operation(error)
     }
 }
 

@@ -18,12 +18,13 @@ Every key of the configuration can also be set in the environment, as OMBAK_ and
 `ombak config show` lists them with their meaning.";
 
 /// The headings, each with its commands. A command that is not named here comes under the last one.
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     ("Run a server", &["serve", "stop", "status", "ping", "test", "ringready", "wait-for-service"]),
     ("Set it up", &["config", "bucket-type", "props", "security", "cassandra"]),
     ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "map"]),
     ("Find data", &["buckets", "keys", "index", "inspect"]),
     ("Copy and maintain data", &["backup", "restore", "export", "import", "check", "repair", "compact"]),
+    ("Script and debug", &["pbc", "monitor"]),
     ("Other commands", &[]),
 ];
 

@@ -41,7 +41,7 @@ pub use pipeline::{Pipeline, Received};
 pub use stream::ReplyStream;
 
 /// The largest length of a frame in the protocol. Memory grows only with the bytes that have arrived.
-const FRAME_SIZE_BYTES_MAX: usize = 0x7FFF_FFFB;
+pub(crate) const FRAME_SIZE_BYTES_MAX: usize = 0x7FFF_FFFB;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -257,20 +257,31 @@ impl Client {
         for request in requests {
             bytes.unsplit(encode_request(request)?);
         }
-        self.stream.write_all(&bytes).await.map_err(|cause| self.broken(cause))
+        self.send_frames(&bytes).await
+    }
+
+    /// Does the same for requests that are encoded already.
+    pub(crate) async fn send_frames(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
+        self.stream.write_all(bytes).await.map_err(|cause| self.broken(cause))
     }
 
     /// Waits for a reply. It is cancellation safe: the bytes that have arrived stay in the buffer.
     async fn receive(&mut self) -> Result<Reply, ClientError> {
+        let frame = self.receive_frame().await?;
+        match Reply::decode(frame.code, frame.payload)? {
+            Reply::Error(error) => {
+                Err(ClientError::Refused { reason: String::from_utf8_lossy(&error.errmsg).into_owned() })
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    /// Does the same, but does not decode it.
+    pub(crate) async fn receive_frame(&mut self) -> Result<Frame, ClientError> {
         loop {
             let decoded = self.codec.decode(&mut self.received);
             if let Some(frame) = decoded.map_err(|error| self.frame_error(error))? {
-                return match Reply::decode(frame.code, frame.payload)? {
-                    Reply::Error(error) => {
-                        Err(ClientError::Refused { reason: String::from_utf8_lossy(&error.errmsg).into_owned() })
-                    }
-                    reply => Ok(reply),
-                };
+                return Ok(frame);
             }
             let read = self.stream.read_buf(&mut self.received).await;
             if read.map_err(|cause| self.broken(cause))? == 0 {

@@ -174,7 +174,10 @@ fn read(path: &Path) -> io::Result<Declaration> {
     let props_json = match text_file::read(path)?.trim() {
         "" => return Err(io::Error::other("it is empty; write a data type such as map, or {\"props\":{…}}")),
         json if json.starts_with('{') => json.to_owned(),
-        data_type => json!({ "props": { "datatype": data_type } }).to_string(),
+        word if !word.contains(|c: char| c.is_whitespace() || c == '{') => {
+            json!({ "props": { "datatype": word } }).to_string()
+        }
+        _ => return Err(io::Error::other("line 1 is no JSON, and the file is not just a data type such as map")),
     };
     Ok(Declaration { name: name.to_owned(), props_json, source: format!("file {}", path.display()) })
 }

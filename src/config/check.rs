@@ -8,6 +8,14 @@ const FRAME_BYTES_MAX: u64 = 0x7FFF_FFFB;
 
 /// Checks the keys that [`Config`] does not have, except those of proxies and groups.
 pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
+    let preview = &extra.pbc_preview_listen;
+    if preview != OFF && !is_host_and_port(preview) {
+        let reason = format!("`{preview}` is neither \"off\" nor HOST:PORT, for example 127.0.0.1:8088");
+        return Err(("pbc_preview_listen", reason));
+    }
+    if preview != OFF && !extra.serves_riak() {
+        return Err(("pbc_preview_listen", "needs group_local_objects in a member of a group".to_owned()));
+    }
     if extra.watch_interval_ms < 50 {
         return Err(("watch_interval_ms", "must be at least 50".to_owned()));
     }

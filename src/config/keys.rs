@@ -314,12 +314,14 @@ config_keys! {
     #[non_exhaustive]
     ExtraConfig, EXTRA_KEY_DOCS;
 
+    pbc_preview_listen: String = "off".to_owned(),
+        "Address (HOST:PORT) of a further listener for Protocol Buffers, which reads every MapOp in the preview layout, or \"off\".";
     #[serde(deserialize_with = "deserialize_addresses")]
     trusted_proxies: Vec<String> = Vec::new(),
         "Addresses or networks of the proxies whose Forwarded, X-Forwarded-For and PROXY protocol name the client: a list, or a comma-separated string.";
     #[serde(deserialize_with = "deserialize_addresses")]
     proxy_protocol: Vec<String> = Vec::new(),
-        "Listeners on which trusted_proxies must begin with the PROXY protocol: pbc, http, https, metrics, grpc, or single addresses of pbc_listen. A list, or a comma-separated string.";
+        "Listeners on which trusted_proxies must begin with the PROXY protocol: pbc, pbc_preview, http, https, metrics, grpc, or single addresses of pbc_listen. A list, or a comma-separated string.";
     #[serde(deserialize_with = "deserialize_bucket_types")]
     bucket_types: BucketTypes = BucketTypes::new(),
         "Bucket types that each start creates and activates: a table of names, each with a data type or a table of properties, or a string such as \"carts=set,users=map\".";

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::keys::{Config, ExtraConfig};
 
 /// Each is the name of a key without `_listen`.
-const LISTENERS: [&str; 5] = ["pbc", "http", "https", "metrics", "grpc"];
+const LISTENERS: [&str; 6] = ["pbc", "http", "https", "metrics", "grpc", "pbc_preview"];
 
 impl ExtraConfig {
     /// The networks of `trusted_proxies`: each address with the length of its mask.

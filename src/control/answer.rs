@@ -18,7 +18,7 @@ use super::connection::{Connection, Served};
 use super::message::{ControlReply, MapKeyPage, NodeState};
 use super::request::Request;
 use super::security::administer;
-use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, riak, standby};
+use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, riak, standby};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::door::Door;
@@ -28,6 +28,7 @@ use crate::group::Group;
 use crate::receipt::Receipt;
 use crate::riak::{property_json, props_reasons};
 use crate::telemetry::measure::{DurableCounts, Measure, Value};
+use crate::telemetry::monitor::Sighting;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
 use crate::telemetry::requests::{Meter, Outcome, RequestKinds};
 use crate::telemetry::task::{caught, panics};
@@ -73,7 +74,8 @@ impl Answer {
 
 /// Answers a request of a user, and traces it.
 pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answer {
-    let request_name = request.name();
+    // The words of a command for security may have a password, and its refusal may quote them.
+    let (request_name, is_secret) = (request.name(), matches!(request, Request::Security { .. }));
     let info = || RequestInfo { request: request_name.into(), door: Door::Control.name(), ..RequestInfo::default() };
     let trace = RequestTrace::begin(RequestLog::default(), 0, info);
     let meter = Meter::begin(KINDS.named(request_name), trace.began());
@@ -88,7 +90,13 @@ pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answe
     });
     let now = Instant::now();
     let _answered = meter.answered(now, outcome, &work);
-    drop(trace.answered(now, 0, outcome.name(), work, info));
+    let mut trace = trace.answered(now, 0, outcome.name(), work, info);
+    trace.show(|| Sighting::of(None, None, true, String::new));
+    if let Answer::Replies(replies) = &answer
+        && let ([ControlReply::Failed { reason }], false) = (&replies[..], is_secret)
+    {
+        trace.fail(|| reason);
+    }
     answer
 }
 
@@ -114,7 +122,7 @@ async fn refresh(admin: &Admin, request: &Request) {
         | Request::BucketProps { .. } => {
             drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
         }
-        Request::Status | Request::Node | Request::Stop => {}
+        Request::Status | Request::Node | Request::Stop | Request::Monitor { .. } => {}
         _ => admin.engine.catch_up().await,
     }
 }
@@ -185,6 +193,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::Export { bucket } => Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_export(bucket, on, to)))),
         Request::ImportJsonl => Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_import(on, to)))),
         Request::ImportRiak { plan } => Answer::Stream(Box::new(|on, to| Box::pin(riak::serve(*plan, on, to)))),
+        Request::Monitor { filter } => Answer::Stream(Box::new(|_, to| Box::pin(monitor::serve(filter, to)))),
     })
 }
 

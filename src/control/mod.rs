@@ -15,6 +15,7 @@ mod dump_stream;
 mod error;
 mod jsonl;
 mod message;
+mod monitor;
 mod request;
 mod riak;
 mod security;
@@ -45,6 +46,7 @@ pub(crate) use self::jsonl::{request_export, request_import};
 pub use self::message::ControlReply;
 pub use self::message::security::SecurityWords;
 pub(crate) use self::message::{CallReply, MapKeyPage, NodeState};
+pub(crate) use self::monitor::{MonitorReply, request_monitor};
 pub(crate) use self::request::Request;
 pub(crate) use self::riak::RemoteImport;
 pub use self::security::administer_all;
@@ -53,6 +55,7 @@ pub use self::server::ControlServer;
 pub use crate::compat::control::*;
 pub(crate) use crate::group::{ClusterStatus, Location, Status as GroupStatus};
 pub use crate::riak::PropsProblem;
+pub(crate) use crate::telemetry::monitor::{RequestFilter, RequestLine};
 
 #[doc(hidden)]
 pub use self::{message::LINE_SIZE_BYTES_MAX, socket::SOCKET_NAME};

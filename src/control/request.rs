@@ -7,6 +7,7 @@ use super::admin::types::inspection::Inspection;
 use super::admin::types::map::{MapChange, MapPlace, StandbyRequest};
 use super::admin::types::wire_bytes::WireBytes;
 use super::message::security::SecurityWords;
+use crate::telemetry::monitor::RequestFilter;
 use crate::transfer::riak::Plan;
 
 /// Declares each request once, with its name on the socket and in metrics.
@@ -72,4 +73,5 @@ requests! {
     "export": Export { bucket: Option<(Bytes, Bytes)> },
     "import_jsonl": ImportJsonl,
     "import_riak": ImportRiak { plan: Box<Plan> },
+    "monitor": Monitor { filter: RequestFilter },
 }

@@ -102,6 +102,22 @@ impl From<NoMemory> for EngineError {
 }
 
 impl EngineError {
+    /// The text, with the key of the configuration if a limit is the reason.
+    pub(crate) fn with_setting(&self) -> String {
+        let key = match self {
+            Self::Object(ObjectError::TooManySiblings(_)) => "siblings_max",
+            Self::Object(ObjectError::TooLarge(_)) => "object_size_bytes_max",
+            Self::KeyTooLarge { .. } | Self::BucketTooLarge { .. } => "key_size_bytes_max",
+            Self::TooManyActors(_) => "context_actors_max",
+            Self::UpdateLimit(LimitError::Elements { .. }) => "update_elements_max",
+            Self::UpdateLimit(LimitError::Member { .. }) => "member_size_bytes_max",
+            Self::UpdateLimit(LimitError::FieldName { .. }) => "field_name_size_bytes_max",
+            Self::UpdateLimit(LimitError::Names { .. }) => "update_names_bytes_max",
+            _ => return self.to_string(),
+        };
+        format!("{self}: see {key}")
+    }
+
     /// How much it matters to the operator of the server that a request fails with this error.
     pub fn severity(&self) -> Severity {
         match self {

@@ -19,7 +19,7 @@ use super::login::{permit, sender};
 use super::options::GrpcOptions;
 use super::replication::Backup;
 use super::streams::Streams;
-use super::{header, large_answers};
+use super::{header, large_answers, monitored};
 use crate::budget::{Allowance, NoMemory, Pool};
 use crate::domain::atomix::{Condition, MapKey, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
@@ -112,6 +112,7 @@ fn no_memory(error: NoMemory) -> Status {
 impl MapService for MapServer {
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let sender = sender(request.extensions())?;
+        monitored::note(&request, |put| (&put.header, &put.key, &put.value));
         let PutRequest { header, key, value } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_PUT, header, key)?;
         let term = self.admit(partition)?;
@@ -129,6 +130,7 @@ impl MapService for MapServer {
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let sender = sender(request.extensions())?;
+        monitored::note(&request, |get| (&get.header, &get.key, &None));
         let GetRequest { header, key } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_GET, header, key)?;
         let mut memory = self.allowance();
@@ -152,6 +154,7 @@ impl MapService for MapServer {
 
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
         let sender = sender(request.extensions())?;
+        monitored::note(&request, |remove| (&remove.header, &remove.key, &remove.value));
         let RemoveRequest { header, key, value } = request.into_inner();
         let (partition, key) = self.locate(&sender, Permission::ATOMIX_REMOVE, header, key)?;
         let term = self.admit(partition)?;

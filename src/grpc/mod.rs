@@ -19,6 +19,7 @@ mod login_timeout;
 mod map;
 mod member;
 mod message_limit;
+mod monitored;
 mod options;
 mod partition;
 mod replication;

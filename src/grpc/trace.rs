@@ -11,8 +11,10 @@ use tonic::codegen::http::{Request, Response};
 
 use super::connection::Peer;
 use super::login::LoggedUser;
+use super::monitored::Monitored;
 use crate::door::{Caller, Door};
 use crate::security::TrustedProxies;
+use crate::telemetry::monitor;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
 use crate::telemetry::requests::{Meter, Outcome, RequestKinds};
 use crate::telemetry::task::caught;
@@ -63,7 +65,9 @@ where
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let (uri, caller) = (request.uri().clone(), caller(&request));
         let caller = Caller { peer: self.proxies.client(caller.peer, request.headers()), ..caller };
-        let user = self.log.all.then(|| request.extensions_mut().get_or_insert_default::<LoggedUser>().clone());
+        let monitored = monitor::is_on().then(|| request.extensions_mut().get_or_insert_default::<Monitored>().clone());
+        let user = (self.log.all || monitored.is_some())
+            .then(|| request.extensions_mut().get_or_insert_default::<LoggedUser>().clone());
         let context = TraceContext::of(request.headers());
         let info = move || RequestInfo {
             request: uri.path().trim_start_matches('/').to_owned().into(),
@@ -83,7 +87,13 @@ where
             let outcome = Outcome::of(!answer.headers().contains_key("grpc-status"));
             let now = Instant::now();
             let _answered = meter.answered(now, outcome, &work);
-            drop(trace.answered(now, 0, outcome.name(), work, info));
+            let mut trace = trace.answered(now, 0, outcome.name(), work, info);
+            if let Some(monitored) = monitored {
+                trace.show(|| monitored.take());
+            }
+            if let Some(status) = Status::from_header_map(answer.headers()) {
+                trace.fail(|| format!("{:?}: {}", status.code(), status.message()));
+            }
             Ok(answer)
         })
     }

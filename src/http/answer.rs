@@ -18,6 +18,7 @@ use crate::budget::Reservation;
 use crate::door::Caller;
 use crate::engine::Engine;
 use crate::receipt::Receipt;
+use crate::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext, log_refusal};
 use crate::telemetry::requests::{Meter, Outcome};
 use crate::telemetry::task::caught;
@@ -58,8 +59,10 @@ pub(super) async fn answer<A: Api>(
     held.drop_body(&head);
     let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
     let outcome = Outcome::of(answered.is_ok());
+    let mut reason = None;
     let mut response = answered.unwrap_or_else(|error| {
         log_refusal(&error, error.severity(), info);
+        reason = (log.all || monitor::is_on()).then(|| error.to_string());
         error.response(receipt.is_applied())
     });
     let bytes = response.body().held_bytes();
@@ -75,11 +78,18 @@ pub(super) async fn answer<A: Api>(
     let now = Instant::now();
     let mut answered = meter.answered(now, outcome, &work);
     let mut traced = trace.answered(now, bytes, outcome.name(), work, info);
+    traced.show(|| {
+        let bucket = label.bucket.map(|name| (&name.bucket_type[..], &name.bucket[..]));
+        Sighting::of(bucket, label.key, reason.is_some(), || shown(&head, held.excerpt.take()))
+    });
+    if let Some(reason) = reason {
+        traced.fail(|| reason);
+    }
     if !receipt.is_durable() {
         answered.wait();
     }
     if let Err(failure) = receipt.await {
-        traced.fail();
+        traced.fail(|| failure.to_string());
         response = A::Error::of_receipt(failure).response(false);
     }
     drop((held.in_flight, answered, traced));
@@ -101,6 +111,15 @@ async fn catch_up(server: &Server, engine: &Engine) {
     if let Some(logins) = &server.logins {
         logins.catch_up().await;
     }
+}
+
+/// A request for monitors: its path, the headers that change its effect, and the beginning of its body. A login is in none of them.
+fn shown(head: &Head, body: Option<String>) -> String {
+    let matters = |name: &str| name == "content-type" || name.starts_with("x-riak-") || name.starts_with("if-");
+    let headers = head.headers.iter().filter(|(name, _)| matters(name.as_str()));
+    let headers = headers.map(|(name, value)| format!("{name}:{:?}", monitor::cut(value.as_bytes(), NAME_BYTES_MAX)));
+    let path = head.uri.path_and_query().map(|path| monitor::cut(path.as_str().as_bytes(), NAME_BYTES_MAX));
+    path.into_iter().chain(headers).chain(body.filter(|body| !body.is_empty())).collect::<Vec<_>>().join(" ")
 }
 
 /// The names of a request, for the log and for spans.

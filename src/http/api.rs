@@ -67,6 +67,7 @@ pub(super) struct Label<'a> {
     pub(super) kind: RequestKind,
     pub(super) route: &'static str,
     pub(super) bucket: Option<&'a BucketName>,
+    pub(super) key: Option<&'a [u8]>,
     /// Whether it asks for the state of the server. Then it needs no part of the budget.
     pub(super) is_of_server: bool,
 }

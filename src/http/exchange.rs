@@ -15,6 +15,9 @@ use super::request::Head;
 use super::work::AtWork;
 use crate::budget::Reservation;
 use crate::door::Share;
+use crate::telemetry::monitor;
+
+const EXCERPT_BYTES_MAX: usize = 1_000;
 
 /// The server's side of a request.
 pub(super) struct Exchange<'a> {
@@ -35,6 +38,8 @@ pub(super) struct Held {
     pub(super) in_flight: Share,
     /// Whether the connection ends with the answer, because the rest of a body stays unread.
     pub(super) closes: bool,
+    /// The beginning of the body, while there are monitors.
+    pub(super) excerpt: Option<String>,
 }
 
 impl Held {
@@ -128,6 +133,7 @@ impl Exchange<'_> {
             more.extend_from_slice(&data);
         }
         let bytes = if more.is_empty() { first } else { more.freeze() };
+        self.held.excerpt = monitor::is_on().then(|| monitor::cut(&bytes, EXCERPT_BYTES_MAX));
         let differs = |sum| BASE64_STANDARD.decode(sum).ok().as_deref() != Some(&Md5::digest(&bytes)[..]);
         if self.head.headers.get("content-md5").is_some_and(differs) { Err(HttpError::Checksum) } else { Ok(bytes) }
     }

@@ -131,7 +131,7 @@ impl Problem {
             EngineError::Timeout | EngineError::Store(_) => Code::UNAVAILABLE,
             EngineError::LaterRelease { .. } | EngineError::Random(_) => Code::FAULT,
         };
-        worded(code, error)
+        worded(code, &error.with_setting())
     }
 }
 
@@ -204,6 +204,7 @@ impl From<OperationError> for Problem {
     fn from(error: OperationError) -> Self {
         match &error.fault {
             Fault::Syntax(_) => Self::new(Code::MALFORMED, format_args!("the body {}", error.fault)),
+            Fault::TooMany(_) => Self::new(Code::OVER_LIMIT, format_args!("the body {}", error.fault)),
             Fault::Invalid { kind: "object", reason, .. } => {
                 Self::new(Code::INVALID, format_args!("the body: {reason}"))
             }

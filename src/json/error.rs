@@ -16,6 +16,8 @@ pub struct OperationError {
 pub(crate) enum Fault {
     #[error("is not JSON: {0}")]
     Syntax(String),
+    #[error("has more than {0} values and names")]
+    TooMany(usize),
     #[error("the context is not base64")]
     Context,
     #[error("must be an object of fields")]

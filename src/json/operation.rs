@@ -61,8 +61,10 @@ impl Parser {
             // Riak's reader overlooks some mistakes, such as unknown escapes.
             serde_json::from_str::<IgnoredAny>(text).map_err(|error| Fault::Syntax(error.to_string()))?;
         }
-        let mut term =
-            json::parse(text.as_bytes(), self.terms_max).map_err(|error| Fault::Syntax(error.to_string()))?;
+        let mut term = json::parse(text.as_bytes(), self.terms_max).map_err(|error| match error {
+            json::ParseError::TooMany { .. } if self.is_extended() => Fault::TooMany(self.terms_max),
+            error => Fault::Syntax(error.to_string()),
+        })?;
         let context = take_context(&mut term)?;
         Ok((term, context))
     }

@@ -51,6 +51,11 @@ impl<'a> Field<'a> {
         check_wire_type(WireType::Varint, self.wire_type).map(|()| self.varint)
     }
 
+    /// Whether this is a group, which has further fields. No message of Riak has one.
+    pub(super) fn is_group(self) -> bool {
+        self.wire_type == WireType::StartGroup
+    }
+
     /// The content of a field of bytes, or of a nested message.
     #[inline]
     pub(super) fn bytes(self) -> Result<&'a [u8], DecodeError> {

@@ -8,3 +8,6 @@ pub(super) type Field = (u32, bool, Option<usize>);
 
 /// The name of each message, and those of its fields that are repeated or are messages.
 pub(super) static SCHEMA: &[(&str, &[Field])] = include!(concat!(env!("OUT_DIR"), "/schema.rs"));
+
+/// The encoded `FileDescriptorSet` of all messages.
+pub(super) static DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/riak_descriptors.bin"));

@@ -12,6 +12,7 @@ pub mod map_op;
 mod payload;
 mod reply;
 mod request;
+pub(crate) mod text;
 pub mod value;
 
 pub(crate) use self::elements::{count_elements, has_more_members};

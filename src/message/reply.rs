@@ -62,6 +62,11 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// The text, if this is an error.
+    pub(crate) fn error_text(&self) -> Option<Bytes> {
+        if let Self::Error(error) = self { Some(error.errmsg.clone()) } else { None }
+    }
+
     /// The message code of this reply.
     pub fn code(&self) -> Code {
         match self {

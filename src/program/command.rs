@@ -9,9 +9,10 @@ use tokio::runtime::Builder;
 
 use super::serve::{BeforeServing, serve};
 use crate::cli::completions::CompletionsArgs;
+use crate::cli::pbc::PbcCommand;
 use crate::cli::{
     self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, del, fetch, get, help, inspect,
-    list, map, node, props, put, security, status, update, watch,
+    list, map, monitor, node, pbc, props, put, security, status, update, watch,
 };
 use crate::config::{Flags, Settings, Sources};
 use crate::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -120,6 +121,12 @@ enum Command {
     /// Run a full compaction, whether the server runs or not: it reclaims the space of deleted and replaced data
     Compact,
 
+    /// Write, read and send the messages of Riak's protocol as text
+    #[command(subcommand)]
+    Pbc(PbcCommand),
+    /// Print a line for each request that the server answers
+    Monitor(monitor::MonitorArgs),
+
     /// Put load on a server that speaks the protocol, and measure it
     Bench(Box<bench::BenchArgs>),
     /// Print the script with which a shell completes commands
@@ -191,6 +198,11 @@ impl Arguments {
             Command::Check => maintenance::check(&config()?)?,
             Command::Repair => maintenance::repair(&config()?)?,
             Command::Compact => wait(maintenance::compact(&config()?))?,
+            Command::Pbc(PbcCommand::Encode(args)) => pbc::encode(args)?,
+            Command::Pbc(PbcCommand::Decode { file, layout, output }) => pbc::decode(file.as_deref(), layout, output)?,
+            Command::Pbc(PbcCommand::Call(args)) => wait(pbc::call(args, &self.settings()?))?,
+            Command::Pbc(PbcCommand::Describe { name, layout }) => pbc::list(name.as_deref(), layout)?,
+            Command::Monitor(args) => wait(monitor::run(args, &data_dir()?))?,
             Command::Bench(args) => wait(bench::run(args, &config()?))?,
             Command::Completions(args) => args.run(&definition()),
             Command::ManPages { dir } => {

@@ -56,6 +56,8 @@ pub(super) struct Addresses {
 /// The listeners for Riak clients, and what they share.
 struct RiakFrontEnd {
     listeners: Vec<Listener>,
+    /// The listener that reads every `MapOp` in the preview layout.
+    preview: Option<Listener>,
     http: Vec<HttpServer>,
     /// The listener that serves only health and metrics.
     report: Option<HttpServer>,
@@ -105,6 +107,7 @@ impl FrontEnds {
         });
         let mut doors: Vec<_> =
             riak.listeners.iter().map(|listener| format!("Riak clients on {}", listener.address())).collect();
+        doors.extend(riak.preview.as_ref().map(|listener| format!("the preview layout on {}", listener.address())));
         doors.extend(riak.http.iter().map(|http| {
             let over_tls = if http.is_over_tls() { " over TLS" } else { "" };
             let served = if settings.extra.serves_riak() { "Riak's HTTP API" } else { "health and metrics" };
@@ -119,7 +122,7 @@ impl FrontEnds {
     }
 
     pub(super) fn warn_of_open_doors(&self) {
-        let riak = self.riak.listeners.iter().map(Listener::address);
+        let riak = self.riak.listeners.iter().chain(&self.riak.preview).map(Listener::address);
         let riak = riak.chain(self.riak.http.iter().map(HttpServer::address));
         self.guard.warn_of_open_doors(riak.chain(self.grpc.iter().map(GrpcServer::address)));
     }
@@ -151,9 +154,10 @@ impl FrontEnds {
     /// Serves all front ends until `stopping` is cancelled. The tasks end when the requests in work have ended.
     pub(super) fn serve(self, stopping: &CancellationToken) -> Tasks<()> {
         let mut serving = Tasks::new();
-        let RiakFrontEnd { listeners, http, report, accepting, service, budget, options } = self.riak;
-        for listener in listeners {
-            let (accepting, service, budget) = (accepting.clone(), service.clone(), budget.clone());
+        let RiakFrontEnd { listeners, preview, http, report, accepting, service, budget, options } = self.riak;
+        let preview = preview.map(|listener| (listener, service.clone().in_preview_layout()));
+        for (listener, service) in listeners.into_iter().map(|listener| (listener, service.clone())).chain(preview) {
+            let (accepting, budget) = (accepting.clone(), budget.clone());
             let entrance = self.guard.entrance.clone();
             let served = session::serve(listener, entrance, accepting, service, budget, options, stopping.clone());
             serving.spawn("the listener for Riak clients", served);
@@ -211,6 +215,7 @@ impl RiakFrontEnd {
         let report = open_http(sockets.metrics, guard, config.tls_required, for_report)?;
         Ok(Self {
             listeners,
+            preview: sockets.preview.map(listen).transpose()?,
             http,
             report,
             accepting: Accepting {

@@ -12,6 +12,7 @@ use crate::door::{BoundSocket, Door};
 /// The sockets of all front ends. They do not listen yet. One that is off is `None`.
 pub(super) struct Sockets {
     pub(super) pbc: Vec<BoundSocket>,
+    pub(super) preview: Option<BoundSocket>,
     pub(super) http: Option<BoundSocket>,
     pub(super) https: Option<BoundSocket>,
     pub(super) metrics: Option<BoundSocket>,
@@ -23,13 +24,14 @@ impl Sockets {
     /// for Riak's protocol is always needed, and in a group that for gRPC.
     pub(super) async fn bind(effective: &Settings) -> Result<Self, ServerError> {
         let config = &effective.config;
-        let mut sockets = Self { pbc: Vec::new(), http: None, https: None, metrics: None, grpc: None };
+        let mut sockets = Self { pbc: Vec::new(), preview: None, http: None, https: None, metrics: None, grpc: None };
         for address in config.pbc_listen.iter().filter(|_| effective.extra.serves_riak()) {
             sockets.pbc.push(bind(effective, Door::Pbc, "pbc_listen", address).await?);
         }
         let http = if config.tls_required { OFF } else { &config.http_listen };
         let grpc = if config.store == StoreKind::Embedded { &config.grpc_listen } else { OFF };
         let mut others = [
+            ("pbc_preview_listen", &*effective.extra.pbc_preview_listen, Door::Pbc, &mut sockets.preview),
             ("http_listen", http, Door::Http, &mut sockets.http),
             ("https_listen", &config.https_listen, Door::Http, &mut sockets.https),
             ("metrics_listen", &config.metrics_listen, Door::Http, &mut sockets.metrics),
@@ -53,6 +55,7 @@ impl Sockets {
     pub(super) fn check(effective: &Settings) -> Result<(), ServerError> {
         let config = &effective.config;
         let others = [
+            ("pbc_preview_listen", effective.extra.pbc_preview_listen.as_str()),
             ("http_listen", if config.tls_required { OFF } else { config.http_listen.as_str() }),
             ("https_listen", config.https_listen.as_str()),
             ("metrics_listen", config.metrics_listen.as_str()),
@@ -71,7 +74,8 @@ impl Sockets {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.pbc.len() + [&self.http, &self.https, &self.metrics, &self.grpc].into_iter().flatten().count()
+        self.pbc.len()
+            + [&self.preview, &self.http, &self.https, &self.metrics, &self.grpc].into_iter().flatten().count()
     }
 }
 

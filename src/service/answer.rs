@@ -14,7 +14,9 @@ use super::stream::Replies;
 use super::{error, login};
 use crate::engine::{EngineError, Turn};
 use crate::message::Reply;
+use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
 use crate::receipt::Receipt;
+use crate::telemetry::monitor::Sighting;
 use crate::telemetry::request::RequestInfo;
 use crate::telemetry::task::caught;
 
@@ -71,6 +73,16 @@ impl Service {
                 if error::closes(&refusal) { Answer::LastReply(reply, receipt) } else { Answer::Reply(reply, receipt) }
             }
         }
+    }
+
+    /// Finds the monitors that want to see a request which was answered just now.
+    pub(crate) fn sight(&self, state: &ClientState, code: u8, payload: &Bytes, may_fail: bool) -> Sighting {
+        let assumed = match self.options.map_op_layout {
+            MapOpLayoutOption::Auto => state.map_op_layout.unwrap_or(MapOpLayout::Released),
+            MapOpLayoutOption::Released => MapOpLayout::Released,
+            MapOpLayoutOption::Preview => MapOpLayout::Preview,
+        };
+        RawRequest { caller: state.caller, code, payload: payload.clone() }.sight(assumed, may_fail)
     }
 }
 

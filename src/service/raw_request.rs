@@ -3,11 +3,16 @@
 use bytes::Bytes;
 
 use super::refusal::Refusal;
+use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
 use crate::door::Caller;
 use crate::erlang::print;
 use crate::message::code::Code;
+use crate::message::map_op::MapOpLayout;
+use crate::message::text::shortened;
 use crate::message::{Place, Request, count_elements};
+use crate::telemetry::monitor::Sighting;
+use crate::telemetry::refused;
 use crate::telemetry::request::{RequestInfo, TraceContext, log_refusal};
 
 /// A request before it is decoded.
@@ -21,10 +26,7 @@ pub(super) struct RawRequest {
 impl RawRequest {
     /// Describes the request. This decodes it again, so the work is done only for requests that are logged or traced.
     pub(super) fn info(&self) -> RequestInfo {
-        let Self { caller, code, payload } = self;
-        let max = ELEMENTS_MAX_DEFAULT;
-        let is_cheap = count_elements(*code, payload, max, max).is_ok_and(|elements| elements <= max);
-        let request = is_cheap.then(|| Request::decode(*code, payload.clone()).ok()).flatten();
+        let (Self { caller, code, .. }, request) = (self, self.decoded());
         let Place { bucket_type, bucket, .. } = request.as_ref().map(Request::place).unwrap_or_default();
         let text = |name: &Bytes| print::text(name);
         RequestInfo {
@@ -43,8 +45,25 @@ impl RawRequest {
         }
     }
 
+    /// Finds the monitors that want to see it. A `MapOp` that does not show its layout has `assumed`.
+    pub(super) fn sight(&self, assumed: MapOpLayout, may_fail: bool) -> Sighting {
+        let request = self.decoded();
+        let Place { bucket_type, bucket, key } = request.as_ref().map(Request::place).unwrap_or_default();
+        let bucket = bucket.map(|bucket| (bucket_type.map_or(DEFAULT_TYPE, |name| name), &bucket[..]));
+        Sighting::of(bucket, key.map(|key| &key[..]), may_fail, || shortened(self.code, &self.payload, assumed))
+    }
+
+    fn decoded(&self) -> Option<Request> {
+        let max = ELEMENTS_MAX_DEFAULT;
+        let is_cheap = count_elements(self.code, &self.payload, max, max).is_ok_and(|elements| elements <= max);
+        is_cheap.then(|| Request::decode(self.code, self.payload.clone()).ok()).flatten()
+    }
+
     /// Logs an error according to its severity.
     pub(super) fn log(&self, refusal: &Refusal) {
         log_refusal(refusal, refusal.severity(), || self.info());
+        if let Refusal::Message(error) = refusal {
+            refused::frame(self.caller.peer, &error.to_string());
+        }
     }
 }

@@ -5,9 +5,10 @@ use tokio::time::Instant;
 
 use crate::door::Caller;
 use crate::engine::Engine;
-use crate::message::map_op::MapOpLayout;
+use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
 use crate::riak::ServiceOptions;
 use crate::security::{Access, Logins};
+use crate::telemetry::refused;
 
 /// Answers requests. A clone is another handle to the same service.
 #[derive(Clone)]
@@ -27,6 +28,12 @@ impl Service {
     /// Makes clients log in while security is on.
     pub fn guarded_by(self, logins: Logins) -> Self {
         Self { logins: Some(logins), ..self }
+    }
+
+    /// Makes it read every `MapOp` in the preview layout.
+    pub(crate) fn in_preview_layout(mut self) -> Self {
+        self.options.map_op_layout = MapOpLayoutOption::Preview;
+        self
     }
 
     /// The state of a new connection. This decides whether the client must log in. If so, it must do a TLS handshake
@@ -98,6 +105,11 @@ impl ClientState {
     pub fn behind_handshake(self, common_name: Option<String>) -> Self {
         let login = self.login.map(|(_, deadline)| (Login::Name { common_name, failures: 0 }, deadline));
         Self { login, ..self }
+    }
+
+    /// Logs that the client has sent something which is no frame.
+    pub(crate) fn note_bad_frame(&self, reason: &str) {
+        refused::frame(self.caller.peer, reason);
     }
 
     /// Notes that a timeout ends the connection. It is logged if it is that of the login.

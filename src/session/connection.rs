@@ -22,12 +22,12 @@ use super::peer::Peer;
 use super::pipeline::{Pipeline, ReplyFrame};
 use crate::budget::Reservation;
 use crate::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
-use crate::frame::{Frame, FrameCodec, FrameError};
+use crate::frame::{self, Frame, FrameCodec, FrameError};
 use crate::message::Reply;
 use crate::message::code::{Code, Direction};
 use crate::receipt::Receipt;
 use crate::service::{Answer, ClientState, Replies, Service, frame_too_large, request_info, settled};
-use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
+use crate::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
 use crate::telemetry::requests::{Meter, Outcome, RequestKind};
 use crate::telemetry::work::{Work, counted};
 
@@ -145,6 +145,9 @@ impl<S: Stream> Connection<S> {
     pub async fn run(mut self, stopping: CancellationToken) -> io::Result<Ended<S>> {
         let cancelled = pin!(stopping.cancelled());
         let end = self.answer_requests(&stopping, cancelled).await?;
+        if matches!(end, End::Closed | End::TimedOut) && !self.input.is_empty() {
+            self.state.note_bad_frame(&frame::cut(&self.input));
+        }
         self.peer.write_all().await?;
         let may_be_sending = match end {
             End::Handshake => return Ok(Ended::Handshake(self.peer.stream, self.state)),
@@ -223,12 +226,14 @@ impl<S: Stream> Connection<S> {
                         Waited::TimedOut => return Ok(End::TimedOut),
                     }
                 }
-                Err(FrameError::ZeroLength) => return Ok(End::Refused),
-                Err(FrameError::TooLarge { .. }) => {
-                    self.push(&frame_too_large())?;
+                Err(FrameError::Io(error)) => return Err(error),
+                Err(error) => {
+                    self.state.note_bad_frame(&error.to_string());
+                    if matches!(error, FrameError::TooLarge { .. }) {
+                        self.push(&frame_too_large())?;
+                    }
                     return Ok(End::Refused);
                 }
-                Err(FrameError::Io(error)) => return Err(error),
             }
         }
     }
@@ -268,14 +273,16 @@ impl<S: Stream> Connection<S> {
             Answer::Stream(replies) => {
                 let now = time::Instant::now();
                 let _answered = meter.answered(now, Outcome::Stream, &work);
-                let _trace = trace.answered(now, 0, "stream", work, || self.request_info(&frame));
+                let mut trace = trace.answered(now, 0, "stream", work, || self.request_info(&frame));
+                trace.show(|| self.service.sight(&self.state, frame.code, &frame.payload, true));
                 // A slow client can make a stream last long. Other connections must not wait for that.
                 drop(share);
-                self.stream(replies).await?;
+                self.stream(replies, &mut trace).await?;
                 return Ok(None);
             }
         };
-        let outcome = Outcome::of(!matches!(reply, Reply::Error(_)));
+        let error = reply.error_text();
+        let outcome = Outcome::of(error.is_none());
         let mut reply = encoded(reply)?;
         // A small reply is ready right after the operation. Another look at the clock would not be cheap, compared with a
         // small request.
@@ -284,7 +291,11 @@ impl<S: Stream> Connection<S> {
         let at = ended.unwrap_or_else(time::Instant::now);
         let answered = meter.answered(at, outcome, &work);
         let info = || self.request_info(&frame);
-        let trace = trace.answered(at, reply.size_bytes(), outcome.name(), work, info);
+        let mut trace = trace.answered(at, reply.size_bytes(), outcome.name(), work, info);
+        trace.show(|| self.service.sight(&self.state, frame.code, &frame.payload, error.is_some()));
+        if let Some(error) = error {
+            trace.fail(|| error);
+        }
         reply.watch(trace, answered);
         self.peer.pipeline.push(reply, receipt, share);
         if self.peer.pipeline.is_worth_writing() {
@@ -307,10 +318,14 @@ impl<S: Stream> Connection<S> {
 
     /// Sends the replies of a stream when they are ready, several in one write if possible. If a reply can never be
     /// sent, an error ends the stream.
-    async fn stream(&mut self, mut replies: Replies) -> io::Result<()> {
+    async fn stream(&mut self, mut replies: Replies, trace: &mut AnsweredTrace) -> io::Result<()> {
         while let Some((reply, mut receipt)) = self.peer.attend(replies.recv()).await? {
             if let Err(refusal) = self.peer.attend(settled(&mut receipt)).await? {
+                trace.fail(|| refusal.error_text().unwrap_or_default());
                 return self.push(&refusal);
+            }
+            if let Some(error) = reply.error_text() {
+                trace.fail(|| error);
             }
             let mut reply = encoded(reply)?;
             // To wait for more would be a deadlock, since the next replies have their memory already.

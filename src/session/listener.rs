@@ -58,14 +58,14 @@ impl Client {
         let until = state.login_deadline().or_else(|| options.idle_timeout.map(|idle| Instant::now() + idle));
         let log = move |error: &io::Error| tls::log_failed_handshake(caller, error);
         let begins_with_handshake = tokio::select! {
-                    biased;
-                    begins = entrance.begins_with_handshake(&stream) => begins.inspect_err(log)?,
-                    () = stopping.cancelled() => return Ok(()),
-                    () = sleep_until_if(until) => {
-        state.note_timeout();
-        return Ok(());
-        }
-                };
+            biased;
+            begins = entrance.begins_with_handshake(&stream) => begins.inspect_err(log)?,
+            () = stopping.cancelled() => return Ok(()),
+            () = sleep_until_if(until) => {
+                state.note_timeout();
+                return Ok(());
+            }
+        };
         let (stream, state) = if begins_with_handshake {
             (stream, state)
         } else {

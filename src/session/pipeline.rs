@@ -131,11 +131,10 @@ impl Pipeline {
     pub(super) async fn settle_first(&mut self) -> io::Result<()> {
         let Some(first) = self.held.front_mut() else { return std::future::pending().await };
         if let Err(refusal) = settled(&mut first.receipt).await {
-            let refusal = ReplyFrame::new(&refusal)?;
             if let Some(mut held) = self.held.pop_front() {
-                held.frame.trace.fail();
+                held.frame.trace.fail(|| refusal.error_text().unwrap_or_default());
             }
-            self.make_ready(refusal);
+            self.make_ready(ReplyFrame::new(&refusal)?);
         }
         self.release();
         Ok(())

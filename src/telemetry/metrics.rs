@@ -44,19 +44,19 @@ impl Metric {
 }
 
 macro_rules! metrics {
-    ($($metric:ident: $metric_type:ident, $name:literal, [$($label:literal),*], $what:literal;)+) => {
-        $(
+    ($($visibility:vis static { $($metric:ident: $metric_type:ident, $name:literal, [$($label:literal),*], $what:literal;)+ })+) => {
+        $($(
             #[doc = concat!("`", $name, "`: ", $what, ".")]
-            pub static $metric: Metric =
+            $visibility static $metric: Metric =
                 Metric { name: $name, metric_type: MetricType::$metric_type, labels: &[$($label),*], what: $what };
-        )+
+        )+)+
 
         /// All metrics.
-        pub static ALL: &[&Metric] = &[$(&$metric),+];
+        pub static ALL: &[&Metric] = &[$($(&$metric),+),+];
     };
 }
 
-metrics! {
+metrics! { pub static {
     // Requests
     REQUEST_DURATION: Histogram, "ombak_request_duration_seconds", ["door", "request", "outcome"], "seconds from the start of a request until its answer may be sent, which includes the wait for the disk";
     REQUESTS_IN_FLIGHT: Gauge, "ombak_requests_in_flight", [], "requests of Riak clients that the server works on";
@@ -169,6 +169,10 @@ metrics! {
     PROCESS_OPEN_FDS: Gauge, "process_open_fds", [], "files and sockets that are open";
     PROCESS_MAX_FDS: Gauge, "process_max_fds", [], "files and sockets that may be open";
 }
+// New ones go here.
+pub(crate) static {
+    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "updates of maps without a context that were read as removes, but are adds in the preview layout";
+}}
 
 #[cfg(test)]
 mod tests {

@@ -9,6 +9,7 @@ pub mod health;
 pub(crate) mod histogram;
 pub mod measure;
 pub mod metrics;
+pub(crate) mod monitor;
 pub(crate) mod operation;
 pub(crate) mod process;
 pub(crate) mod refused;

@@ -1,4 +1,4 @@
-//! Logs clients that are refused before they have logged in. Anybody can cause these lines, so their number is limited.
+//! Logs clients that are refused before they have logged in, or are not understood. Anybody can cause these lines, so their number is limited.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -20,6 +20,27 @@ pub(crate) fn connection(door: &'static str, peer: Option<SocketAddr>, reason: &
     let (Some(peer), reason) = (peer, reason.to_string()) else { return };
     if let Some(suppressed) = LIMIT.admit(peer.ip(), &reason, Instant::now()) {
         tracing::info!(door, peer = peer.to_string(), reason, suppressed, "a client was refused");
+    }
+}
+
+/// Logs bytes that are no frame or no request of Riak's protocol.
+pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
+    static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
+    if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
+        tracing::info!(peer = peer.to_string(), reason, suppressed, "a frame makes no sense");
+    }
+}
+
+/// Logs that the layout of a `MapOp` was guessed.
+pub(crate) fn guess(peer: Option<SocketAddr>) {
+    static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
+    if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
+        tracing::warn!(
+            peer = peer.to_string(),
+            suppressed,
+            "the layout of a MapOp was guessed, and it removes its fields: if they are `adds`, send them to \
+             pbc_preview_listen; if not, send a context, or set map_op_layout = \"released\""
+        );
     }
 }
 

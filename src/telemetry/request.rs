@@ -1,14 +1,17 @@
-//! Reports requests: as spans for tracing, and as lines in the log if they are slow or refused.
+//! Reports requests: as spans for tracing, and as lines in the log if they are slow or refused, and to monitors.
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use hyper::HeaderMap;
 use tracing::{Span, field};
 
+use super::monitor::{self, NAME_BYTES_MAX, RequestLine, Sighting};
 use super::traffic;
 use super::work::{REQUEST, Work, is_listened_to};
+
+const ERROR: &str = "error";
 
 /// The description of a request in the log and in its span.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -164,7 +167,8 @@ impl RequestTrace {
             span.record("size_out", size_out);
             span.record("store_us", work.store_ns / 1000);
         }
-        let line = log.all.then(|| Line { info: info(), began, size_out });
+        let line = || Line { info: info(), began, size_out, is_logged: log.all, reason: None, sighting: None };
+        let line = (log.all || monitor::is_on()).then(line);
         let is_followed = span.is_some() || line.is_some();
         let answered = || Answered { span: span.map(|span| *span), line, at, outcome };
         AnsweredTrace(is_followed.then(|| Box::new(answered())))
@@ -172,10 +176,9 @@ impl RequestTrace {
 }
 
 /// The trace of a request whose answer waits to leave. The span ends when this is dropped.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct AnsweredTrace(Option<Box<Answered>>);
 
-#[derive(Debug)]
 struct Answered {
     span: Option<Span>,
     line: Option<Line>,
@@ -183,36 +186,50 @@ struct Answered {
     outcome: &'static str,
 }
 
-/// The line about a request, if all requests are logged.
-#[derive(Debug)]
+/// The line about a request, if all requests are logged or monitored.
 struct Line {
     info: RequestInfo,
     began: Instant,
     size_out: usize,
+    is_logged: bool,
+    /// That of an error.
+    reason: Option<String>,
+    sighting: Option<Sighting>,
 }
 
 impl AnsweredTrace {
-    /// Notes that an error replaces the answer, because the store could not make its writes durable.
-    pub(crate) fn fail(&mut self) {
-        if let Some(answered) = &mut self.0 {
-            answered.outcome = "error";
+    /// Notes that the answer is an error, or that one replaces it because the store could not make its writes durable.
+    pub(crate) fn fail<T: AsRef<[u8]>>(&mut self, reason: impl FnOnce() -> T) {
+        let Some(answered) = &mut self.0 else { return };
+        answered.outcome = ERROR;
+        if let Some(line) = &mut answered.line {
+            line.reason = Some(monitor::cut(reason().as_ref().trim_ascii_end(), NAME_BYTES_MAX));
+        }
+    }
+
+    /// Shows the request to monitors, if there are any.
+    #[inline]
+    pub(crate) fn show(&mut self, sighting: impl FnOnce() -> Sighting) {
+        if let Some(line) = self.0.as_mut().and_then(|answered| answered.line.as_mut()).filter(|_| monitor::is_on()) {
+            line.sighting = Some(sighting());
         }
     }
 }
 
-impl Drop for AnsweredTrace {
+impl Drop for Answered {
     fn drop(&mut self) {
-        let Some(Answered { span, line, at, outcome }) = self.0.as_deref() else { return };
-        let durable_us = micros(at.elapsed());
-        if let Some(span) = span {
+        let (outcome, durable_us) = (self.outcome, micros(self.at.elapsed()));
+        if let Some(span) = &self.span {
             span.record("outcome", outcome);
             span.record("durable_us", durable_us);
         }
-        if let Some(Line { info, began, size_out }) = line {
-            let RequestInfo { request, door, peer, bucket_type, bucket, trace, user } = info;
+        let Some(Line { info, began, size_out, is_logged, reason, sighting }) = self.line.take() else { return };
+        let (RequestInfo { request, door, peer, bucket_type, bucket, trace, user }, took_us) =
+            (info, micros(began.elapsed()));
+        if is_logged {
             tracing::info!(
                 target: "ombak::access",
-                request = &**request,
+                request = &*request,
                 door,
                 peer,
                 bucket_type,
@@ -221,11 +238,23 @@ impl Drop for AnsweredTrace {
                 size_out,
                 outcome,
                 durable_us,
-                took_us = micros(began.elapsed()),
+                took_us,
                 user,
+                reason,
                 "a request was answered"
             );
         }
+        sighting.unwrap_or_default().publish(outcome == ERROR, |line| RequestLine {
+            time: humantime::format_rfc3339_micros(SystemTime::now()).to_string(),
+            door: door.to_owned(),
+            client: peer,
+            user,
+            request: monitor::cut(request.as_bytes(), NAME_BYTES_MAX),
+            outcome: outcome.to_owned(),
+            reason,
+            took_us,
+            ..line
+        });
     }
 }
 
@@ -253,14 +282,16 @@ mod tests {
                 let trace = RequestTrace::begin(RequestLog { slow: None, all: true }, 0, RequestInfo::default);
                 let mut answered = trace.answered(Instant::now(), 0, "ok", Work::default(), RequestInfo::default);
                 if fails {
-                    answered.fail();
+                    answered.fail(|| "the disk is\nfull\n");
                 }
             }
         });
         let (mut file, mut log) = (&*file, String::new());
         file.rewind().unwrap();
         file.read_to_string(&mut log).unwrap();
-        let outcomes = log.lines().map(|line| line.contains("outcome=\"error\""));
+        let outcomes = log
+            .lines()
+            .map(|line| line.contains("outcome=\"error\"") && line.contains(r#"reason="the disk is\nfull""#));
         assert_eq!(outcomes.collect::<Vec<_>>(), [false, true], "{log}");
     }
 }

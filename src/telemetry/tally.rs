@@ -35,6 +35,8 @@ pub(crate) enum Event {
     KeyListing,
     /// A listing of buckets.
     BucketListing,
+    /// An update of a map whose layout was guessed.
+    LayoutGuessed,
     /// A write that makes an object so large that reads are slow.
     LargeObject,
 }
@@ -296,6 +298,7 @@ pub(super) fn measures() -> Vec<Measure> {
         Measure::new(&metrics::LOCK_WAIT, LOCK_WAITS.read(0)),
         Measure::new(&metrics::ROOM_WAIT, ROOM_WAITS.read(0)),
         Measure::new(&metrics::LARGE_OBJECTS, event(Event::LargeObject)),
+        Measure::new(&metrics::MAP_OP_GUESSES, event(Event::LayoutGuessed)),
         Measure::new(&metrics::SCANS_RUNNING, running(Task::Scan)),
         Measure::new(&metrics::SCAN_DURATION, TASK_TIMES[Task::Scan as usize].read_all()),
         Measure::labelled(&metrics::LISTINGS, "keys", event(Event::KeyListing)),

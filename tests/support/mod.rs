@@ -17,6 +17,7 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The module that warns about small clusters.
 const SMALL_CLUSTER: &str = "ombak::store::cassandra::setup";
+pub const GUESSED: &str = "the layout of a MapOp was guessed";
 
 pub type Env<'a> = &'a [(&'a str, &'a str)];
 
@@ -197,8 +198,14 @@ impl Server {
         self.warns = true;
         let log = std::fs::read_to_string(&self.log).unwrap();
         let warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR "));
-        // A test cluster may have a single node.
-        warnings.filter(|line| !line.contains(SMALL_CLUSTER)).map(str::to_owned).collect()
+        // A test cluster may have a single node, and many tests remove fields without a context.
+        warnings.filter(|line| !line.contains(SMALL_CLUSTER) && !line.contains(GUESSED)).map(str::to_owned).collect()
+    }
+
+    /// The lines of the log that have this text.
+    pub fn logged(&self, text: &str) -> Vec<String> {
+        let log = std::fs::read_to_string(&self.log).unwrap();
+        log.lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
     }
 
     /// Checks that the log has one warning, with this text.

@@ -6,7 +6,7 @@
 #                                       It sets SERVER_PID, PORT, HTTP_PORT, HTTPS_PORT and GRPC_PORT.
 #   stop_server                         sends SIGTERM, and waits; fails if the exit status is not 0
 #   kill_server                         SIGKILL, and waits
-#   expect_no_warnings DIR              fails if the log has warnings or errors, except those about a small Cassandra cluster
+#   expect_no_warnings DIR              fails if the log has warnings or errors, except about a small Cassandra cluster or a guessed MapOp
 # Callers set a trap on EXIT that calls kill_server, so that no server outlives its script.
 
 SERVER_PID=
@@ -75,7 +75,7 @@ kill_server() {
 # Prints what the server on DIR logged as a warning or an error, and fails if there is any.
 expect_no_warnings() { # DIR
     [ -f "$1/log" ] || { echo "no log in $1" >&2; return 1; }
-    if grep -E '^[^ ]+ +(WARN|ERROR) ' "$1/log" | grep -v ' ombak::store::cassandra::setup: '; then
+    if grep -E '^[^ ]+ +(WARN|ERROR) ' "$1/log" | grep -v -e ' ombak::store::cassandra::setup: ' -e 'layout of a MapOp was guessed'; then
         echo "the server warned (above)" >&2
         return 1
     fi

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
-use crate::jobs::{Job, administration, copies, import, parts, properties, queries, readers, space, watches};
+use crate::jobs::{Job, administration, copies, import, monitors, parts, properties, queries, readers, space, watches};
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
 use crate::program::Place;
@@ -115,6 +115,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("slow-readers", Job(job(4000, readers::slow)), ""),
         entry("pagers", Job(job(3000, readers::pagers)), ""),
         entry("watches", Job(job(2000, watches::watch)), "GET KEY/watch, ombak watch"),
+        entry("monitors", Job(job(2000, monitors::monitor)), "ombak monitor, ombak pbc encode, ombak pbc decode, ombak pbc call"),
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),

@@ -14,7 +14,10 @@ use crate::support::{Server, http_get};
 
 /// What no activity uses, and why. The name of a command includes those below it.
 const EXCEPTIONS: [(&str, &str); 8] = [
-    ("they need no server with an embedded store", "ombak cassandra, ombak config, ombak completions, ombak man-pages"),
+    (
+        "they need no server with an embedded store",
+        "ombak cassandra, ombak config, ombak completions, ombak man-pages, ombak pbc describe",
+    ),
     ("it is a generator of load, whose requests the activities make", "ombak bench"),
     ("it needs a stopped server and a damaged directory", "ombak repair"),
     ("logins come before a request, and tests/server/logins has them", "RpbStartTls"),

@@ -15,6 +15,9 @@ use crate::config::{ConfigError, Settings, Sources};
 /// The backends of Riak: the beginning of their keys, and their name in `storage_backend`.
 const BACKENDS: [(&str, &str); 3] = [("bitcask.", "bitcask"), ("leveldb.", "leveldb"), ("memory_backend.", "memory")];
 
+/// Its other values.
+const OTHER_BACKENDS: [&str; 3] = ["leveled", "multi", "prefix_multi"];
+
 const PER_BUCKET: &str = "set the property expire_after_ms on the types and buckets that use this backend";
 
 /// The result of a conversion.
@@ -82,7 +85,15 @@ fn converted(file: &RiakConf, key: &str, value: &str) -> Result<(&'static str, S
     if let Some(odd) = value.chars().find(|c| !(c.is_ascii_graphic() || c.is_alphanumeric() || " \t".contains(*c))) {
         return Err(Left::ToDo(format!("its value has the character {}", odd.escape_unicode())));
     }
-    if let Some((_, owner)) = BACKENDS.iter().find(|(start, _)| key.starts_with(start))
+    let of_backend = BACKENDS.iter().find(|(start, _)| key.starts_with(start));
+    if let (Ok(name), true) = (&backend, key == "storage_backend" || of_backend.is_some())
+        && !BACKENDS.iter().map(|(_, name)| name).chain(&OTHER_BACKENDS).any(|known| known == name)
+    {
+        return Err(Left::ToDo(format!(
+            "Riak has no storage_backend {name:?}, so it is not clear which settings count"
+        )));
+    }
+    if let Some((_, owner)) = of_backend
         && !is_multi
         && backend? != *owner
     {

@@ -53,7 +53,7 @@ impl Api for Console {
     }
 
     fn label<'a>(_: &Head, _: &'a Self::Route) -> Label<'a> {
-        Label { kind: *KIND, route: "console", bucket: None, is_of_server: true }
+        Label { kind: *KIND, route: "console", bucket: None, key: None, is_of_server: true }
     }
 
     async fn answer(&self, route: &Self::Route, exchange: Exchange<'_>, _: &mut Receipt) -> Result<Response, Problem> {

@@ -68,6 +68,7 @@ impl Api for RiakApi {
             kind: KINDS[method][Route::NAMES.iter().position(|known| *known == name).unwrap_or(Route::NAMES.len())],
             route: name,
             bucket: route.as_ref().and_then(Route::bucket),
+            key: route.as_ref().and_then(Route::key),
             is_of_server: route.as_ref().is_some_and(Route::is_of_server),
         }
     }

@@ -185,6 +185,14 @@ impl Route {
             _ => None,
         }
     }
+
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Object(_, key, _) | Self::DataType(_, key) => key.as_deref(),
+            Self::Walk(name, ..) | Self::Counter(name) => Some(&name.key),
+            _ => None,
+        }
+    }
 }
 
 #[cfg(test)]

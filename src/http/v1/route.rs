@@ -85,9 +85,10 @@ impl Route {
 
     pub(super) fn label(&self) -> Label<'_> {
         let Found::Target(Target { endpoint, name, .. }) = &self.0 else {
-            return Label { kind: kind_of(None), route: NOTHING, bucket: None, is_of_server: false };
+            return Label { kind: kind_of(None), route: NOTHING, bucket: None, key: None, is_of_server: false };
         };
         let (kind, bucket) = (kind_of(Some(endpoint.action)), Some(&name.bucket));
-        Label { kind, route: endpoint.name, bucket, is_of_server: endpoint.is_of_server() }
+        let key = Some(&name.key[..]).filter(|key| !key.is_empty());
+        Label { kind, route: endpoint.name, bucket, key, is_of_server: endpoint.is_of_server() }
     }
 }

@@ -55,6 +55,11 @@ impl MapOp {
         }
         Ok(MapOpInterpretation { operation, remember: evidence.or(options.remembered) })
     }
+
+    /// Whether this removes fields in the released layout, and adds them in the other.
+    pub(crate) fn is_ambiguous(&self) -> bool {
+        !self.first.is_empty() && self.second.is_empty() && self.third.is_empty()
+    }
 }
 
 /// The result of [`MapOp::interpret`].

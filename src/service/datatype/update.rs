@@ -11,13 +11,15 @@ use crate::engine::{EngineError, Update, WriteOptions, name_to_write};
 use crate::message::Reply;
 use crate::message::generated::map_field::MapFieldType;
 use crate::message::generated::{CounterOp, DtOp, DtUpdateReq, DtUpdateResp, SetOp};
-use crate::message::map_op::{self, MapOp, MapOpOptions};
+use crate::message::map_op::{self, MapOp, MapOpLayoutOption, MapOpOptions};
 use crate::message::value::{EncodedReply, ValueReply};
 use crate::receipt::Receipt;
 use crate::riak::{ReplyValue, datatype};
 use crate::service::fields::{quorum, timeout};
 use crate::service::refusal::{Defect, Refusal};
 use crate::service::{ClientState, Service};
+use crate::telemetry::refused;
+use crate::telemetry::tally::{self, Event};
 
 pub(in crate::service) async fn update(
     service: &Service,
@@ -47,7 +49,7 @@ pub(in crate::service) async fn update(
         other => refusal(other, &bucket_name.bucket_type),
     };
     let bucket = datatype::bucket(&service.engine, &bucket_name).map_err(refusal)?;
-    let operation = operation(service, state, op)?;
+    let operation = operation(service, state, op, request.context.is_some())?;
     let data_type = bucket.data_type().map_err(refusal)?;
 
     let is_new = request.key.is_none();
@@ -88,7 +90,7 @@ async fn update_default_type(
 }
 
 /// Converts the operation of an update. If there are several, the first in Riak's order counts.
-fn operation(service: &Service, state: &mut ClientState, op: DtOp) -> Result<Operation, Refusal> {
+fn operation(service: &Service, state: &mut ClientState, op: DtOp, has_context: bool) -> Result<Operation, Refusal> {
     if let Some(CounterOp { increment }) = op.counter_op {
         return Ok(Operation::Counter(increment.unwrap_or(1)));
     }
@@ -102,12 +104,12 @@ fn operation(service: &Service, state: &mut ClientState, op: DtOp) -> Result<Ope
         return Ok(Operation::GSet(op.adds));
     }
     match op.map_op {
-        Some(op) => interpret(service, state, &op),
+        Some(op) => interpret(service, state, &op, has_context),
         None => Err(Defect::UpdateWithoutOperation.into()),
     }
 }
 
-fn interpret(service: &Service, state: &mut ClientState, op: &MapOp) -> Result<Operation, Refusal> {
+fn interpret(service: &Service, state: &mut ClientState, op: &MapOp, has_context: bool) -> Result<Operation, Refusal> {
     let options = MapOpOptions {
         layout: service.options.map_op_layout,
         remembered: state.map_op_layout,
@@ -115,6 +117,11 @@ fn interpret(service: &Service, state: &mut ClientState, op: &MapOp) -> Result<O
     };
     let interpretation = op.interpret(options)?;
     state.map_op_layout = interpretation.remember;
+    // Released clients send a context with their removes.
+    if state.map_op_layout.is_none() && !has_context && options.layout == MapOpLayoutOption::Auto && op.is_ambiguous() {
+        tally::note(Event::LayoutGuessed, 1);
+        refused::guess(state.caller.peer);
+    }
     Ok(Operation::Map(map_operation(interpretation.operation)))
 }
 

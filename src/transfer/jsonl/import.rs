@@ -220,6 +220,6 @@ fn refusal(error: &EngineError, bucket: &BucketName) -> String {
         EngineError::DataTypeMismatch { operation, bucket } => {
             format!("it has a {}, but the bucket type `{bucket_type}` is for a {}", operation.name(), bucket.name())
         }
-        error => crate::transfer::with_setting(error),
+        error => error.with_setting(),
     }
 }

@@ -24,7 +24,6 @@ use crate::domain::key::ObjectName;
 use crate::engine::{Engine, EngineError};
 use crate::receipt::Receipt;
 use crate::telemetry::task::{self, Panicked};
-use crate::transfer::with_setting;
 
 /// So many gets are sent together.
 const GETS_MAX: usize = 64;
@@ -118,7 +117,7 @@ impl Reader {
         });
         for (outcome, name, receipt) in join_all(taken).await {
             self.receipt.absorb(receipt);
-            let (fate, problem) = outcome.unwrap_or_else(|error| (Fate::Failed, Some(with_setting(&error))));
+            let (fate, problem) = outcome.unwrap_or_else(|error| (Fate::Failed, Some(error.with_setting())));
             *job.tally().fates.entry(fate).or_default() += 1;
             if let Some(problem) = problem {
                 job.problem(&object_text(&name), &problem).await;

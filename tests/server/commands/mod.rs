@@ -4,7 +4,10 @@ mod bench;
 mod bucket_types;
 mod data;
 mod escapes;
+mod messages;
+mod monitor;
 mod packaging;
+mod pbc;
 mod requests;
 mod scripts;
 

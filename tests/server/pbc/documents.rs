@@ -3,11 +3,13 @@
 //! The language of a fenced block decides how it is run:
 //!
 //! - `sh`: commands. Those of `ombak` run here, in order, on one server for each document. [`RUN_ELSEWHERE`] has the others.
-//! - `bash`, `python`: a script, which runs here on a server of its own.
+//! - `bash`, `python`: a script, which runs here on a server of its own. One that only defines a function serves the
+//!   later scripts of its document.
 //! - `toml`: a configuration file.
 //! - `haproxy`: a configuration that `tests/suites/security/haproxy.sh` runs.
 //! - `text`: what the block before it prints.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -44,14 +46,29 @@ fn blocks_of(language: &str) -> Vec<(PathBuf, Block)> {
     found
 }
 
-/// Runs all scripts of a language. The one that needs Riak's client is run by `tests/suites/clients/examples.sh`.
+/// The search path with the program in it.
+fn path() -> String {
+    let program = Path::new(env!("CARGO_BIN_EXE_ombak"));
+    format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap())
+}
+
+/// Runs all scripts of a language. `tests/suites` has those that need Riak's client or `nc`.
 fn run_scripts(language: &str, interpreter: &str) {
     let all = blocks_of(language).into_iter().filter(|(document, _)| document != Path::new(SET_UP));
-    for (document, block) in all.filter(|(_, block)| !block.text.contains("from riak")) {
+    let is_elsewhere = |script: &str| script.contains("from riak") || script.contains("nc -N");
+    let mut functions: HashMap<PathBuf, String> = HashMap::new();
+    for (document, block) in all.filter(|(_, block)| !is_elsewhere(&block.text)) {
+        let functions = functions.entry(document.clone()).or_default();
+        if block.text.lines().all(|line| line.contains("() { ")) {
+            functions.push_str(&block.text);
+            continue;
+        }
         let server = Server::start();
-        let script = block.text.replace("8087", &server.address.port().to_string());
+        let script = format!("{functions}\n{}", block.text).replace("8087", &server.address.port().to_string());
         let script = script.replace("8098", &server.http.unwrap().port().to_string());
-        let output = Command::new(interpreter).args(["-c", &script]).output();
+        let mut command = Command::new(interpreter);
+        command.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
+        let output = command.env("PATH", path()).args(["-c", &script]).output();
         let output = output.unwrap_or_else(|error| panic!("this test needs {interpreter}: {error}"));
         expect_output(&document, &block, &output);
     }
@@ -85,8 +102,6 @@ fn shortened(line: &str) -> String {
 
 #[test]
 fn commands_of_ombak_work() {
-    let program = Path::new(env!("CARGO_BIN_EXE_ombak"));
-    let path = format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap());
     let standby = Server::start();
     let mut count = 0;
     let elsewhere = [SET_UP, OF_CLUSTERS].map(Path::new);
@@ -107,7 +122,7 @@ fn commands_of_ombak_work() {
             let mut shell = Command::new("sh");
             shell.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
             let output = shell
-                .env("PATH", &path)
+                .env("PATH", path())
                 .args(["-ec", &script])
                 .current_dir(server.data_dir.parent().unwrap())
                 .output()

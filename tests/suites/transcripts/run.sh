@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh [FILE...] : replays conversations that were recorded with Riak KV 3.2.0. Each file (framing, kv, ...; default: all) has a new
-# server. The script prints 'FILE: N passed, N failed', and writes failed scenarios to $LOGS/FILE.log.
+# server. The script prints 'FILE: N passed, N failed', and writes failed scenarios to $LOGS/FILE.log. `ombak pbc decode` reads all frames.
 #   OMBAK   the program (default: target/release/ombak)
 #   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
 #   LOGS    the directory of the logs (default: target/transcripts/STORE)
@@ -27,11 +27,11 @@ for file in $files; do
     start_server "$work/$file"
     "$root/tests/suites/clients/setup-types.sh" "$OMBAK" "$work/$file/data"
     log=$LOGS/$file.log
-    "$VENV/bin/python" "$here/replay.py" 127.0.0.1 "$PORT" "$root/proto" "$here/$file.jsonl" >"$log" 2>&1 || status=1
+    OMBAK=$OMBAK "$VENV/bin/python" "$here/decode.py" 127.0.0.1 "$PORT" "$root/proto" "$here/$file.jsonl" >"$log" 2>&1 || status=1
     counts=$(sed -nE 's/^([0-9]+ passed, [0-9]+ failed).*/\1/p' "$log" | tail -1)
     echo "$file: ${counts:-did not run}"
     [ -n "$counts" ] || tail -5 "$log" >&2
-    sed -nE '/^(FAIL| )/p' "$log"
+    sed -nE '/^(FAIL| |AssertionError)/p' "$log"
     stop_server || status=1
     expect_no_warnings "$work/$file" || status=1
 done

@@ -4,6 +4,7 @@ pub mod administration;
 pub mod copies;
 pub mod health;
 pub mod import;
+pub mod monitors;
 pub mod parts;
 pub mod properties;
 pub mod queries;

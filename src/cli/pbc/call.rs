@@ -1,0 +1,45 @@
+//! `ombak pbc call`.
+
+use super::requests::{frame_of, to_send};
+use super::{AMBIGUOUS, CallArgs};
+use crate::cli::outcome::FAILED;
+use crate::cli::output::warn;
+use crate::cli::{CliError, Outcome};
+use crate::config::{OFF, Settings};
+use crate::message::code::Code;
+use crate::message::text::AnyMessage;
+
+pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome, CliError> {
+    let (requests, layout) = (to_send(&args.message)?, &args.message.layout);
+    let preview_listener = Some(&settings.extra.pbc_preview_listen).filter(|address| layout.preview && *address != OFF);
+    let server = match preview_listener {
+        Some(address) => args.server.server_or(&settings.config, |_| Ok(address))?,
+        None => args.server.server(&settings.config)?,
+    };
+    let may_guess = layout.preview && !preview_listener.is_some_and(|address| server.is_at(address));
+    let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
+    for request in requests {
+        let request = request?;
+        if may_guess && request.is_ambiguous() {
+            warn(AMBIGUOUS);
+        }
+        client.send_frames(&frame_of(&request)?).await?;
+        loop {
+            let frame = client.receive_frame().await?;
+            let reply = AnyMessage::decode(frame.code, &frame.payload, layout.layout());
+            let reply = reply.map_err(|error| CliError::failed(format!("the reply cannot be read: {error}")))?;
+            if reply.code == Code::RpbErrorResp {
+                outcome.exit_code = FAILED;
+            }
+            // Without a reader, further requests are still sent.
+            let is_read = args.output.print(&reply)?;
+            if request.is_ended_by(&reply) {
+                break;
+            }
+            if !is_read && args.message.is_single() {
+                return Ok(outcome);
+            }
+        }
+    }
+    Ok(outcome)
+}

@@ -1,0 +1,24 @@
+//! `ombak pbc encode`.
+
+use std::io::{self, IsTerminal};
+
+use super::requests::{frame_of, to_encode};
+use super::{AMBIGUOUS, MessageArgs};
+use crate::cli::output::{warn, write};
+use crate::cli::{CliError, Outcome};
+
+pub(crate) fn encode(args: &MessageArgs) -> Result<Outcome, CliError> {
+    for message in to_encode(args)? {
+        let message = message?;
+        if args.layout.preview && message.is_ambiguous() {
+            warn(AMBIGUOUS);
+        }
+        if io::stdout().is_terminal() {
+            return Err(CliError::failed("a frame is no text: send the output to a file or a pipe".to_owned()));
+        }
+        if !write(&frame_of(&message)?)? {
+            break;
+        }
+    }
+    Ok(Outcome::default())
+}

@@ -1,0 +1,117 @@
+//! `ombak pbc`: writes, reads and sends the messages of Riak's protocol as text.
+
+mod call;
+mod decode;
+mod encode;
+mod requests;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::connection::ServerArgs;
+use super::output::write;
+use super::{CliError, Outcome};
+use crate::domain::printable;
+use crate::json::value::bytes;
+use crate::message::map_op::MapOpLayout;
+use crate::message::text::{AnyMessage, describe, describe_codes};
+
+pub(crate) use self::call::call;
+pub(crate) use self::decode::decode;
+pub(crate) use self::encode::encode;
+
+const AMBIGUOUS: &str =
+    "this update has only `adds`, which a server may read as `removes`: send it to pbc_preview_listen";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum PbcCommand {
+    /// Write the frame of a message to standard output
+    #[command(after_help = "\
+With `-` for NAME, each line of standard input has a name and a text. With `-` for TEXT, all of the input is the text.
+
+Examples:
+  ombak pbc encode RpbPingReq | nc -N 127.0.0.1 8087 | ombak pbc decode")]
+    Encode(MessageArgs),
+    /// Print the messages in a stream of frames
+    #[command(after_help = "\
+The stream may have requests and replies. A frame that is cut or damaged is reported with its offset, and the exit code is 1.")]
+    Decode {
+        /// File with the frames [default: standard input]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        layout: LayoutArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Send a request, and print all its replies
+    #[command(after_help = "\
+With `-` for NAME, each line of standard input has a name and a text. With `-` for TEXT, each has a text. All are sent on
+one connection. The exit code is 1 if any reply is an error. With --preview, the default server is pbc_preview_listen, if that is on.
+
+Examples:
+  ombak pbc call DtUpdateReq 'type: \"counters\" bucket: \"b\" key: \"k\" op { counter_op { increment: 5 } }'
+  ombak pbc call DtFetchReq 'type: \"counters\" bucket: \"b\" key: \"k\"' --json")]
+    Call(CallArgs),
+    /// List the message codes, or the fields of a message
+    Describe {
+        /// Name or code of a message, such as DtUpdateReq, 82 or MapOp
+        name: Option<String>,
+        #[command(flatten)]
+        layout: LayoutArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MessageArgs {
+    /// Name of the message, such as DtUpdateReq
+    name: String,
+    /// Its fields in protobuf's text format
+    text: Option<String>,
+    #[command(flatten)]
+    layout: LayoutArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CallArgs {
+    #[command(flatten)]
+    message: MessageArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LayoutArgs {
+    /// Use the preview layout of MapOp, which has `adds`
+    #[arg(long)]
+    preview: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OutputArgs {
+    /// Print each message as one line of JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl LayoutArgs {
+    fn layout(&self) -> MapOpLayout {
+        if self.preview { MapOpLayout::Preview } else { MapOpLayout::Released }
+    }
+}
+
+impl OutputArgs {
+    /// Returns whether the output still has a reader.
+    fn print(&self, message: &AnyMessage) -> Result<bool, CliError> {
+        let text = if self.json { printable::line(message.json(bytes).to_string()) + "\n" } else { message.text() };
+        write(text.as_bytes())
+    }
+}
+
+pub(crate) fn list(name: Option<&str>, layout: &LayoutArgs) -> Result<Outcome, CliError> {
+    let text = name.map_or_else(|| Ok(describe_codes()), |name| describe(name, layout.layout()));
+    text.map(Outcome::done)
+        .map_err(|error| CliError::Argument { argument: "NAME", reason: printable::line(error.to_string()) })
+}

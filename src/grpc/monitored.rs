@@ -1,0 +1,40 @@
+//! Shows the requests of `MapService` to monitors. Only their functions have them decoded.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tonic::Request;
+
+use super::generated::atomix::pb::headers::RequestHeader;
+use super::generated::atomix::pb::map::Value;
+use super::header;
+use crate::telemetry::monitor::{Sighting, cut};
+
+const VALUE_BYTES_MAX: usize = 100;
+
+/// A request has this extension while there are monitors.
+#[derive(Clone, Default)]
+pub(super) struct Monitored(Arc<Mutex<Option<Sighting>>>);
+
+impl Monitored {
+    /// What was [noted](note), or else a request without names.
+    pub(super) fn take(&self) -> Sighting {
+        let noted = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        noted.unwrap_or_else(|| Sighting::of(None, None, true, String::new))
+    }
+}
+
+pub(super) fn note<T>(request: &Request<T>, parts: fn(&T) -> (&Option<RequestHeader>, &String, &Option<Value>)) {
+    let Some(Monitored(noted)) = request.extensions().get() else { return };
+    let (header, key, value) = parts(request.get_ref());
+    let (partition, map) = header::parse(header.clone());
+    let (namespace, name, short) =
+        (&map.primitive_namespace[..], &map.primitive_name[..], |bytes| cut(bytes, VALUE_BYTES_MAX));
+    let text = || {
+        let value =
+            value.as_ref().map(|Value { value, version }| format!(",value:{:?},version:{version}", short(value)));
+        let (namespace, name, key) = (short(namespace), short(name), short(key.as_bytes()));
+        format!("namespace:{namespace:?},name:{name:?},partition:{partition},key:{key:?}{}", value.unwrap_or_default())
+    };
+    *noted.lock().unwrap_or_else(PoisonError::into_inner) =
+        Some(Sighting::of(Some((namespace, name)), Some(key.as_bytes()), true, text));
+}

@@ -1,0 +1,85 @@
+//! Any message in protobuf's text format, for people and scripts.
+
+mod describe;
+mod json;
+mod parse;
+mod schema;
+mod shorten;
+
+use bytes::Bytes;
+use prost::Message;
+use prost_reflect::text_format::FormatOptions;
+use prost_reflect::{DynamicMessage, Value};
+use thiserror::Error;
+
+use self::schema::descriptor;
+use super::code::Code;
+use super::generated::DtUpdateReq;
+use super::map_op::{MapOp, MapOpLayout, MapOpLayoutOption, MapOpOptions};
+
+pub(crate) use self::describe::{describe, describe_codes};
+pub(crate) use self::shorten::shortened;
+
+/// The decoder of protobuf gives up at this depth.
+const DEPTH_MAX: usize = 100;
+
+/// Why a text or a payload is no message.
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub(crate) struct TextError(String);
+
+/// A message with its code.
+pub(crate) struct AnyMessage {
+    pub(crate) code: Code,
+    fields: DynamicMessage,
+}
+
+impl AnyMessage {
+    /// Decodes a frame. A `MapOp` that does not show its layout has `assumed`.
+    ///
+    /// # Errors
+    /// When the code is unknown, or the payload is malformed.
+    pub(crate) fn decode(code: u8, payload: &Bytes, assumed: MapOpLayout) -> Result<Self, TextError> {
+        let unknown = || TextError(format!("no message has the code {code}"));
+        let code = Code::from_number(code).ok_or_else(unknown)?;
+        let options = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: DEPTH_MAX };
+        let shown = map_op(code, payload).and_then(|op| op.interpret(options).ok()?.remember);
+        let descriptor = descriptor(code, shown.unwrap_or(assumed)).ok_or_else(unknown)?;
+        let fields = DynamicMessage::decode(descriptor, payload.clone());
+        Ok(Self { code, fields: fields.map_err(|error| TextError(format!("{}: {error}", code.name())))? })
+    }
+
+    pub(crate) fn payload(&self) -> Bytes {
+        self.fields.encode_to_vec().into()
+    }
+
+    /// The name in one line, and the fields below it. Unknown ones have their numbers.
+    pub(crate) fn text(&self) -> String {
+        let options = FormatOptions::new().pretty(true).skip_unknown_fields(false);
+        // So a value can be pasted between the single quotes of a shell.
+        let fields = self.fields.to_text_format_with_options(&options).replace("\\'", "\\047");
+        fields.lines().fold(format!("{}\n", self.code.name()), |text, line| text + "  " + line + "\n")
+    }
+
+    /// Whether a server cannot tell the layout of this request from its bytes, although that changes its meaning.
+    pub(crate) fn is_ambiguous(&self) -> bool {
+        map_op(self.code, &self.payload()).is_some_and(|op| op.is_ambiguous())
+    }
+
+    /// Whether no further reply to this request follows after `reply`.
+    pub(crate) fn is_ended_by(&self, reply: &Self) -> bool {
+        self.flag("stream") == Some(false) || reply.flag("done") != Some(false)
+    }
+
+    /// `None` if messages of this kind have no such field.
+    fn flag(&self, name: &str) -> Option<bool> {
+        self.fields.get_field_by_name(name).as_deref().and_then(Value::as_bool)
+    }
+}
+
+fn map_op(code: Code, payload: &Bytes) -> Option<MapOp> {
+    (code == Code::DtUpdateReq).then(|| DtUpdateReq::decode(payload.clone()).ok()?.op?.map_op)?
+}
+
+#[cfg(test)]
+mod tests;

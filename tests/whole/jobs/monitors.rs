@@ -1,0 +1,48 @@
+//! A monitor must show a request of `ombak pbc`, while another one reads nothing.
+
+use std::io::{BufRead, BufReader};
+use std::process::Child;
+
+use fastrand::Rng;
+
+use crate::clients::{Failure, Outcome};
+use crate::program::{Place, finish};
+use crate::round::{OWN, Round, TICK};
+use crate::support::text;
+
+struct Paused(Child);
+
+impl Drop for Paused {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let _paused = Paused(place.command(&["monitor"]).spawn().unwrap());
+    let (bucket, value) = (format!("{OWN}monitored"), random.u64(..));
+    let arguments = ["monitor", "--bucket", &format!("maps/{bucket}"), "--prefix", "k", "--count", "1"];
+    let mut monitor = place.command(&arguments).spawn().unwrap();
+    BufReader::new(monitor.stderr.as_mut().unwrap()).read_line(&mut String::new())?;
+    round.sleep(random.u32(..100) * TICK);
+
+    let op = format!("op {{ map_op {{ updates {{ field {{ name: 'r' type: REGISTER }} register_op: '{value}' }} }} }}");
+    let frame = place.run(&[
+        "pbc",
+        "encode",
+        "DtUpdateReq",
+        &format!("type: 'maps' bucket: '{bucket}' key: 'k' return_body: true {op}"),
+    ])?;
+    let line = text(&place.run_with_input(&["pbc", "decode"], &frame)?).replace('\n', " ");
+    let reply = place.run_with_input(&["pbc", "call", "-"], line.as_bytes()).inspect_err(|_| drop(monitor.kill()));
+    if reply.is_err() {
+        monitor.wait()?;
+    }
+    assert!(text(&reply?).contains(&format!("register_value: \"{value}\"")));
+    let shown = text(&finish(monitor, &arguments)?);
+    if shown.contains(&format!("register_op:\"{value}\"")) {
+        Ok(())
+    } else {
+        Err(Failure::new(format!("the monitor shows {shown}")))
+    }
+}
