@@ -82,19 +82,20 @@ pub(super) async fn answer(served: &Served, uid: u32, request: Request) -> Answe
     let answer = caught("a control request", settled_answer(served, uid, request));
     let (answer, work) = counted(trace.span(), Some(trace.began()), answer).await;
     let answer = answer.unwrap_or_else(Answer::failed);
-    let outcome = Outcome::of(match &answer {
-        Answer::Replies(replies) => !matches!(replies[..], [ControlReply::Failed { .. }]),
-        Answer::Done(_) | Answer::Stopping => true,
+    let (outcome, refusal) = match &answer {
+        Answer::Replies(replies) => {
+            let refusal = replies.iter().find_map(ControlReply::refusal);
+            (Outcome::of(refusal.is_none()), refusal)
+        }
+        Answer::Done(_) | Answer::Stopping => (Outcome::of(true), None),
         // The work is still to come.
-        Answer::Progress(_) | Answer::Stream(_) => return answer,
-    });
+        Answer::Progress(_) | Answer::Stream(_) => (Outcome::Stream, None),
+    };
     let now = Instant::now();
-    let _answered = meter.answered(now, outcome, &work);
+    let _answered = (!matches!(outcome, Outcome::Stream)).then(|| meter.answered(now, outcome, &work));
     let mut trace = trace.answered(now, 0, outcome.name(), work, info);
     trace.show(|| Sighting::of(None, None, true, String::new));
-    if let Answer::Replies(replies) = &answer
-        && let ([ControlReply::Failed { reason }], false) = (&replies[..], is_secret)
-    {
+    if let Some(reason) = refusal.filter(|_| !is_secret) {
         trace.fail(|| reason);
     }
     answer

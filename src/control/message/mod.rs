@@ -127,6 +127,17 @@ impl ControlReply {
     pub(super) fn failed(reason: impl ToString) -> Self {
         Self::Failed { reason: reason.to_string() }
     }
+
+    /// The reason, if this reply refuses its request.
+    pub(super) fn refusal(&self) -> Option<String> {
+        match self {
+            Self::Failed { reason } | Self::Security { text: reason, is_refused: true, .. } => Some(reason.clone()),
+            Self::BucketTypeRefused { reasons } => Some(reasons.join("; ")),
+            Self::BucketTypeBadProps { problem } => Some(problem.to_string()),
+            Self::BucketTypeStatus { state: BucketTypeState::Undefined, .. } => Some("no such bucket type".to_owned()),
+            _ => None,
+        }
+    }
 }
 
 /// The reply with the result of a request. A failure has the same form as in [`ControlReply`].

@@ -73,11 +73,14 @@ fn each_front_end_shows_its_request_and_the_reason_of_an_error() {
         line["text"].as_str().unwrap().ends_with(r#"key:"k",value:"v",version:7"#) && line["reason"].is_string(),
         "{line}"
     );
+    let status = line["reason"].as_str().unwrap().split(':').next().unwrap().to_owned();
     server.ombak(&["bucket-type", "activate", "none"]);
     let line = monitor.json();
     assert!(line["request"] == "bucket_type_activate" && line["reason"].is_string(), "{line}");
+    server.ombak(&["export"]);
+    while monitor.json()["request"] != "export" {}
 
-    for reason in [reason, "no such field", "FailedPrecondition"] {
+    for reason in [reason, "no such field", &status] {
         assert!(server.logged(reason).iter().any(|line| line.contains("a request was answered")), "{reason}");
     }
 }
@@ -127,7 +130,7 @@ fn a_line_has_no_password_and_no_control_character() {
 fn a_paused_monitor_holds_up_nobody_and_is_told_what_it_has_lost() {
     const REQUESTS: u64 = 10_000;
     let mut server = Server::start();
-    let (mut monitor, _never_read) = (Monitor::start(&server, "--json"), Monitor::start(&server, ""));
+    let (_never_read, mut monitor) = (Monitor::start(&server, ""), Monitor::start(&server, "--json"));
     let mut connection = server.connect();
     for _ in 0..REQUESTS {
         assert_eq!(connection.ask(&Request::Ping), Reply::Ping);
