@@ -4,11 +4,11 @@
 #   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
-# shellcheck source=../../support/server.sh
+# shellcheck source=tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
 need_tools protoc nc
-# shellcheck source=../../support/venv.sh
+# shellcheck source=tests/support/venv.sh
 . "$root/tests/support/venv.sh"
 work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
