@@ -23,7 +23,10 @@ impl Monitored {
     }
 }
 
-pub(super) fn note<T>(request: &Request<T>, parts: fn(&T) -> (&Option<RequestHeader>, &String, &Option<Value>)) {
+/// The header, key and value of a request.
+type Parts<'a> = (&'a Option<RequestHeader>, &'a String, &'a Option<Value>);
+
+pub(super) fn note<T>(request: &Request<T>, parts: fn(&T) -> Parts<'_>) {
     let Some(Monitored(noted)) = request.extensions().get() else { return };
     let (header, key, value) = parts(request.get_ref());
     let (partition, map) = header::parse(header.clone());
