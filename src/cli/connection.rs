@@ -17,7 +17,7 @@ use crate::tls::{TlsClient, TlsClientFiles};
 pub(super) struct ServerArgs {
     /// Server to talk to [default: the first address of pbc_listen]
     #[arg(long, value_name = "HOST:PORT")]
-    host: Option<String>,
+    pub(super) host: Option<String>,
     #[command(flatten)]
     security: SecurityArgs,
     /// Begin in plain text and then ask for TLS, as Riak's clients do

@@ -22,7 +22,7 @@ Examples:
   ombak monitor --errors
   ombak monitor --bucket maps/users --prefix al --json")]
 pub(crate) struct MonitorArgs {
-    /// Only requests for this bucket, or for the Atomix map NAMESPACE/NAME
+    /// Only requests for this bucket, whose type is `default` if none is given, or gRPC calls for the Atomix map [NAMESPACE/]NAME
     #[arg(long, value_name = "[TYPE/]BUCKET")]
     bucket: Option<OsString>,
     /// Only requests for a key that begins with this
@@ -46,7 +46,9 @@ pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<Outcome, 
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
         let reply = replies.next_of_kind().await.map_err(|error| match error {
-            ControlError::Io { .. } => CliError::failed("the server has stopped".to_owned()),
+            ControlError::Io { .. } => {
+                CliError::failed("the server has stopped, and lines that were not yet sent are lost".to_owned())
+            }
             error => error.into(),
         })?;
         let text = match reply {

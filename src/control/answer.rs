@@ -187,6 +187,11 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
 
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
+        Request::Backup { .. } | Request::PinTables if group().is_ok_and(|group| !group.was_in_sync()) => {
+            Answer::failed(
+                "this member is not in sync, so its backup would lack writes: use another member, or stop this one to save what it has",
+            )
+        }
         Request::Backup { format, without_security } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(dump_stream::serve(format, without_security, on, to))))
         }

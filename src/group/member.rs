@@ -171,7 +171,7 @@ fn check_partitions(maps: &Maps, own: &PartitionSet) -> Result<(), String> {
         foreign if foreign.is_empty() => Ok(()),
         foreign => Err(format!(
             "this data directory has maps in the partitions {foreign}, and nothing was changed: correct \
-             group_partitions, or restore its backup into an empty directory with `--only-partitions {own}`"
+             group_partitions, or restore a dump that has the partitions {own} into an empty directory, with `--only-partitions {own}`"
         )),
     }
 }

@@ -95,6 +95,10 @@ impl Membership {
         Ok(is_later)
     }
 
+    pub(super) fn was_in_sync(&self) -> bool {
+        self.has_seen_view() && self.in_sync_epoch == self.epoch
+    }
+
     pub(super) fn has_seen_view(&self) -> bool {
         self.is_ahead_of(None)
     }

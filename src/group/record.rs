@@ -64,6 +64,10 @@ pub(super) async fn save(maps: &Maps, name: &str, membership: Membership) -> Res
 /// # Errors
 /// When the record is damaged or cannot be written.
 pub(crate) async fn note_start_alone(maps: &Maps) -> Result<(), StoreError> {
+    let lacking = maps.left_out().await?;
+    if !lacking.is_empty() {
+        tracing::warn!(partitions = %lacking, "this data directory lacks partitions of the Atomix maps: their keys are not found");
+    }
     let Some(record) = read(maps).await?.filter(|record| record.membership.has_seen_view()) else { return Ok(()) };
     let positions = maps.positions();
     if record.left_at.as_ref().is_none_or(|then| *then == positions) {

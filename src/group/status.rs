@@ -64,6 +64,11 @@ pub(crate) struct MemberStatus {
 const ROLES: [&str; 3] = ["primary", "backup", "learner"];
 
 impl Group {
+    /// Whether the latest view that this member has seen has it in sync.
+    pub(crate) fn was_in_sync(&self) -> bool {
+        self.machine().membership.was_in_sync()
+    }
+
     pub(crate) fn status(&self) -> Status {
         let (positions, admitted) = (self.0.maps.positions(), self.0.maps.admit());
         let etcd_failure = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner).values().next().cloned();

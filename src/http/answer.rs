@@ -19,7 +19,7 @@ use crate::door::Caller;
 use crate::engine::Engine;
 use crate::receipt::Receipt;
 use crate::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
-use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext, log_refusal};
+use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, Sequel, TraceContext, log_refusal};
 use crate::telemetry::requests::{Meter, Outcome};
 use crate::telemetry::task::caught;
 use crate::telemetry::work::counted;
@@ -80,7 +80,9 @@ pub(super) async fn answer<A: Api>(
     let mut traced = trace.answered(now, bytes, outcome.name(), work, info);
     traced.show(|| {
         let bucket = label.bucket.map(|name| (&name.bucket_type[..], &name.bucket[..]));
-        Sighting::of(bucket, label.key, reason.is_some(), || shown(&head, held.excerpt.take()))
+        Sighting::of(bucket, label.key, reason.is_some() || response.body().is_stream(), || {
+            shown(&head, held.excerpt.take())
+        })
     });
     if let Some(reason) = reason {
         traced.fail(|| reason);
@@ -92,6 +94,7 @@ pub(super) async fn answer<A: Api>(
         traced.fail(|| failure.to_string());
         response = A::Error::of_receipt(failure).response(false);
     }
+    let sequel = if response.body().is_stream() { traced.sequel() } else { Sequel::default() };
     drop((held.in_flight, answered, traced));
     if held.closes {
         response.headers_mut().insert("connection", HeaderValue::from_static("close"));
@@ -102,7 +105,7 @@ pub(super) async fn answer<A: Api>(
     api.add_headers(&mut response);
     server.guests.admit(&head, A::EXPOSED_HEADERS, &mut response);
     at_work.spell(A::spellings(&response), head.headers.contains_key("expect")).await;
-    response.map(|body| body.with(memory).keeping(at_work))
+    response.map(|body| body.with(memory).keeping(at_work, sequel))
 }
 
 /// Takes in what other servers have changed of properties and users.

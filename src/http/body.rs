@@ -13,6 +13,7 @@ use hyper::body::{Frame, SizeHint};
 
 use super::work::AtWork;
 use crate::budget::Reservation;
+use crate::telemetry::request::Sequel;
 use crate::telemetry::task::caught;
 
 /// The greatest number of bytes to compress before other tasks get a turn.
@@ -25,6 +26,7 @@ pub(super) struct Body {
     gzip: Option<GzEncoder<Vec<u8>>>,
     /// The request counts as in work until the body is complete.
     at_work: Option<AtWork>,
+    sequel: Sequel,
 }
 
 #[derive(Default)]
@@ -37,26 +39,28 @@ enum Content {
 
 /// Makes a body piece by piece.
 pub(super) trait Source: Send + 'static {
-    /// Returns the next piece. All writes that it shows must be durable. `None` at the end.
+    /// Returns the next piece. All writes that it shows must be durable. `None` at the end. A piece that tells of an error
+    /// leaves the reason in `failure`.
     ///
     /// # Errors
     /// When the body cannot be completed. The connection then ends in the middle of the body, so that the client
     /// notices.
-    fn next(&mut self) -> impl Future<Output = io::Result<Option<Bytes>>> + Send;
+    fn next(&mut self, failure: &mut Option<String>) -> impl Future<Output = io::Result<Option<Bytes>>> + Send;
 }
 
 /// The pieces that are not made yet. Each one is started when the previous one was taken. They are dropped together
 /// with the body.
 struct Pieces(Pin<Box<dyn Future<Output = Made> + Send>>);
 
-/// A piece and the following ones. `None` at the end.
-type Made = io::Result<Option<(Bytes, Pieces)>>;
+/// A piece, the following ones, and the error that it tells of. `None` at the end.
+type Made = io::Result<Option<(Bytes, Pieces, Option<String>)>>;
 
 impl Pieces {
     fn of(mut source: impl Source) -> Self {
         Self(Box::pin(async move {
-            let piece = caught("an answer", source.next()).await.map_err(io::Error::other)??;
-            Ok(piece.map(|piece| (piece, Self::of(source))))
+            let mut failure = None;
+            let piece = caught("an answer", source.next(&mut failure)).await.map_err(io::Error::other)??;
+            Ok(piece.map(|piece| (piece, Self::of(source), failure)))
         }))
     }
 }
@@ -110,9 +114,13 @@ impl Body {
         Self { content, ..self }
     }
 
-    /// The same body. Its request counts as in work until the body is complete.
-    pub(super) fn keeping(self, at_work: AtWork) -> Self {
-        Self { at_work: Some(at_work), ..self }
+    pub(super) fn is_stream(&self) -> bool {
+        matches!(self.content, Content::Pieces(_))
+    }
+
+    /// The same body. Its request counts as in work until the body is complete, and `sequel` learns if it fails.
+    pub(super) fn keeping(self, at_work: AtWork, sequel: Sequel) -> Self {
+        Self { at_work: Some(at_work), sequel, ..self }
     }
 
     /// The same body, compressed. A small one is compressed at once.
@@ -150,8 +158,9 @@ impl Body {
             Content::Pieces(pieces) => {
                 let made = ready!(pieces.0.as_mut().poll(ctx));
                 self.content = Content::Empty;
-                Poll::Ready(made.map(|made| {
-                    made.map(|(piece, rest)| {
+                Poll::Ready(made.inspect_err(|error| self.sequel.fail(&error.to_string())).map(|made| {
+                    made.map(|(piece, rest, failure)| {
+                        failure.inspect(|reason| self.sequel.fail(reason));
                         self.content = Content::Pieces(rest);
                         piece
                     })

@@ -102,7 +102,7 @@ impl Drop for Monitor {
 }
 
 /// What a front end knows of a request, and the monitors whose names it has. It keeps no part of the request's memory.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Sighting {
     queues: Vec<Arc<Queue>>,
     line: RequestLine,
@@ -116,9 +116,11 @@ impl Sighting {
         may_fail: bool,
         text: impl FnOnce() -> String,
     ) -> Self {
+        // An Atomix map without a namespace is named like a bucket without a type.
+        let named = bucket.map(|(space, name)| (if space.is_empty() { &b"default"[..] } else { space }, name));
         let has_names = |queue: &&Arc<Queue>| {
             let RequestFilter { bucket: wanted, key_prefix, .. } = &queue.filter;
-            wanted.as_ref().is_none_or(|(bucket_type, name)| bucket == Some((bucket_type, name)))
+            wanted.as_ref().is_none_or(|(bucket_type, name)| named == Some((bucket_type, name)))
                 && key_prefix.as_ref().is_none_or(|prefix| key.is_some_and(|key| key.starts_with(prefix)))
         };
         let queues: Vec<_> =

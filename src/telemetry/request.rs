@@ -187,6 +187,7 @@ struct Answered {
 }
 
 /// The line about a request, if all requests are logged or monitored.
+#[derive(Clone)]
 struct Line {
     info: RequestInfo,
     began: Instant,
@@ -207,11 +208,28 @@ impl AnsweredTrace {
         }
     }
 
+    pub(crate) fn sequel(&self) -> Sequel {
+        Sequel(self.0.as_ref().and_then(|answered| answered.line.clone().map(Box::new)))
+    }
+
     /// Shows the request to monitors, if there are any.
     #[inline]
     pub(crate) fn show(&mut self, sighting: impl FnOnce() -> Sighting) {
         if let Some(line) = self.0.as_mut().and_then(|answered| answered.line.as_mut()).filter(|_| monitor::is_on()) {
             line.sighting = Some(sighting());
+        }
+    }
+}
+
+/// A second line about a request, for an answer that fails after it has begun to leave.
+#[derive(Default)]
+pub(crate) struct Sequel(Option<Box<Line>>);
+
+impl Sequel {
+    pub(crate) fn fail(&mut self, reason: &str) {
+        if let Some(line) = self.0.take() {
+            let answered = Answered { span: None, line: Some(*line), at: Instant::now(), outcome: ERROR };
+            AnsweredTrace(Some(Box::new(answered))).fail(|| reason);
         }
     }
 }

@@ -93,7 +93,7 @@ fn a_copy_must_catch_up_a_repaired_member_is_refused_and_a_dump_founds_a_group()
     at_primary(&cluster, "map put m k 1");
     cluster.wait_until_whole();
     let (copy, dump) = (cluster.dir.path().join("copy"), cluster.dir.path().join("dump"));
-    cluster.printed(1, &format!("backup --checkpoint {}", copy.display())).unwrap();
+    until("b knows that it is in sync", || cluster.printed(1, &format!("backup --checkpoint {}", copy.display())).ok());
     let version = at_primary(&cluster, "map put m k 2")["version"].as_u64();
     cluster.printed(cluster.wait_until_whole(), &format!("backup --to {}", dump.display())).unwrap();
     (0..2).for_each(|member| cluster.signal(member, "STOP"));
@@ -286,6 +286,11 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     cluster.kill(0);
     cluster.start(1);
     cluster.wait_for_problem(1, "there is no primary");
+    let backup = cluster.dir.path().join("backup");
+    for flag in ["--to", "--checkpoint"] {
+        expect_refusal(&cluster, 1, &format!("backup {flag} {}", backup.display()), "not in sync");
+        assert!(!backup.exists());
+    }
     expect_refusal(&cluster, 1, "map group remove a", "only a has every acknowledged write");
     let told = expect_refusal(&cluster, 1, "map group recover", "Nothing was changed: --force does it");
     assert!(told.contains("The data that a had") && told.contains("Every write that b lacks is lost"), "{told}");

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use crate::cluster::{Cluster, until};
 use crate::grpc_client::{PATIENCE, connect, get, home, listed, put};
 use crate::operations::{at_primary, expect_no_member, expect_refusal};
+use crate::support::Server;
 
 /// No failover comes from a busy machine.
 const CALM: [(&str, &str); 2] = [("OMBAK_GROUP_LEASE_MS", "10m"), ("OMBAK_GROUP_LAG_MS_MAX", "10s")];
@@ -196,4 +197,7 @@ async fn a_group_is_split_as_the_runbook_says() {
     wider.printed(1, &format!("restore --from {part}")).unwrap();
     let command = wider.command(1);
     expect_no_member(&mut wider, 1, command, "lacks the partitions 5-6");
+    wider.printed(2, &format!("restore --from {part}")).unwrap();
+    let warnings = Server::start_on(&wider.data(2), &[]).warnings();
+    assert!(warnings.iter().any(|line| line.contains("lacks partitions") && line.contains("5-8")), "{warnings:?}");
 }

@@ -5,7 +5,7 @@ use super::{AMBIGUOUS, CallArgs};
 use crate::cli::outcome::FAILED;
 use crate::cli::output::warn;
 use crate::cli::{CliError, Outcome};
-use crate::config::{OFF, Settings};
+use crate::config::{MapOpLayout, OFF, Settings};
 use crate::message::code::Code;
 use crate::message::text::AnyMessage;
 
@@ -16,12 +16,16 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
         Some(address) => args.server.server_or(&settings.config, |_| Ok(address))?,
         None => args.server.server(&settings.config)?,
     };
-    let may_guess = layout.preview && !preview_listener.is_some_and(|address| server.is_at(address));
+    let is_sure = preview_listener.is_some_and(|address| server.is_at(address))
+        || settings.config.map_op_layout == MapOpLayout::Preview;
+    let mut may_guess = layout.preview && !is_sure;
     let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
     for request in requests {
         let request = request?;
-        if may_guess && request.is_ambiguous() {
-            warn(AMBIGUOUS);
+        match may_guess && request.is_ambiguous() {
+            true if args.server.host.is_some() => warn(AMBIGUOUS),
+            true => return Err(CliError::failed(format!("{AMBIGUOUS}. That is off, so it was not sent"))),
+            false => may_guess &= request.shown_layout().is_none(),
         }
         client.send_frames(&frame_of(&request)?).await?;
         loop {

@@ -26,13 +26,14 @@ pub(crate) fn decode(file: Option<&Path>, layout: &LayoutArgs, output: &OutputAr
         Some(file) => Box::new(File::open(file).map_err(unreadable)?),
         None => Box::new(io::stdin().lock()),
     };
+    let mut layout = layout.layout();
     let (mut codec, mut buffer) = (FrameCodec::new(FRAME_SIZE_BYTES_MAX), BytesMut::new());
     let (mut offset, mut outcome, mut arrived) = (0, Outcome::default(), vec![0; 64 * 1024]);
     loop {
         while let Some(frame) = codec.decode(&mut buffer).map_err(|error| damage(offset, error.to_string()))? {
-            match AnyMessage::decode(frame.code, &frame.payload, layout.layout()) {
+            match AnyMessage::decode(frame.code, &frame.payload, layout) {
                 Ok(message) if !output.print(&message)? => return Ok(outcome),
-                Ok(_) => {}
+                Ok(message) => layout = message.shown_layout().unwrap_or(layout),
                 Err(error) => {
                     warn(damage(offset, error.to_string()));
                     outcome.exit_code = FAILED;

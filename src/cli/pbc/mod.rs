@@ -64,7 +64,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct MessageArgs {
-    /// Name of the message, such as DtUpdateReq
+    /// Name or code of the message, such as DtUpdateReq
     name: String,
     /// Its fields in protobuf's text format
     text: Option<String>,

@@ -51,6 +51,12 @@ fn lines(name: Option<String>, layout: MapOpLayout) -> Requests {
     let parse = move |(line, number): (io::Result<String>, usize)| {
         let line = match line {
             Ok(line) => line,
+            Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+                return Some(Err(mistake(
+                    "standard input",
+                    format!("line {number} is no UTF-8: use escapes such as \\377"),
+                )));
+            }
             Err(cause) => return Some(Err(CliError::Stdin { cause })),
         };
         let line = line.trim_start_matches('\u{feff}');

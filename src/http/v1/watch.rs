@@ -113,12 +113,13 @@ impl Events {
 }
 
 impl Source for Events {
-    async fn next(&mut self) -> io::Result<Option<Bytes>> {
+    async fn next(&mut self, failure: &mut Option<String>) -> io::Result<Option<Bytes>> {
         if self.left == 0 {
             return Ok(None);
         }
         Ok(self.piece().await.unwrap_or_else(|problem| {
             self.left = 0;
+            *failure = Some(problem.to_string());
             Some(event("error", problem.json().as_bytes()))
         }))
     }

@@ -42,9 +42,7 @@ impl AnyMessage {
     pub(crate) fn decode(code: u8, payload: &Bytes, assumed: MapOpLayout) -> Result<Self, TextError> {
         let unknown = || TextError(format!("no message has the code {code}"));
         let code = Code::from_number(code).ok_or_else(unknown)?;
-        let options = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: DEPTH_MAX };
-        let shown = map_op(code, payload).and_then(|op| op.interpret(options).ok()?.remember);
-        let descriptor = descriptor(code, shown.unwrap_or(assumed)).ok_or_else(unknown)?;
+        let descriptor = descriptor(code, shown_layout(code, payload).unwrap_or(assumed)).ok_or_else(unknown)?;
         let fields = DynamicMessage::decode(descriptor, payload.clone());
         Ok(Self { code, fields: fields.map_err(|error| TextError(format!("{}: {error}", code.name())))? })
     }
@@ -66,6 +64,11 @@ impl AnyMessage {
         map_op(self.code, &self.payload()).is_some_and(|op| op.is_ambiguous())
     }
 
+    /// The layout that a server learns from this request, and remembers for its connection.
+    pub(crate) fn shown_layout(&self) -> Option<MapOpLayout> {
+        shown_layout(self.code, &self.payload())
+    }
+
     /// Whether no further reply to this request follows after `reply`.
     pub(crate) fn is_ended_by(&self, reply: &Self) -> bool {
         self.flag("stream") == Some(false) || reply.flag("done") != Some(false)
@@ -75,6 +78,11 @@ impl AnyMessage {
     fn flag(&self, name: &str) -> Option<bool> {
         self.fields.get_field_by_name(name).as_deref().and_then(Value::as_bool)
     }
+}
+
+fn shown_layout(code: Code, payload: &Bytes) -> Option<MapOpLayout> {
+    let options = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: DEPTH_MAX };
+    map_op(code, payload)?.interpret(options).ok()?.remember
 }
 
 fn map_op(code: Code, payload: &Bytes) -> Option<MapOp> {

@@ -13,13 +13,17 @@ use crate::message::map_op::MapOpLayout;
 const NESTING_MAX: usize = 500;
 
 impl AnyMessage {
-    /// Parses the fields of the message with this name.
+    /// Parses the fields of the message with this name or code.
     ///
     /// # Errors
     /// With the position of the mistake, and the nearest name if one is unknown.
     pub(crate) fn parse(name: &str, text: &str, layout: MapOpLayout) -> Result<Self, TextError> {
-        let unknown = || unknown_message(name, Code::ALL.iter().map(|code| code.name().to_owned()));
-        let code = *Code::ALL.iter().find(|code| code.name() == name).ok_or_else(unknown)?;
+        let unknown = || match pool(layout).get_message_by_name(name) {
+            Some(_) => TextError(format!("{name} has no code: it is only a part of other messages")),
+            None => unknown_message(name, Code::ALL.iter().map(|code| code.name().to_owned())),
+        };
+        let is_meant = |code: &&Code| code.name() == name || name.parse() == Ok(code.number());
+        let code = *Code::ALL.iter().find(is_meant).ok_or_else(unknown)?;
         let at = |offset, reason| TextError(format!("{name}, {}: {reason}", position(text, offset)));
         if let Some(offset) = too_deep(text) {
             return Err(at(offset, format!("more than {NESTING_MAX} messages are nested")));

@@ -12,27 +12,41 @@ use crate::message::map_op::MapOpLayout;
 const VALUE_BYTES_MAX: usize = 100;
 /// Each field takes memory when it is decoded, an unknown one too.
 const FIELDS_MAX: usize = 2_000;
+const FLAT_FIELDS_MAX: usize = 20;
+const FLAT_BYTES_MAX: usize = 1_000;
 
 /// The fields of a request, with its long values cut. Time and memory are bounded, whatever the payload has.
 pub(crate) fn shortened(code: u8, payload: &Bytes, assumed: MapOpLayout) -> String {
-    let size_bytes = payload.len();
-    let has_few = |layout| {
-        let (message, mut left) = (Code::from_number(code).and_then(|code| descriptor(code, layout)), FIELDS_MAX);
-        message.and_then(|message| count(&message, payload, DEPTH_MAX, &mut left)).is_some()
+    let message = |layout| Code::from_number(code).and_then(|code| descriptor(code, layout));
+    let has_few =
+        |layout| message(layout).is_some_and(|kind| count(&kind, payload, DEPTH_MAX, &mut { FIELDS_MAX }).is_some());
+    let text = |payload: &Bytes| {
+        let AnyMessage { mut fields, .. } = AnyMessage::decode(code, payload, assumed).ok()?;
+        fields.clear_field_by_name("password");
+        shorten(&mut fields);
+        Some(fields.to_text_format())
     };
-    let unshown = || format!("({size_bytes} bytes, which are malformed or have too many fields)");
     // The layout that the bytes show is not known yet.
-    if ![MapOpLayout::Released, MapOpLayout::Preview].into_iter().all(has_few) {
-        return unshown();
-    }
-    match AnyMessage::decode(code, payload, assumed) {
-        Ok(AnyMessage { mut fields, .. }) => {
-            fields.clear_field_by_name("password");
-            shorten(&mut fields);
-            fields.to_text_format()
+    let whole = [MapOpLayout::Released, MapOpLayout::Preview].into_iter().all(has_few).then(|| text(payload));
+    whole.flatten().unwrap_or_else(|| {
+        let names = message(assumed).and_then(|kind| text(&flat(&kind, payload))).unwrap_or_default();
+        format!("{names} ... ({} bytes, not all shown)", payload.len()).trim_start().to_owned()
+    })
+}
+
+/// Those of the first fields of a message that have no fields of their own, such as its bucket and key.
+fn flat(message: &MessageDescriptor, mut payload: &[u8]) -> Bytes {
+    let mut kept = Vec::new();
+    for _ in 0..FLAT_FIELDS_MAX {
+        let before = payload;
+        let Ok(field) = Field::take(&mut payload) else { break };
+        let bytes = &before[..before.len() - payload.len()];
+        let is_flat = message.get_field(field.number).is_some_and(|known| known.kind().as_message().is_none());
+        if is_flat && bytes.len() <= FLAT_BYTES_MAX {
+            kept.extend_from_slice(bytes);
         }
-        Err(_) => unshown(),
     }
+    kept.into()
 }
 
 /// Takes the fields of a message from `left`, nested ones too. `None` if they are more, or malformed.

@@ -22,6 +22,7 @@ fn every_code_has_a_message_in_both_layouts() {
 #[test]
 fn a_mistake_has_its_position_and_the_nearest_name() {
     for (name, text, told) in [
+        ("MapOp", "", "only a part of other messages"),
         ("DtUpdateRq", "", "the nearest name is DtUpdateReq"),
         (
             "DtFetchReq",
@@ -74,10 +75,11 @@ fn a_short_request_has_no_password_and_no_long_value() {
     assert_eq!(short("RpbAuthReq", "user: 'ann' password: 'secret'"), r#"user:"ann""#);
     let put = short("RpbPutReq", &format!("content {{ value: '{}' }} w: 2", "x".repeat(100_000)));
     assert_eq!(put, format!(r#"content{{value:"{}... (100000 bytes)"}},w:2"#, "x".repeat(100)));
-    let members = format!("op {{ set_op {{ {} }} }}", "adds: 'a' ".repeat(3000));
-    assert_eq!(short("DtUpdateReq", &members), "(9006 bytes, which are malformed or have too many fields)");
     let unknown = b"\x78\x01".repeat(3000);
     for payload in [unknown.clone(), [b"\x7b", &unknown[..], b"\x7c"].concat()] {
-        assert!(shortened(1, &payload.into(), Released).contains("too many fields"));
+        assert!(shortened(1, &payload.into(), Released).contains("not all shown"));
     }
+    let large = format!("key: 'k' op {{ set_op {{ {} }} }}", "adds: 'x' ".repeat(3_000));
+    let large = AnyMessage::parse("82", &large, Released).unwrap().payload();
+    assert_eq!(shortened(82, &large, Released), r#"key:"k" ... (9009 bytes, not all shown)"#);
 }

@@ -86,6 +86,22 @@ fn each_front_end_shows_its_request_and_the_reason_of_an_error() {
 }
 
 #[test]
+fn an_answer_over_http_that_fails_after_its_start_gets_a_second_line() {
+    let server = Server::start_with(&[("OMBAK_ACCESS_LOG", "true")]);
+    let mut monitor = Monitor::start(&server, "--json");
+    let job = r#"{"inputs": [["b", "k"]], "query": [
+        {"map": {"language": "erlang", "module": "riak_kv_mapreduce", "function": "map_object_value"}},
+        {"reduce": {"language": "erlang", "module": "riak_kv_mapreduce", "function": "reduce_sum"}}]}"#;
+    server.connect().ask(&put("default", "b", "k", "text"));
+    let mut client = v1::Client::of(&server);
+    client.text("POST", "/mapred?chunked=true", job);
+    let lines = [(); 3].map(|()| monitor.json());
+    assert_eq!(lines.each_ref().map(|line| line["outcome"].clone()), ["ok", "ok", "error"]);
+    assert!(lines[2]["reason"].as_str().unwrap().contains("badarith") && lines[2]["text"] == lines[1]["text"]);
+    assert_eq!(server.logged("badarith").iter().filter(|line| line.contains("a request was answered")).count(), 1);
+}
+
+#[test]
 fn filters_hold_for_each_monitor_and_only_a_few_may_run() {
     let server = Server::start();
     let flags = ["--bucket maps/b", "--prefix al", "--errors", "--bucket b --prefix a --errors"];

@@ -128,12 +128,27 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
     assert_eq!((fields(&server), guesses()), (json!({"s_set": ["x"]}), "0".to_owned()));
     assert_eq!(server.ombak(&["pbc", "call", "--host", preview, "DtUpdateReq", &fill]).status.code(), Some(1));
 
-    for command in ["encode"].into_iter().chain(["call"; 7]) {
-        let output = server.ombak(&["pbc", command, "--preview", "DtUpdateReq", &adds]);
+    let refused = server.ombak(&["pbc", "call", "--preview", "DtUpdateReq", &adds]);
+    assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("not sent"), "{refused:?}");
+    assert_eq!(fields(&server), json!({"s_set": ["x"]}));
+
+    let host = server.address.to_string();
+    for command in [&["encode"][..]].into_iter().chain([&["call", "--host", &host][..]; 7]) {
+        let output = server.ombak(&[&["pbc"], command, &["--preview", "DtUpdateReq", &adds]].concat());
         assert!(text(&output.stderr).contains("may read as `removes`"), "{output:?}");
     }
     assert_eq!((fields(&server), guesses(), server.logged(GUESSED).len()), (json!({}), "7".to_owned(), 5));
     assert!(server.ombak(&["pbc", "encode", "--preview", "DtUpdateReq", &fill]).stderr.is_empty());
+}
+
+#[test]
+fn decode_remembers_the_layout_as_a_server_does() {
+    let encoded = |op| ombak().args(["pbc", "encode", "--preview", "DtUpdateReq", op]).output().unwrap().stdout;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, [ADDS, FILL, ADDS].map(encoded).concat()).unwrap();
+    let decoded = lines(&ombak().args(["pbc", "decode", "--json"]).arg(file.path()).output().unwrap());
+    assert!(decoded[0]["message"]["op"]["map_op"]["removes"].is_array(), "{decoded:?}");
+    assert!(decoded[2]["message"]["op"]["map_op"]["adds"].is_array(), "{decoded:?}");
 }
 
 #[test]

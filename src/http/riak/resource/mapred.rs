@@ -139,7 +139,7 @@ struct Stream {
 }
 
 impl Source for Stream {
-    async fn next(&mut self) -> io::Result<Option<Bytes>> {
+    async fn next(&mut self, failure: &mut Option<String>) -> io::Result<Option<Bytes>> {
         let Some(mut parts) = self.parts.take() else { return Ok(None) };
         self.memory = Reservation::default();
         let Some((result, mut receipt)) = self.results.recv().await else { return Ok(Some(parts.finish())) };
@@ -154,7 +154,7 @@ impl Source for Stream {
                 part
             }
             // The error is outside of all parts, because clients expect it there.
-            Err(error) => job_failure(&error).into(),
+            Err(error) => failure.insert(job_failure(&error)).clone().into(),
         }))
     }
 }

@@ -102,7 +102,7 @@ struct Pages {
 }
 
 impl Source for Pages {
-    async fn next(&mut self) -> io::Result<Option<Bytes>> {
+    async fn next(&mut self, failure: &mut Option<String>) -> io::Result<Option<Bytes>> {
         let Some(mut format) = self.format.take() else { return Ok(None) };
         let mut receipt = Receipt::default();
         let (prefix, page) = match self.first.take() {
@@ -124,7 +124,10 @@ impl Source for Pages {
                 self.items.continuation().map_or(prefix, |last| format!("{{{last}}}")).into()
             }
             (_, Ok(page)) => [prefix.as_bytes(), self.opening.as_bytes(), &page.unwrap_or_default(), b"]}"].concat(),
-            (_, Err(error)) => format!("{prefix}{}", serde_json::json!({ "error": stream_error(&error) })).into(),
+            (_, Err(error)) => {
+                *failure = Some(error.to_string());
+                format!("{prefix}{}", serde_json::json!({ "error": stream_error(&error) })).into()
+            }
         };
         if let (Format::Parts(parts), false) = (&mut format, json.is_empty()) {
             parts.push_json(&json);
