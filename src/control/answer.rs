@@ -132,6 +132,12 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
     let admin = &*served.admin;
     let named = |(WireBytes(bucket_type), WireBytes(bucket))| BucketName { bucket_type, bucket };
     let group = || served.group.as_ref().ok_or(AdminError::NoGroup);
+    if let (Request::Backup { .. } | Request::PinTables, Some(group)) = (&request, &served.group)
+        && let Err(doubt) = group.confirm_in_sync().await
+    {
+        let advice = "use another member, or stop this one to save what it has";
+        return Ok(Answer::failed(format!("{doubt}, so its backup may lack writes: {advice}")));
+    }
     Ok(match request {
         Request::Status => Answer::reply(server_status(admin)),
         Request::BucketTypeCreate { name, props_json } => {
@@ -187,11 +193,6 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
 
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
-        Request::Backup { .. } | Request::PinTables if group().is_ok_and(|group| !group.was_in_sync()) => {
-            Answer::failed(
-                "this member is not in sync, so its backup would lack writes: use another member, or stop this one to save what it has",
-            )
-        }
         Request::Backup { format, without_security } => {
             Answer::Stream(Box::new(move |on, to| Box::pin(dump_stream::serve(format, without_security, on, to))))
         }

@@ -79,10 +79,10 @@ impl Group {
         if !lacking.is_empty() && !membership.has_seen_view() {
             return Err(format!(
                 "this data directory lacks the partitions {lacking}, and nothing was changed: correct group_partitions, or \
-                 restore a dump that has the partitions {partitions} into an empty directory"
+                 restore a dump that has the partitions {partitions} into an empty directory, with `--only-partitions {partitions}`"
             ));
         }
-        // Such a member stays outside, and can still be read and backed up.
+        // Such a member stays outside, and can still be read.
         if maps.failure().is_none() {
             record::save(&maps, &name, membership.clone()).await.map_err(|error| error.to_string())?;
         } else {

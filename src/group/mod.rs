@@ -33,7 +33,7 @@ pub(crate) use self::machine::{Call, Rejection};
 pub(crate) use self::member::Group;
 pub(crate) use self::options::{GroupOptions, Rules};
 pub(crate) use self::peers::{Follower, Link};
-pub(crate) use self::record::note_start_alone;
+pub(crate) use self::record::{doubt_of_stopped, note_start_alone};
 pub(crate) use self::roster::{Shard, Topology};
 pub(crate) use self::status::{ClusterStatus, Status};
 pub(crate) use self::view::Share;

@@ -23,6 +23,16 @@ async fn read(maps: &Maps) -> Result<Option<Record>, StoreError> {
     maps.membership().await?.map(|record| serde_json::from_slice(&record).map_err(|_| DAMAGED)).transpose()
 }
 
+/// What a backup of a stopped server may lack, given the record of its membership.
+pub(crate) fn doubt_of_stopped(record: &[u8]) -> Option<String> {
+    let Record { name, left_at, membership, .. } = serde_json::from_slice(record).ok()?;
+    let lack = match membership.was_in_sync() {
+        true => "does not run, so the backup lacks any write that the others have acknowledged since",
+        false => "was not in sync when it stopped, so the backup may lack any of the group's keys",
+    };
+    left_at.is_none().then(|| format!("this member of the group {name} {lack}"))
+}
+
 async fn write(maps: &Maps, record: &Record) -> Result<(), StoreError> {
     maps.put_membership(serde_json::to_vec(record).map_err(|_| DAMAGED)?.into()).await
 }

@@ -64,9 +64,17 @@ pub(crate) struct MemberStatus {
 const ROLES: [&str; 3] = ["primary", "backup", "learner"];
 
 impl Group {
-    /// Whether the latest view that this member has seen has it in sync.
-    pub(crate) fn was_in_sync(&self) -> bool {
-        self.machine().membership.was_in_sync()
+    /// Confirms that this member has every write that was acknowledged before the call. It asks etcd, because a member
+    /// that is cut off or was paused still has an old view.
+    ///
+    /// # Errors
+    /// With the reason to doubt it.
+    pub(crate) async fn confirm_in_sync(&self) -> Result<(), String> {
+        match self.0.etcd.read().await {
+            Ok(snapshot) if snapshot.view.as_ref().is_some_and(|view| view.is_in_sync(self.incarnation())) => Ok(()),
+            Ok(_) => Err("this member is not in sync".to_owned()),
+            Err(error) => Err(format!("this member cannot tell whether it is in sync ({error})")),
+        }
     }
 
     pub(crate) fn status(&self) -> Status {

@@ -16,10 +16,12 @@ use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind, parse_size};
 use crate::control::{ControlError, RemoteBackup};
 use crate::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
+use crate::group::doubt_of_stopped;
 use crate::server::cassandra::connect_to_complete;
 use crate::spill::Spill;
 use crate::store::Store;
 use crate::store::embedded::offline;
+use crate::store::records::{self, MAP_GROUP};
 use crate::telemetry::task::spawn_blocking;
 
 /// The arguments of `ombak backup`.
@@ -57,6 +59,13 @@ impl Source {
     }
 }
 
+/// What the backup may lack because its server is a stopped member of a group. The directory of a running one is locked.
+async fn doubt(config: &Config) -> Option<String> {
+    let options = embedded_options(config).ok().filter(|_| config.store == StoreKind::Embedded)?;
+    let stored = offline::snapshot(&options).ok()?.records().await.ok()?;
+    doubt_of_stopped(records::find(&stored, MAP_GROUP)?)
+}
+
 impl BackupArgs {
     pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
         let outcome = match (&self.to, &self.checkpoint) {
@@ -67,7 +76,8 @@ impl BackupArgs {
         // With Cassandra, there need not be a data directory.
         let unnoted = note_backup(&config.data_dir).err().filter(|error| error.kind() != ErrorKind::NotFound);
         let warning = unnoted.map(|error| format!("the backup is complete, but metrics will not show it: {error}"));
-        Ok(Outcome { warning: warning.or(outcome.warning), ..outcome })
+        let warnings: Vec<_> = [doubt(config).await, outcome.warning, warning].into_iter().flatten().collect();
+        Ok(Outcome { warning: Some(warnings.join("; ")).filter(|text| !text.is_empty()), ..outcome })
     }
 
     /// Returns the text for standard output.

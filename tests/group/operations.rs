@@ -93,7 +93,7 @@ fn a_copy_must_catch_up_a_repaired_member_is_refused_and_a_dump_founds_a_group()
     at_primary(&cluster, "map put m k 1");
     cluster.wait_until_whole();
     let (copy, dump) = (cluster.dir.path().join("copy"), cluster.dir.path().join("dump"));
-    until("b knows that it is in sync", || cluster.printed(1, &format!("backup --checkpoint {}", copy.display())).ok());
+    cluster.printed(1, &format!("backup --checkpoint {}", copy.display())).unwrap();
     let version = at_primary(&cluster, "map put m k 2")["version"].as_u64();
     cluster.printed(cluster.wait_until_whole(), &format!("backup --to {}", dump.display())).unwrap();
     (0..2).for_each(|member| cluster.signal(member, "STOP"));
@@ -274,6 +274,16 @@ fn a_group_has_five_members_until_one_is_removed() {
 }
 
 #[test]
+fn a_member_that_cannot_ask_etcd_makes_no_backup() {
+    let cluster = Cluster::of(2, &[]);
+    cluster.wait_until_whole();
+    let backup = format!("backup --to {}", cluster.dir.path().join("dump").display());
+    assert!(cluster.ombak(1, &backup).stderr.is_empty());
+    cluster.etcd.as_ref().unwrap().signal("STOP");
+    expect_refusal(&cluster, 1, &backup, "cannot tell whether it is in sync");
+}
+
+#[test]
 fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     let mut cluster = Cluster::of(2, &[]);
     at_primary(&cluster, "map put m k kept");
@@ -291,6 +301,8 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
         expect_refusal(&cluster, 1, &format!("backup {flag} {}", backup.display()), "not in sync");
         assert!(!backup.exists());
     }
+    let stopped = cluster.ombak(0, &format!("backup --to {}", backup.display()));
+    assert!(stopped.status.success() && text(&stopped.stderr).contains("does not run"), "{stopped:?}");
     expect_refusal(&cluster, 1, "map group remove a", "only a has every acknowledged write");
     let told = expect_refusal(&cluster, 1, "map group recover", "Nothing was changed: --force does it");
     assert!(told.contains("The data that a had") && told.contains("Every write that b lacks is lost"), "{told}");

@@ -18,14 +18,16 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
     };
     let is_sure = preview_listener.is_some_and(|address| server.is_at(address))
         || settings.config.map_op_layout == MapOpLayout::Preview;
-    let mut may_guess = layout.preview && !is_sure;
+    let may_guess = layout.preview && !is_sure;
     let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
     for request in requests {
         let request = request?;
-        match may_guess && request.is_ambiguous() {
-            true if args.server.host.is_some() => warn(AMBIGUOUS),
-            true => return Err(CliError::failed(format!("{AMBIGUOUS}. That is off, so it was not sent"))),
-            false => may_guess &= request.shown_layout().is_none(),
+        // An earlier update may have been refused before the server saw its layout.
+        if may_guess && request.is_ambiguous() {
+            if args.server.host.is_none() {
+                return Err(CliError::failed(format!("{AMBIGUOUS}. That is off, so it was not sent")));
+            }
+            warn(AMBIGUOUS);
         }
         client.send_frames(&frame_of(&request)?).await?;
         loop {

@@ -22,6 +22,7 @@ fn every_code_has_a_message_in_both_layouts() {
 #[test]
 fn a_mistake_has_its_position_and_the_nearest_name() {
     for (name, text, told) in [
+        ("999", "", "no message has the code 999"),
         ("MapOp", "", "only a part of other messages"),
         ("DtUpdateRq", "", "the nearest name is DtUpdateReq"),
         (

@@ -1,7 +1,9 @@
 //! `ombak monitor`, and the reason in the access log.
 
-use std::io::{BufRead, BufReader, Lines};
-use std::process::{Child, ChildStdout, Stdio};
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::Duration;
 
 use ombak::message::generated::RpbAuthReq;
 use ombak::message::{Reply, Request};
@@ -11,7 +13,7 @@ use crate::requests::{get, put};
 use crate::support::{Server, http_get, ombak, text};
 use crate::{grpc_client, v1};
 
-struct Monitor(Child, Lines<BufReader<ChildStdout>>);
+struct Monitor(Child, Receiver<String>);
 
 impl Monitor {
     fn start(server: &Server, flags: &str) -> Self {
@@ -21,12 +23,13 @@ impl Monitor {
         let mut told = String::new();
         BufReader::new(child.stderr.as_mut().unwrap()).read_line(&mut told).unwrap();
         assert_eq!(told, "ombak: waiting for requests\n");
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let (output, (sender, lines)) = (BufReader::new(child.stdout.take().unwrap()), sync_channel(0));
+        std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
         Self(child, lines)
     }
 
     fn line(&mut self) -> String {
-        self.1.next().unwrap().unwrap()
+        self.1.recv_timeout(Duration::from_secs(60)).unwrap()
     }
 
     fn json(&mut self) -> Json {
@@ -139,7 +142,7 @@ fn a_line_has_no_password_and_no_control_character() {
         "{lines:?}"
     );
     assert!(lines[0].contains(" pbc 127.0.0.1:") && lines[0].ends_with(r#" RpbAuthReq user:"ann""#), "{lines:?}");
-    assert!(lines[4].ends_with("... (50000 bytes)") && monitor.1.next().is_none(), "{lines:?}");
+    assert!(lines[4].ends_with("... (50000 bytes)") && monitor.1.recv().is_err(), "{lines:?}");
 }
 
 #[test]

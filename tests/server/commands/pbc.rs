@@ -132,6 +132,17 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
     assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("not sent"), "{refused:?}");
     assert_eq!(fields(&server), json!({"s_set": ["x"]}));
 
+    let mut call = ombak();
+    call.arg("--data-dir").arg(&server.data_dir).args(["pbc", "call", "--preview", "DtUpdateReq", "-"]);
+    let requests = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&requests, format!("{}\n{adds}\n", fill.replace("maps", "none"))).unwrap();
+    let refused =
+        call.env("OMBAK_PBC_LISTEN", server.address.to_string()).stdin(requests.reopen().unwrap()).output().unwrap();
+    assert!(
+        text(&refused.stdout).contains("RpbErrorResp") && text(&refused.stderr).contains("not sent"),
+        "{refused:?}"
+    );
+
     let host = server.address.to_string();
     for command in [&["encode"][..]].into_iter().chain([&["call", "--host", &host][..]; 7]) {
         let output = server.ombak(&[&["pbc"], command, &["--preview", "DtUpdateReq", &adds]].concat());
