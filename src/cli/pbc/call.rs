@@ -17,7 +17,7 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
         None => args.server.server(&settings.config)?,
     };
     let is_sure = preview_listener.is_some_and(|address| server.is_at(address))
-        || settings.config.map_op_layout == MapOpLayout::Preview;
+        || (args.server.host.is_none() && settings.config.map_op_layout == MapOpLayout::Preview);
     let may_guess = layout.preview && !is_sure;
     let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
     for request in requests {
