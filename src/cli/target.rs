@@ -23,7 +23,7 @@ pub(super) struct Target {
     #[command(flatten)]
     object: ObjectArgs,
     #[command(flatten)]
-    server: ServerArgs,
+    pub(super) server: ServerArgs,
 }
 
 /// The bucket of a command.

@@ -10,8 +10,8 @@ use super::fetch::print;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
 use crate::client::{Client, DtFetchReq, DtUpdateReq};
-use crate::config::Config;
-use crate::domain::datatype::DataType;
+use crate::config::{Config, MapOpLayout};
+use crate::domain::datatype::{DataType, Operation};
 use crate::json::operation::Parser;
 
 #[derive(Debug, Args)]
@@ -74,6 +74,11 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
     };
     if context.is_some() && args.context.is_some() {
         return Err(CliError::Argument { argument: "--context", reason: "the operation has one too".to_owned() });
+    }
+    let reads_preview = config.map_op_layout == MapOpLayout::Preview && args.target.server.host.is_none();
+    if reads_preview && matches!(operation, Operation::Map(_)) {
+        let reason = "map_op_layout is \"preview\", where a remove of this command would be an add: use `ombak pbc call --preview`";
+        return Err(CliError::failed(reason.to_owned()));
     }
     let request = DtUpdateReq {
         bucket: Some(name.bucket),

@@ -5,7 +5,7 @@ use super::{AMBIGUOUS, CallArgs};
 use crate::cli::outcome::FAILED;
 use crate::cli::output::warn;
 use crate::cli::{CliError, Outcome};
-use crate::config::{MapOpLayout, OFF, Settings};
+use crate::config::{OFF, Settings};
 use crate::message::code::Code;
 use crate::message::text::AnyMessage;
 
@@ -16,9 +16,7 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
         Some(address) => args.server.server_or(&settings.config, |_| Ok(address))?,
         None => args.server.server(&settings.config)?,
     };
-    let is_sure = preview_listener.is_some_and(|address| server.is_at(address))
-        || (args.server.host.is_none() && settings.config.map_op_layout == MapOpLayout::Preview);
-    let may_guess = layout.preview && !is_sure;
+    let may_guess = layout.preview && !preview_listener.is_some_and(|address| server.is_at(address));
     let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
     for request in requests {
         let request = request?;
@@ -27,7 +25,7 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
             if args.server.host.is_none() {
                 return Err(CliError::failed(format!("{AMBIGUOUS}. That is off, so it was not sent")));
             }
-            warn(AMBIGUOUS);
+            warn(format!("{AMBIGUOUS}. It is sent to --host all the same"));
         }
         client.send_frames(&frame_of(&request)?).await?;
         loop {

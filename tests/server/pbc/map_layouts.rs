@@ -1,6 +1,6 @@
 //! The two layouts of `MapOp` on the wire, byte for byte (`riak-behaviour.md#map-operations`).
 
-use crate::support::{Connection, Server, error_frame, text, unhex};
+use crate::support::{Connection, Server, error_frame, ombak, text, unhex};
 
 /// Remove f(set) and enable f(flag), as released clients send it (`riak-behaviour.md#map-operations`). The outer
 /// lengths of the operation are left out.
@@ -176,4 +176,8 @@ fn preview_only() {
     // The configuration names the preview layout, so field 1 alone is an add.
     apply(&mut connection, "6c", NO_EVIDENCE);
     expect_value(&mut connection, "6c", "51 1003 1a09 1a07 0a05 0a0166 1002");
+    let mut update = ombak();
+    update.env("OMBAK_MAP_OP_LAYOUT", "preview").env("OMBAK_PBC_LISTEN", server.address.to_string());
+    let refused = update.args(["update", "maps/b", "k", r#"{"remove":["n_counter"]}"#]).output().unwrap();
+    assert!(!refused.status.success() && text(&refused.stderr).contains("would be an add"), "{refused:?}");
 }
