@@ -101,7 +101,7 @@ impl Recorder {
     fn record(&self, step: Step) {
         let (Step::Read(Query { partition, .. }) | Step::Write(Mutation { partition, .. })) = &step;
         // The store writes its progress and its heartbeat in the background.
-        if partition.key[1] != Part::Blob(Bytes::from_static(&[0])) {
+        if partition.key.get(1) != Some(&Part::Blob(Bytes::from_static(&[0]))) {
             self.steps.lock().unwrap_or_else(PoisonError::into_inner).push(step);
         }
     }
