@@ -40,7 +40,7 @@ fn flat(message: &MessageDescriptor, mut payload: &[u8]) -> Bytes {
     for _ in 0..FLAT_FIELDS_MAX {
         let before = payload;
         let Ok(field) = Field::take(&mut payload) else { break };
-        let bytes = &before[..before.len() - payload.len()];
+        let (bytes, _) = before.split_at(before.len() - payload.len());
         let is_flat = message.get_field(field.number).is_some_and(|known| known.kind().as_message().is_none());
         if is_flat && bytes.len() <= FLAT_BYTES_MAX {
             kept.extend_from_slice(bytes);
