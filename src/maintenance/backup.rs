@@ -21,7 +21,6 @@ use crate::server::cassandra::connect_to_complete;
 use crate::spill::Spill;
 use crate::store::Store;
 use crate::store::embedded::offline;
-use crate::store::records::{self, MAP_GROUP};
 use crate::telemetry::task::spawn_blocking;
 
 /// The arguments of `ombak backup`.
@@ -59,29 +58,21 @@ impl Source {
     }
 }
 
-/// What the backup may lack because its server is a stopped member of a group. The directory of a running one is locked.
-async fn doubt(config: &Config) -> Option<String> {
-    let options = embedded_options(config).ok().filter(|_| config.store == StoreKind::Embedded)?;
-    let stored = offline::snapshot(&options).ok()?.records().await.ok()?;
-    doubt_of_stopped(records::find(&stored, MAP_GROUP)?)
-}
-
 impl BackupArgs {
     pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
         let outcome = match (&self.to, &self.checkpoint) {
-            (Some(to), _) => Outcome::done(self.dump(to, config).await?),
+            (Some(to), _) => self.dump(to, config).await?,
             (None, Some(dir)) => checkpoint::run(dir, config).await?,
             (None, None) => return Err(failed("give --to or --checkpoint")),
         };
         // With Cassandra, there need not be a data directory.
         let unnoted = note_backup(&config.data_dir).err().filter(|error| error.kind() != ErrorKind::NotFound);
         let warning = unnoted.map(|error| format!("the backup is complete, but metrics will not show it: {error}"));
-        let warnings: Vec<_> = [doubt(config).await, outcome.warning, warning].into_iter().flatten().collect();
+        let warnings: Vec<_> = [outcome.warning, warning].into_iter().flatten().collect();
         Ok(Outcome { warning: Some(warnings.join("; ")).filter(|text| !text.is_empty()), ..outcome })
     }
 
-    /// Returns the text for standard output.
-    async fn dump(&self, to: &Path, config: &Config) -> Result<String, CliError> {
+    async fn dump(&self, to: &Path, config: &Config) -> Result<Outcome, CliError> {
         if to == "-" && io::stdout().is_terminal() {
             let reason = "a dump is no text: name a file, or redirect the output".to_owned();
             return Err(CliError::Argument { argument: "--to", reason });
@@ -92,8 +83,9 @@ impl BackupArgs {
         match (RemoteBackup::start(&config.data_dir, self.without_security).await, config.store) {
             (Ok(backup), _) => self.save(Source::Server(backup), to, config).await,
             (Err(ControlError::NoServer { .. }), StoreKind::Embedded) => {
-                self.save(of_store(offline::snapshot(&embedded_options(config)?).map_err(not_opened)?), to, config)
-                    .await
+                let mut snapshot = offline::snapshot(&embedded_options(config)?).map_err(not_opened)?;
+                let warning = doubt_of_stopped(&snapshot.records().await.map_err(failed)?);
+                Ok(Outcome { warning, ..self.save(of_store(snapshot), to, config).await? })
             }
             (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {
                 let store = connect_to_complete(config).await.map_err(failed)?;
@@ -107,7 +99,7 @@ impl BackupArgs {
         }
     }
 
-    async fn save(&self, source: Source, to: &Path, config: &Config) -> Result<String, CliError> {
+    async fn save(&self, source: Source, to: &Path, config: &Config) -> Result<Outcome, CliError> {
         let output = Output::create(to, &config.data_dir).map_err(|error| unwritten(to, error))?;
         let is_file = output.is_partial_file();
         let (Progress { objects, map_entries, .. }, size_bytes) = tokio::select! {
@@ -119,7 +111,7 @@ impl BackupArgs {
         let (to, size) = (to.display(), HumanBytes(size_bytes));
         let text = format!("{to} is complete: {size}, {objects} objects, {map_entries} entries of Atomix maps\n");
         // Any other output may be the one that this text would go to.
-        Ok(if is_file { text } else { String::new() })
+        Ok(Outcome::done(if is_file { text } else { String::new() }))
     }
 
     /// Returns the last progress, and the size of the dump.

@@ -9,7 +9,9 @@ use super::terminal;
 use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind};
 use crate::control::{self, ControlError, PinReply};
+use crate::group::doubt_of_stopped;
 use crate::store::embedded::checkpoint::{self, CheckpointError, Source};
+use crate::store::embedded::{EmbeddedOptions, offline};
 
 /// An attempt fails if a merge replaces a table that is newer than the pinned ones. That is rare.
 const ATTEMPTS_MAX: usize = 10;
@@ -20,7 +22,7 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
     }
     let (store, _spinner) = (embedded_options(config)?, terminal::spinner("making a checkpoint"));
     let mut attempts = 1;
-    let linked = loop {
+    let (linked, source) = loop {
         let (source, _pin) = match control::pin_tables(&store.dir).await {
             Ok((PinReply::Pinned { is_flushed: true }, pin)) => (Source::Flushed, Some(pin)),
             Ok((PinReply::Pinned { is_flushed: false }, _)) => (Source::ReadOnly, None),
@@ -32,16 +34,30 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
             Err(error) => return Err(error.into()),
         };
         match checkpoint::make(&store, source, to) {
-            Ok(linked) => break linked,
+            Ok(linked) => break (linked, source),
             Err(CheckpointError::Changed(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
             Err(CheckpointError::Open(error)) => return Err(not_opened(error)),
             Err(error) => return Err(failed(format!("cannot make the checkpoint {}: {error}", to.display()))),
         }
     };
-    let warning = (linked.copied_bytes > 0).then(|| {
+    let doubt = match source {
+        Source::Stopped => doubt(EmbeddedOptions { dir: to.to_owned(), ..store }).await,
+        Source::Flushed | Source::ReadOnly => None,
+    };
+    let copied = (linked.copied_bytes > 0).then(|| {
         let copied = HumanBytes(linked.copied_bytes);
         format!("{copied} were copied: hard links need a place on the same mount as the data directory")
     });
     let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));
+    let warning = doubt.into_iter().chain(copied).reduce(|first, second| format!("{first}; {second}"));
     Ok(Outcome { warning, ..Outcome::done(text) })
+}
+
+/// What the checkpoint of a stopped server may lack. It is asked itself, since its source may have started meanwhile.
+async fn doubt(checkpoint: EmbeddedOptions) -> Option<String> {
+    let stored = async { offline::snapshot(&checkpoint).map_err(not_opened)?.records().await.map_err(failed) };
+    match stored.await {
+        Ok(stored) => doubt_of_stopped(&stored),
+        Err(error) => Some(format!("the checkpoint cannot be read: {error}")),
+    }
 }

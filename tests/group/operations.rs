@@ -301,8 +301,15 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
         expect_refusal(&cluster, 1, &format!("backup {flag} {}", backup.display()), "not in sync");
         assert!(!backup.exists());
     }
-    let stopped = cluster.ombak(0, &format!("backup --to {}", backup.display()));
-    assert!(stopped.status.success() && text(&stopped.stderr).contains("does not run"), "{stopped:?}");
+    cluster.kill(1);
+    for (member, told) in [(0, "does not run"), (1, "was not in sync when it stopped")] {
+        for flag in ["--to", "--checkpoint"] {
+            let stopped = cluster.ombak(member, &format!("backup {flag} {}{member}{flag}", backup.display()));
+            assert!(stopped.status.success() && text(&stopped.stderr).contains(told), "{stopped:?}");
+        }
+    }
+    cluster.start(1);
+    cluster.wait_for_problem(1, "there is no primary");
     expect_refusal(&cluster, 1, "map group remove a", "only a has every acknowledged write");
     let told = expect_refusal(&cluster, 1, "map group recover", "Nothing was changed: --force does it");
     assert!(told.contains("The data that a had") && told.contains("Every write that b lacks is lost"), "{told}");
