@@ -33,7 +33,7 @@ pub(crate) fn decode(file: Option<&Path>, layout: &LayoutArgs, output: &OutputAr
         while let Some(frame) = codec.decode(&mut buffer).map_err(|error| damage(offset, error.to_string()))? {
             match AnyMessage::decode(frame.code, &frame.payload, layout) {
                 Ok(message) if !output.print(&message)? => return Ok(outcome),
-                Ok(message) => layout = message.shown_layout().unwrap_or(layout),
+                Ok(message) => layout = message.layout,
                 Err(error) => {
                     warn(damage(offset, error.to_string()));
                     outcome.exit_code = FAILED;

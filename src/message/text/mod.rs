@@ -31,6 +31,8 @@ pub(crate) struct TextError(String);
 /// A message with its code.
 pub(crate) struct AnyMessage {
     pub(crate) code: Code,
+    /// The layout in which a `MapOp` is read.
+    pub(crate) layout: MapOpLayout,
     fields: DynamicMessage,
 }
 
@@ -42,9 +44,10 @@ impl AnyMessage {
     pub(crate) fn decode(code: u8, payload: &Bytes, assumed: MapOpLayout) -> Result<Self, TextError> {
         let unknown = || TextError(format!("no message has the code {code}"));
         let code = Code::from_number(code).ok_or_else(unknown)?;
-        let descriptor = descriptor(code, shown_layout(code, payload).unwrap_or(assumed)).ok_or_else(unknown)?;
+        let layout = shown_layout(code, payload).unwrap_or(assumed);
+        let descriptor = descriptor(code, layout).ok_or_else(unknown)?;
         let fields = DynamicMessage::decode(descriptor, payload.clone());
-        Ok(Self { code, fields: fields.map_err(|error| TextError(format!("{}: {error}", code.name())))? })
+        Ok(Self { code, layout, fields: fields.map_err(|error| TextError(format!("{}: {error}", code.name())))? })
     }
 
     pub(crate) fn payload(&self) -> Bytes {
@@ -62,11 +65,6 @@ impl AnyMessage {
     /// Whether a server cannot tell the layout of this request from its bytes, although that changes its meaning.
     pub(crate) fn is_ambiguous(&self) -> bool {
         map_op(self.code, &self.payload()).is_some_and(|op| op.is_ambiguous())
-    }
-
-    /// The layout that a server learns from this request, and remembers for its connection.
-    pub(crate) fn shown_layout(&self) -> Option<MapOpLayout> {
-        shown_layout(self.code, &self.payload())
     }
 
     /// Whether no further reply to this request follows after `reply`.

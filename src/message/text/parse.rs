@@ -34,7 +34,7 @@ impl AnyMessage {
             let offset = error.labels().and_then(|mut labels| labels.next()).map_or(text.len(), |label| label.offset());
             at(offset, format!("{error}{}", advice(&error, pool(layout)).unwrap_or_default()))
         })?;
-        Ok(Self { code, fields })
+        Ok(Self { code, layout, fields })
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
+use ombak::grpc::generated::atomix::pb::map::GetRequest;
 use ombak::message::generated::RpbAuthReq;
 use ombak::message::{Reply, Request};
 use serde_json::{Value as Json, json};
@@ -100,8 +101,25 @@ fn an_answer_over_http_that_fails_after_its_start_gets_a_second_line() {
     client.text("POST", "/mapred?chunked=true", job);
     let lines = [(); 3].map(|()| monitor.json());
     assert_eq!(lines.each_ref().map(|line| line["outcome"].clone()), ["ok", "ok", "error"]);
-    assert!(lines[2]["reason"].as_str().unwrap().contains("badarith") && lines[2]["text"] == lines[1]["text"]);
-    assert_eq!(server.logged("badarith").iter().filter(|line| line.contains("a request was answered")).count(), 1);
+    // The client's error has stored values, which do not belong into a log.
+    assert_eq!((&lines[2]["reason"], &lines[2]["text"]), (&json!("phase 1 failed"), &lines[1]["text"]));
+    let logged = server.logged("phase 1 failed");
+    assert_eq!(logged.iter().filter(|line| line.contains("a request was answered")).count(), 1);
+}
+
+#[test]
+fn an_atomix_map_without_a_namespace_is_filtered_by_its_name() {
+    let server = Server::start();
+    let mut monitor = Monitor::start(&server, "--bucket wanted --json");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut client = grpc_client::connect(server.grpc.unwrap()).await;
+        for (namespace, map, key) in [("", "other", "1"), ("app", "wanted", "2"), ("", "wanted", "3")] {
+            let mut header = grpc_client::header_of(map, grpc_client::home(key));
+            header.as_mut().unwrap().primitive.as_mut().unwrap().namespace = namespace.into();
+            client.get(GetRequest { header, key: key.into() }).await.unwrap();
+        }
+    });
+    assert_eq!(monitor.json()["key"], "3");
 }
 
 #[test]

@@ -82,6 +82,10 @@ fn calls_share_a_connection_follow_streams_and_fail_after_an_error() {
     let output = run(&server, "pbc call -", b"RpbPingReq\nRpbGetReq buckt: 'b'\nRpbPingReq");
     assert_eq!((output.status.code(), &text(&output.stdout)[..]), (Some(2), "RpbPingResp\n"));
     assert!(text(&output.stderr).contains("line 2: RpbGetReq, column 11: field 'buckt'"), "{output:?}");
+    for command in ["pbc call -", "pbc encode -"] {
+        let output = run(&server, command, b"RpbPingReq\n\nRpbGetReq bucket: '\xff'");
+        assert!(output.status.code() == Some(2) && text(&output.stderr).contains("line 3 is no UTF-8"), "{output:?}");
+    }
 }
 
 #[test]
@@ -153,7 +157,7 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
 }
 
 #[test]
-fn decode_remembers_the_layout_as_a_server_does() {
+fn decode_remembers_the_layout_that_an_earlier_update_has_shown() {
     let encoded = |op| ombak().args(["pbc", "encode", "--preview", "DtUpdateReq", op]).output().unwrap().stdout;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, [ADDS, FILL, ADDS].map(encoded).concat()).unwrap();

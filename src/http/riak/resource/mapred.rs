@@ -154,7 +154,10 @@ impl Source for Stream {
                 part
             }
             // The error is outside of all parts, because clients expect it there.
-            Err(error) => failure.insert(job_failure(&error)).clone().into(),
+            Err(error) => {
+                *failure = Some(error.to_string());
+                job_failure(&error).into()
+            }
         }))
     }
 }
