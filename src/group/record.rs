@@ -1,13 +1,11 @@
 //! The record of a membership in the store.
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::membership::Membership;
 use crate::engine::atomix::Maps;
 use crate::receipt::StoreError;
-use crate::store::records::{self, MAP_GROUP};
 
 const DAMAGED: StoreError = StoreError::Damaged { what: "record of the maps' group" };
 
@@ -25,11 +23,13 @@ async fn read(maps: &Maps) -> Result<Option<Record>, StoreError> {
     maps.membership().await?.map(|record| serde_json::from_slice(&record).map_err(|_| DAMAGED)).transpose()
 }
 
-/// What a backup of a stopped server may lack, given the records of its store.
-pub(crate) fn doubt_of_stopped(stored: &[(Bytes, Bytes)]) -> Option<String> {
-    let Record { name, left_at, membership, .. } = serde_json::from_slice(records::find(stored, MAP_GROUP)?).ok()?;
+/// What a backup of a stopped server may lack, given the record of its membership.
+pub(crate) fn doubt_of_stopped(record: &[u8]) -> Option<String> {
+    let Record { name, left_at, membership, .. } = serde_json::from_slice(record).ok()?;
     let lack = match membership.was_in_sync() {
-        true => "does not run, so the backup lacks any write that the others have acknowledged since",
+        true => {
+            "does not run, so the backup lacks any write that the others have acknowledged since it was last in sync"
+        }
         false => "was not in sync when it stopped, so the backup may lack any of the group's keys",
     };
     left_at.is_none().then(|| format!("this member of the group {name} {lack}"))

@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args};
 use indicatif::HumanBytes;
 use tokio::time::{Instant, sleep_until};
 
-use super::directory::{embedded_options, failed, not_opened};
+use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::output::{Output, interrupted};
 use super::{checkpoint, terminal};
 use crate::budget::Allowance;
@@ -16,7 +16,6 @@ use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind, parse_size};
 use crate::control::{ControlError, RemoteBackup};
 use crate::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
-use crate::group::doubt_of_stopped;
 use crate::server::cassandra::connect_to_complete;
 use crate::spill::Spill;
 use crate::store::Store;
@@ -84,7 +83,7 @@ impl BackupArgs {
             (Ok(backup), _) => self.save(Source::Server(backup), to, config).await,
             (Err(ControlError::NoServer { .. }), StoreKind::Embedded) => {
                 let mut snapshot = offline::snapshot(&embedded_options(config)?).map_err(not_opened)?;
-                let warning = doubt_of_stopped(&snapshot.records().await.map_err(failed)?);
+                let warning = doubt(&mut *snapshot).await?;
                 Ok(Outcome { warning, ..self.save(of_store(snapshot), to, config).await? })
             }
             (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {

@@ -4,12 +4,11 @@ use std::path::Path;
 
 use indicatif::HumanBytes;
 
-use super::directory::{embedded_options, failed, not_opened};
+use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::terminal;
 use crate::cli::{CliError, Outcome};
 use crate::config::{Config, StoreKind};
 use crate::control::{self, ControlError, PinReply};
-use crate::group::doubt_of_stopped;
 use crate::store::embedded::checkpoint::{self, CheckpointError, Source};
 use crate::store::embedded::{EmbeddedOptions, offline};
 
@@ -40,8 +39,8 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
             Err(error) => return Err(failed(format!("cannot make the checkpoint {}: {error}", to.display()))),
         }
     };
-    let doubt = match source {
-        Source::Stopped => doubt(EmbeddedOptions { dir: to.to_owned(), ..store }).await,
+    let lack = match source {
+        Source::Stopped => doubt_of(EmbeddedOptions { dir: to.to_owned(), ..store }).await,
         Source::Flushed | Source::ReadOnly => None,
     };
     let copied = (linked.copied_bytes > 0).then(|| {
@@ -49,15 +48,12 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
         format!("{copied} were copied: hard links need a place on the same mount as the data directory")
     });
     let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));
-    let warning = doubt.into_iter().chain(copied).reduce(|first, second| format!("{first}; {second}"));
+    let warning = lack.into_iter().chain(copied).reduce(|first, second| format!("{first}; {second}"));
     Ok(Outcome { warning, ..Outcome::done(text) })
 }
 
 /// What the checkpoint of a stopped server may lack. It is asked itself, since its source may have started meanwhile.
-async fn doubt(checkpoint: EmbeddedOptions) -> Option<String> {
-    let stored = async { offline::snapshot(&checkpoint).map_err(not_opened)?.records().await.map_err(failed) };
-    match stored.await {
-        Ok(stored) => doubt_of_stopped(&stored),
-        Err(error) => Some(format!("the checkpoint cannot be read: {error}")),
-    }
+async fn doubt_of(checkpoint: EmbeddedOptions) -> Option<String> {
+    let found = async { doubt(&mut *offline::snapshot(&checkpoint).map_err(not_opened)?).await };
+    found.await.unwrap_or_else(|error| Some(format!("the checkpoint cannot be read: {error}")))
 }

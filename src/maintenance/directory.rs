@@ -7,8 +7,11 @@ use std::sync::Arc;
 use crate::cli::CliError;
 use crate::config::{Config, StoreKind};
 use crate::domain::dot::ActorId;
+use crate::group::doubt_of_stopped;
 use crate::server::options::store_options;
+use crate::store::Snapshot;
 use crate::store::embedded::{EmbeddedOptions, Idleness, OpenError, offline};
+use crate::store::records::{self, MAP_GROUP};
 
 /// These commands read most blocks only once.
 const CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -42,6 +45,12 @@ pub(super) fn check_owner(dir: &Path) -> Result<(), CliError> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// What a backup of a stopped directory may lack, because its server is a member of a group.
+pub(super) async fn doubt(stopped: &mut dyn Snapshot) -> Result<Option<String>, CliError> {
+    let stored = stopped.records().await.map_err(failed)?;
+    Ok(records::find(&stored, MAP_GROUP).and_then(|record| doubt_of_stopped(record)))
 }
 
 pub(super) fn not_opened(error: OpenError) -> CliError {
