@@ -14,6 +14,8 @@ use crate::mapreduce::{
 const SHOWN_BYTES_MAX: usize = 500;
 /// The number of bytes that a text shows of a malformed job. Riak shows all of it.
 const JOB_SHOWN_BYTES_MAX: usize = 64 * 1024;
+/// The beginning of the text for a result that JSON cannot hold.
+const UNRENDERED: &str = "Error processing stream message: exit:";
 
 /// The error in a part of a job, in two forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,11 +47,11 @@ pub fn job(error: &JobError) -> String {
         JobError::Sending(error) => format!("Error sending inputs: {}", sending(error)),
         JobError::Failed(failure) => failed(failure),
         JobError::Render(RenderError::NoForm(result)) => {
-            format!("Error processing stream message: exit:{{json_encode,{{bad_term,{}}}}}", shown(result))
+            format!("{UNRENDERED}{{json_encode,{{bad_term,{}}}}}", shown(result))
         }
         JobError::Render(RenderError::NotUtf8(text)) => {
             let text = shown(&Term::Binary(text.clone()));
-            format!("Error processing stream message: exit:{{ucs,{{bad_utf8_character_code,{text}}}}}")
+            format!("{UNRENDERED}{{ucs,{{bad_utf8_character_code,{text}}}}}")
         }
         JobError::Timeout => "timeout".into(),
         JobError::Encode(_) | JobError::TooManyInputs { .. } | JobError::TooMuchMemory { .. } => error.to_string(),
@@ -216,6 +218,15 @@ pub fn failed(failure: &Failure) -> String {
     let members = members.into_iter().map(|(name, value)| Term::Tuple(vec![Term::binary(name.as_bytes()), value]));
     // Text and numbers can always be rendered.
     json::render_list(&members.collect::<Vec<_>>()).unwrap_or_default()
+}
+
+/// What a log may have of the text of an error, if that is one of a [`job`] with stored values in it.
+pub(crate) fn without_values(text: &[u8]) -> Option<String> {
+    if text.starts_with(UNRENDERED.as_bytes()) {
+        return Some("a result cannot be written as JSON".to_owned());
+    }
+    let phase = text.strip_prefix(b"{\"phase\":")?.split(|byte| !byte.is_ascii_digit()).next()?;
+    Some(format!("phase {} failed", phase.escape_ascii()))
 }
 
 /// The exit reason of Riak's process if nothing in it catches the fault.

@@ -16,6 +16,7 @@ use crate::engine::{EngineError, Turn};
 use crate::message::Reply;
 use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
 use crate::receipt::Receipt;
+use crate::riak::job_error;
 use crate::telemetry::monitor::Sighting;
 use crate::telemetry::request::RequestInfo;
 use crate::telemetry::task::caught;
@@ -90,6 +91,11 @@ impl Service {
 pub fn request_info(state: &ClientState, code: u8, payload: &Bytes) -> RequestInfo {
     let info = RawRequest { caller: state.caller, code, payload: payload.clone() }.info();
     RequestInfo { user: state.access.user().map(str::to_owned), ..info }
+}
+
+/// The reason for logs and traces why a stream has ended with an error of this text.
+pub(crate) fn stream_failure(text: Bytes) -> Bytes {
+    job_error::without_values(&text).map_or(text, Bytes::from)
 }
 
 /// The reply to a frame that is too large to be read. The rest of the frame is not read, so the connection must be

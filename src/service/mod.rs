@@ -21,6 +21,7 @@ mod refusal;
 mod state;
 mod stream;
 
+pub(crate) use self::answer::stream_failure;
 pub use self::answer::{Answer, frame_too_large, request_info, settled};
 pub use self::state::{ClientState, Service};
 pub use self::stream::Replies;

@@ -26,7 +26,7 @@ use crate::frame::{self, Frame, FrameCodec, FrameError};
 use crate::message::Reply;
 use crate::message::code::{Code, Direction};
 use crate::receipt::Receipt;
-use crate::service::{Answer, ClientState, Replies, Service, frame_too_large, request_info, settled};
+use crate::service::{Answer, ClientState, Replies, Service, frame_too_large, request_info, settled, stream_failure};
 use crate::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
 use crate::telemetry::requests::{Meter, Outcome, RequestKind};
 use crate::telemetry::work::{Work, counted};
@@ -325,7 +325,7 @@ impl<S: Stream> Connection<S> {
                 return self.push(&refusal);
             }
             if let Some(error) = reply.error_text() {
-                trace.fail(|| error);
+                trace.fail(|| stream_failure(error));
             }
             let mut reply = encoded(reply)?;
             // To wait for more would be a deadlock, since the next replies have their memory already.

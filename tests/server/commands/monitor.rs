@@ -90,7 +90,7 @@ fn each_front_end_shows_its_request_and_the_reason_of_an_error() {
 }
 
 #[test]
-fn an_answer_over_http_that_fails_after_its_start_gets_a_second_line() {
+fn a_job_that_fails_after_its_start_has_a_reason_without_stored_values() {
     let server = Server::start_with(&[("OMBAK_ACCESS_LOG", "true")]);
     let mut monitor = Monitor::start(&server, "--json");
     let job = r#"{"inputs": [["b", "k"]], "query": [
@@ -105,6 +105,15 @@ fn an_answer_over_http_that_fails_after_its_start_gets_a_second_line() {
     assert_eq!((&lines[2]["reason"], &lines[2]["text"]), (&json!("phase 1 failed"), &lines[1]["text"]));
     let logged = server.logged("phase 1 failed");
     assert_eq!(logged.iter().filter(|line| line.contains("a request was answered")).count(), 1);
+
+    server.printed(&["pbc", "call", "RpbPutReq", r"bucket: 'b' key: 'binary' content { value: '\377' }"]);
+    monitor.line();
+    let unrendered = job.replace("reduce_sum", "reduce_set_union").replace(r#""k""#, r#""binary""#);
+    for (job, reason) in [(job, "phase 1 failed"), (&unrendered, "a result cannot be written as JSON")] {
+        let request = format!("content_type: 'application/json' request: '{}'", job.replace('\n', ""));
+        server.ombak(&["pbc", "call", "RpbMapRedReq", &request]);
+        assert_eq!(monitor.json()["reason"], reason);
+    }
 }
 
 #[test]
