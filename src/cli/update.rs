@@ -7,6 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::fetch::print;
+use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
 use crate::client::{Client, DtFetchReq, DtUpdateReq};
@@ -75,10 +76,12 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
     if context.is_some() && args.context.is_some() {
         return Err(CliError::Argument { argument: "--context", reason: "the operation has one too".to_owned() });
     }
-    let reads_preview = config.map_op_layout == MapOpLayout::Preview && args.target.server.host.is_none();
-    if reads_preview && matches!(operation, Operation::Map(_)) {
+    if config.map_op_layout == MapOpLayout::Preview && matches!(operation, Operation::Map(_)) {
         let reason = "map_op_layout is \"preview\", where a remove of this command would be an add: use `ombak pbc call --preview`";
-        return Err(CliError::failed(reason.to_owned()));
+        match args.target.server.host {
+            None => return Err(CliError::failed(reason.to_owned())),
+            Some(_) => warn(format!("{reason}. It is sent to --host all the same")),
+        }
     }
     let request = DtUpdateReq {
         bucket: Some(name.bucket),

@@ -5,9 +5,12 @@ use super::{AMBIGUOUS, CallArgs};
 use crate::cli::outcome::FAILED;
 use crate::cli::output::warn;
 use crate::cli::{CliError, Outcome};
-use crate::config::{OFF, Settings};
+use crate::config::{MapOpLayout, OFF, Settings};
 use crate::message::code::Code;
 use crate::message::text::AnyMessage;
+
+const READ_AS_ADDS: &str =
+    "this update has only `removes`, which are `adds` where map_op_layout is \"preview\": use --preview";
 
 pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let (requests, layout) = (to_send(&args.message)?, &args.message.layout);
@@ -16,16 +19,22 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
         Some(address) => args.server.server_or(&settings.config, |_| Ok(address))?,
         None => args.server.server(&settings.config)?,
     };
-    let may_guess = layout.preview && !preview_listener.is_some_and(|address| server.is_at(address));
+    let reads_preview = settings.config.map_op_layout == MapOpLayout::Preview
+        || preview_listener.is_some_and(|address| server.is_at(address));
+    let misreading = match (layout.preview, reads_preview) {
+        (true, false) => Some(AMBIGUOUS),
+        (false, true) => Some(READ_AS_ADDS),
+        _ => None,
+    };
     let (mut client, mut outcome) = (server.connect().await?, Outcome::default());
     for request in requests {
         let request = request?;
         // An earlier update may have been refused before the server saw its layout.
-        if may_guess && request.is_ambiguous() {
+        if let Some(misreading) = misreading.filter(|_| request.is_ambiguous()) {
             if args.server.host.is_none() {
-                return Err(CliError::failed(format!("{AMBIGUOUS}. That is off, so it was not sent")));
+                return Err(CliError::failed(format!("{misreading}. It was not sent: only --host forces that")));
             }
-            warn(format!("{AMBIGUOUS}. It is sent to --host all the same"));
+            warn(format!("{misreading}. It is sent to --host all the same"));
         }
         client.send_frames(&frame_of(&request)?).await?;
         loop {

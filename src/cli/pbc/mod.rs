@@ -84,7 +84,7 @@ pub(crate) struct CallArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct LayoutArgs {
-    /// Use the preview layout of MapOp, which has `adds`
+    /// Use the preview layout of MapOp, which has `adds`. To decode, it holds until an update shows its own
     #[arg(long)]
     preview: bool,
 }

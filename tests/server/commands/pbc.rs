@@ -157,6 +157,25 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
 }
 
 #[test]
+fn under_the_preview_layout_adds_are_sent_and_released_removes_are_not() {
+    let server = Server::start_with(&[("OMBAK_MAP_OP_LAYOUT", "preview")]);
+    let host = server.address.to_string();
+    let run = |arguments: &[&str]| {
+        let mut command = ombak();
+        let output =
+            command.env("OMBAK_MAP_OP_LAYOUT", "preview").env("OMBAK_PBC_LISTEN", &host).args(arguments).output();
+        output.map(|output| (output.status.code().unwrap(), text(&output.stderr))).unwrap()
+    };
+    let (adds, remove) = (format!("{KEY} {ADDS}"), ["update", "maps/b", "k", r#"{"remove":["t_set"]}"#]);
+    assert_eq!(run(&["pbc", "call", "--preview", "DtUpdateReq", &adds]), (0, String::new()));
+    let (code, told) = run(&["pbc", "call", "DtUpdateReq", &adds.replace("adds", "removes").replace("\"s\"", "\"t\"")]);
+    assert!(code == 1 && told.contains("not sent"), "{told}");
+    assert_eq!((run(&remove).0, fields(&server)), (1, json!({"s_set": []})));
+    let (code, told) = run(&[&remove[..], &["--host", &host]].concat());
+    assert!(code == 0 && told.contains("would be an add"), "{told}");
+}
+
+#[test]
 fn decode_remembers_the_layout_that_an_earlier_update_has_shown() {
     let encoded = |op| ombak().args(["pbc", "encode", "--preview", "DtUpdateReq", op]).output().unwrap().stdout;
     let file = tempfile::NamedTempFile::new().unwrap();
