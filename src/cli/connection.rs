@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::CliError;
 use crate::client::{Client, ClientError, Entry, Login};
-use crate::config::{Config, OFF};
+use crate::config::{Config, MapOpLayout, OFF, Settings};
 use crate::text_file;
 use crate::tls::{TlsClient, TlsClientFiles};
 
@@ -112,8 +112,10 @@ impl ServerArgs {
 }
 
 impl Server {
-    pub(super) fn is_at(&self, listener: &str) -> bool {
-        self.address == connectable(listener)
+    /// Whether the configuration says that it reads every `MapOp` in the preview layout.
+    pub(super) fn reads_preview(&self, settings: &Settings) -> bool {
+        settings.config.map_op_layout == MapOpLayout::Preview
+            || self.address == connectable(&settings.extra.pbc_preview_listen)
     }
 
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {

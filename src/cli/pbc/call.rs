@@ -5,12 +5,11 @@ use super::{AMBIGUOUS, CallArgs};
 use crate::cli::outcome::FAILED;
 use crate::cli::output::warn;
 use crate::cli::{CliError, Outcome};
-use crate::config::{MapOpLayout, OFF, Settings};
+use crate::config::{OFF, Settings};
 use crate::message::code::Code;
 use crate::message::text::AnyMessage;
 
-const READ_AS_ADDS: &str =
-    "this update has only `removes`, which are `adds` where map_op_layout is \"preview\": use --preview";
+const READ_AS_ADDS: &str = "this update has only `removes`, which this server reads as `adds`: use --preview";
 
 pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let (requests, layout) = (to_send(&args.message)?, &args.message.layout);
@@ -19,9 +18,7 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
         Some(address) => args.server.server_or(&settings.config, |_| Ok(address))?,
         None => args.server.server(&settings.config)?,
     };
-    let reads_preview = settings.config.map_op_layout == MapOpLayout::Preview
-        || preview_listener.is_some_and(|address| server.is_at(address));
-    let misreading = match (layout.preview, reads_preview) {
+    let misreading = match (layout.preview, server.reads_preview(settings)) {
         (true, false) => Some(AMBIGUOUS),
         (false, true) => Some(READ_AS_ADDS),
         _ => None,

@@ -131,6 +131,10 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     assert_eq!((fields(&server), guesses()), (json!({"s_set": ["x"]}), "0".to_owned()));
     assert_eq!(server.ombak(&["pbc", "call", "--host", preview, "DtUpdateReq", &fill]).status.code(), Some(1));
+    let removes = adds.replace("adds", "removes");
+    let mut call = ombak();
+    call.env("OMBAK_PBC_PREVIEW_LISTEN", preview).args(["pbc", "call", "--host", preview, "DtUpdateReq", &removes]);
+    assert!(text(&call.output().unwrap().stderr).contains("reads as `adds`"));
 
     let refused = server.ombak(&["pbc", "call", "--preview", "DtUpdateReq", &adds]);
     assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("not sent"), "{refused:?}");
