@@ -7,7 +7,7 @@
 //!
 //! | layer | modules | job |
 //! |---|---|---|
-//! | administration | `program`, [`cli`], [`maintenance`], [`server`], [`control`], [`config`], `transfer`, `dump`, [`client`] | start a server, run commands, move data in and out |
+//! | administration | `program`, [`cli`], [`maintenance`], [`server`], [`control`], [`config`], `transfer`, `dump`, `archive`, [`client`] | start a server, run commands, move data in and out |
 //! | front ends | [`session`], [`frame`], [`message`], [`service`], [`http`], [`grpc`], [`riak`], `json` | decode requests of Riak's protocol, its HTTP API, `/v1` and Atomix, and word the answers |
 //! | engine | [`engine`], [`mapreduce`], `group`, [`security`] | run operations and jobs, replicate Atomix maps, check permissions |
 //! | stores | [`store`], [`receipt`] | keep cells on disk, in Cassandra or in memory, and tell when they are durable |
@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 // Administration
+mod archive;
 pub mod cli;
 pub mod client;
 pub mod config;

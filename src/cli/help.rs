@@ -23,7 +23,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Set it up", &["config", "bucket-type", "props", "security", "cassandra"]),
     ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "map"]),
     ("Find data", &["buckets", "keys", "index", "inspect"]),
-    ("Copy and maintain data", &["backup", "restore", "export", "import", "check", "repair", "compact"]),
+    (
+        "Copy and maintain data",
+        &["backup", "restore", "archive", "promote", "export", "import", "check", "repair", "compact"],
+    ),
     ("Script and debug", &["pbc", "monitor"]),
     ("Other commands", &[]),
 ];

@@ -27,6 +27,7 @@ mod outcome;
 mod output;
 pub(crate) mod pbc;
 mod primaries;
+pub(crate) mod promote;
 pub(crate) mod props;
 pub(crate) mod put;
 mod riak_names;

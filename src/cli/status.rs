@@ -5,9 +5,10 @@ use std::path::Path;
 use clap::Args;
 use serde_json::json;
 
+use super::call::call;
 use super::outcome::STORE_FAILED;
 use super::{CliError, Outcome};
-use crate::control::{self, ControlReply, Request};
+use crate::control::{self, ControlReply, Notice, Request};
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -19,6 +20,8 @@ pub struct StatusArgs {
 
 pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let reply = control::ask(data_dir, &Request::Status).await?;
+    // Earlier releases refuse this request.
+    let notices: Vec<Notice> = call(data_dir, &Request::Notices).await.unwrap_or_default();
     let data_dir = data_dir.display();
     let ControlReply::Status { version, process_id, uptime_ms, doors, writes, syncs, measures, metrics, failure } =
         reply
@@ -26,7 +29,8 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
         return Err(CliError::of_reply(reply));
     };
     let uptime_s = uptime_ms / 1000;
-    let exit_code = if failure.is_some() { STORE_FAILED } else { 0 };
+    let is_replaced = metrics["ombak_archive_replaced"] == 1;
+    let exit_code = if failure.is_some() || is_replaced { STORE_FAILED } else { 0 };
     let damaged = metrics["ombak_store_damaged"].as_array().into_iter().flatten();
     let damaged: Vec<&str> = damaged.filter_map(|measure| measure["file"].as_str()).collect();
     if args.json {
@@ -37,12 +41,17 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
             "serves": doors,
             "failure": failure,
             "damaged_files": damaged,
+            "notices": notices,
             "metrics": metrics,
         });
         return Ok(Outcome { text: format!("{status:#}\n"), exit_code, ..Outcome::default() });
     }
     let doors: String = doors.iter().map(|door| format!("serves {door}\n")).collect();
     let mut counts = doors;
+    for Notice { name, text, problem } in notices {
+        counts.push_str(&format!("{name}: {text}\n"));
+        counts.extend(problem.map(|problem| format!("{name}: PROBLEM: {problem}\n")));
+    }
     // The store of a cluster has no log.
     if syncs > 0 {
         counts.push_str(&format!("{writes} writes made durable by {syncs} syncs of its log\n"));

@@ -362,6 +362,32 @@ config_keys! {
         "Client certificate for etcd.";
     group_etcd_tls_key_file: PathBuf = PathBuf::new(),
         "Key of that certificate.";
+    archive_url: String = String::new(),
+        "Where the server keeps a continuous backup of the embedded store: `s3://BUCKET/PREFIX` or `file:///DIR`. Empty means nowhere.";
+    archive_interval_ms: u32 = 1000,
+        "How often new writes go to the archive, and how often a standby looks for them. At least 50.";
+    archive_retention_ms: u64 = 7 * 24 * 3_600_000,
+        "How far back the archive can restore. At least 1000.";
+    archive_base_interval_ms: u64 = 24 * 3_600_000,
+        "How often the archive gets a new base, if there were writes. It gets one sooner when its log has outgrown the last one. At least 1000.";
+    archive_backlog_bytes_max: u64 = 1024 * 1024 * 1024,
+        "Disk space in data_dir for writes that the archive still lacks, in bytes. Beyond that they are dropped, and the archive gets a gap and a new base. At least 1 MiB.";
+    archive_s3_endpoint: String = String::new(),
+        "URL of the S3 server, such as `http://127.0.0.1:3900`. Empty means that in AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, or else Amazon's.";
+    archive_s3_region: String = String::new(),
+        "Region of the bucket. Empty means that in AWS_REGION or AWS_DEFAULT_REGION, or else us-east-1.";
+    archive_s3_credentials_file: PathBuf = PathBuf::new(),
+        "File in the form of `~/.aws/credentials`, with the profile in AWS_PROFILE or `default`. It is read again for each request. Empty means AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else the file in AWS_SHARED_CREDENTIALS_FILE.";
+    archive_s3_instance_role: bool = false,
+        "Whether the credentials come from the role of the instance, task or pod in AWS.";
+    archive_s3_ca_file: PathBuf = PathBuf::new(),
+        "CAs that may sign the certificate of the S3 server. Empty means those of the system.";
+    standby_of_archive: String = String::new(),
+        "URL of an archive. An empty store is restored from it, follows it, and takes no writes until `ombak promote`.";
+    standby_of_history: String = String::new(),
+        "The history to begin with, if that archive has several.";
+    standby_without_atomix_maps: bool = false,
+        "Whether a standby leaves out the Atomix maps, which Cassandra cannot hold.";
 }
 
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.

@@ -3,6 +3,7 @@
 //! Knows: the keys, their types and their ranges.
 //! Must not know: any module but `text_file`. `server` turns the configuration into the options of each module.
 
+mod archive;
 mod bucket_types;
 mod check;
 mod defaults;
@@ -28,6 +29,7 @@ use self::keys::{EXTRA_KEY_DOCS, KEY_DOCS, SECTION, all_key_docs};
 use self::layers::{Layer, env_layer, file_layer, flag_layer, text_layer, to_dict};
 use self::normalize::normalize;
 
+pub(crate) use self::archive::{ArchiveUrl, parse_history};
 pub(crate) use self::bucket_types::{Declaration, declarations};
 pub use self::error::{ConfigError, Origin};
 pub(crate) use self::group::parse_partitions;
@@ -118,6 +120,7 @@ impl Settings {
         check(&config).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         proxies::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         check_extra(&extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
+        archive::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         group::check(&config, &extra).map_err(|(key, reason)| bad_value(&origins, key, reason))?;
         Ok(Self { effective: Effective { config, origins }, extra })
     }

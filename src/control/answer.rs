@@ -123,7 +123,7 @@ async fn refresh(admin: &Admin, request: &Request) {
         | Request::BucketProps { .. } => {
             drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
         }
-        Request::Status | Request::Node | Request::Stop | Request::Monitor { .. } => {}
+        Request::Status | Request::Notices | Request::Node | Request::Stop | Request::Monitor { .. } => {}
         _ => admin.engine.catch_up().await,
     }
 }
@@ -190,6 +190,10 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::GroupStatus => Answer::done(group()?.status()),
         Request::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
         Request::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,
+        Request::Notices => Answer::done(admin.report.health.notices()),
+        Request::Promote { is_forced } => {
+            served.archive.promote(is_forced).await.map_or_else(Answer::failed, Answer::done)
+        }
 
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),

@@ -64,6 +64,10 @@ requests! {
     "group_remove": GroupRemove { member: String },
     /// Returns what may be lost.
     "group_recover": GroupRecover { is_forced: bool },
+    /// Returns each `Notice`.
+    "notices": Notices,
+    /// Returns the `Promoted`.
+    "promote": Promote { is_forced: bool },
 
     // These take long, and have the rest of the connection to themselves.
     "map_backup": MapBackup { standby: StandbyRequest },

@@ -16,6 +16,7 @@ use super::connection::{Connection, Served, while_there};
 use super::error::ControlError;
 use super::message::{CallReply, ControlReply, decode};
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
+use crate::archive::Roles;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 use crate::engine::atomix::MapError;
 use crate::group::Group;
@@ -28,6 +29,7 @@ pub struct ControlServer {
     pub(crate) connections_max: usize,
     /// The wrapper keeps a trait that this type was released with.
     pub(crate) group: AssertUnwindSafe<Option<Group>>,
+    pub(crate) archive: AssertUnwindSafe<Roles>,
     /// Whether the process belongs to another program.
     pub(crate) is_embedded: bool,
 }
@@ -67,14 +69,27 @@ impl ControlServer {
     pub fn bind(data_dir: &Path) -> Result<Self, ControlError> {
         let socket = Socket(bind(data_dir)?);
         let (path, connections_max) = (data_dir.join(SOCKET_NAME), Self::CONNECTIONS_MAX);
-        Ok(Self { socket, path, connections_max, group: AssertUnwindSafe(None), is_embedded: false })
+        Ok(Self {
+            socket,
+            path,
+            connections_max,
+            group: AssertUnwindSafe(None),
+            archive: AssertUnwindSafe::default(),
+            is_embedded: false,
+        })
     }
 
     /// Answers requests until `shutdown` is cancelled. Then it finishes the requests in progress and removes the
     /// socket.
     pub async fn serve(self, admin: Arc<Admin>, shutdown: CancellationToken) {
         let data_dir = self.path.with_file_name("");
-        let served = Arc::new(Served { admin, group: self.group.0, data_dir, is_embedded: self.is_embedded });
+        let served = Arc::new(Served {
+            admin,
+            group: self.group.0,
+            archive: self.archive.0,
+            data_dir,
+            is_embedded: self.is_embedded,
+        });
         let accepting =
             Accepting { permits: Arc::new(Semaphore::new(self.connections_max)), drain_timeout: IDLE_TIMEOUT };
         let stopping = shutdown.clone();

@@ -20,6 +20,6 @@ pub use self::error::DumpError;
 pub(crate) use self::last_backup::{last_backup_seconds, note_backup};
 pub(crate) use self::reader::Reader;
 pub use self::reader::verify;
-pub(crate) use self::restore::{Target, check_empty, restore};
+pub(crate) use self::restore::{Target, check_empty, load, note_copy};
 pub use self::summary::Summary;
 pub(crate) use self::writer::{Backup, Chunk, Progress};

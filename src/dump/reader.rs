@@ -15,7 +15,7 @@ use super::summary::Summary;
 use crate::domain::atomix::{MapEntry, MapKey, Partition, PartitionSet, Partitions};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{BucketType, decode_bucket_record};
+use crate::engine::decode_bucket_record;
 use crate::security::users_in_record;
 use crate::store::maps::PartitionState;
 use crate::store::records;
@@ -46,8 +46,6 @@ pub(super) enum Item {
 pub(super) struct Setting {
     pub(super) name: Bytes,
     pub(super) value: Bytes,
-    /// The bucket type that it describes, if any, with its name.
-    pub(super) bucket_type: Option<Box<(Bytes, BucketType)>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -177,10 +175,10 @@ impl<R: Read> Reader<R> {
         if name == records::SECURITY {
             self.summary.users = users_in_record(&value).map_err(|_| self.invalid())?;
         }
-        let bucket_type = decode_bucket_record(&name, &value).map_err(|_| self.invalid())?.map(Box::new);
+        let bucket_type = decode_bucket_record(&name, &value).map_err(|_| self.invalid())?;
         self.summary.bucket_types += u64::from(bucket_type.is_some());
         self.summary.buckets += u64::from(name.starts_with(records::BUCKETS.as_bytes()));
-        Ok(Item::Setting(Setting { name, value, bucket_type }))
+        Ok(Item::Setting(Setting { name, value }))
     }
 
     fn record(&mut self) -> Result<Kind, DumpError> {

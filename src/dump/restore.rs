@@ -11,24 +11,33 @@ use super::batches::{Batch, read_ahead};
 use super::error::{DumpError, shown, shown_object};
 use super::reader::{Reader, Setting};
 use super::summary::Summary;
-use crate::domain::atomix::Partition;
+use crate::domain::atomix::{Partition, PartitionSet};
 use crate::domain::cell::Cell;
 use crate::domain::key::{DEFAULT_TYPE, ObjectName};
 use crate::engine::{Loader, is_initial_record};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::map_copies::MapCopies;
 use crate::store::maps::{MapDelta, MapStore, PartitionEntry, PartitionState};
-use crate::store::{Snapshot, Store, records};
+use crate::store::{BulkLoad, Snapshot, Store, records};
 
-/// The store that a restore fills.
+/// An open store that takes objects from elsewhere.
 pub(crate) struct Target {
     pub(crate) store: Arc<dyn Store>,
-    /// Without this, the maps of the dump must have been skipped.
-    pub(crate) maps: Option<Arc<dyn MapStore>>,
+    pub(crate) loader: Loader,
     /// The number of objects that are written at the same time.
     pub(crate) writes_max: usize,
     /// Whether the store may remember deletions, which would hide restored cells.
     pub(crate) may_have_floors: bool,
+    /// The bucket type of the last object.
+    settled: Bytes,
+}
+
+/// What is left of a dump after a [load].
+pub(crate) struct Loaded {
+    summary: Summary,
+    settings: Vec<Setting>,
+    /// The partitions of the Atomix maps that the store does not get.
+    lacking: PartitionSet,
 }
 
 /// Refuses a store that has more than a first start leaves in it.
@@ -46,107 +55,123 @@ pub(crate) async fn check_empty(mut snapshot: Box<dyn Snapshot>) -> Result<(), D
     Err(DumpError::Refused(format!("the store is not empty: it has {found}. Nothing was changed")))
 }
 
-/// Writes the rest of a dump. The writes are durable once the store is closed.
-pub(crate) async fn restore(reader: Reader<impl Read + Send + 'static>, target: Target) -> Result<Summary, DumpError> {
-    let (loader, partitions) = (Loader::new(target.store.clone())?, reader.partitions.clone());
-    let mut restore = Restore { target, loader, partitions, settled: Bytes::from_static(DEFAULT_TYPE) };
-    restore.begin().await?;
+/// Puts the objects and Atomix maps of a dump into a store that is not open yet. This blocks.
+pub(crate) fn load(reader: Reader<impl Read + Send + 'static>, into: &mut dyn BulkLoad) -> Result<Loaded, DumpError> {
     let lacking = reader.summary.partitions_lacking().numbers().chain(reader.left_out.iter().copied()).collect();
-    if let Some(record) = records::encode_left_out(&lacking) {
-        restore.put_record(records::MAP_LEFT_OUT.into(), Some(record)).await?;
-    }
+    let (mut partitions, mut all_settings) = (reader.partitions.clone(), Vec::new());
+    // A partition without keys has numbers too.
+    partitions.values().try_for_each(|state| into.put_map(&map_delta(state, &[])))?;
     let mut batches = read_ahead(reader)?;
     loop {
-        let Batch { map_entries, settings, objects, summary } = batches.recv().await.ok_or(DumpError::Ended)??;
+        let Batch { map_entries, settings, objects, summary } = batches.blocking_recv().ok_or(DumpError::Ended)??;
         for entries in map_entries.chunk_by(|a, b| a.0 == b.0) {
-            restore.put_map_entries(entries).await?;
+            into.put_map(&map_delta(advance(&mut partitions, entries).ok_or(DumpError::Ended)?, entries))?;
         }
-        for setting in settings {
-            restore.put_setting(setting).await?;
+        all_settings.extend(settings);
+        for (name, cells) in objects.into_iter().filter(|(_, cells)| !cells.is_empty()) {
+            into.put_cells(name, cells)?;
         }
-        restore.put_objects(objects).await?;
         if let Some(summary) = summary {
-            return Ok(summary);
+            return Ok(Loaded { summary, settings: all_settings, lacking });
         }
     }
 }
 
-struct Restore {
-    target: Target,
-    loader: Loader,
-    partitions: BTreeMap<Partition, PartitionState>,
-    /// The bucket type of the last object.
-    settled: Bytes,
+/// Makes the versions of a store's Atomix maps go on beyond all that its original may have used.
+pub(crate) async fn note_copy(maps: &dyn MapStore) -> Result<(), StoreError> {
+    let record = MapCopies::default().with_new(&maps.map_partitions(&mut Receipt::default()).await?)?;
+    maps.put_record(records::MAP_COPY.into(), Some(record), None, &mut Receipt::default()).await.map(drop)
 }
 
-impl Restore {
-    async fn begin(&self) -> Result<(), StoreError> {
+/// The state of a partition after these entries of it.
+fn advance<'a>(
+    partitions: &'a mut BTreeMap<Partition, PartitionState>,
+    entries: &[PartitionEntry],
+) -> Option<&'a PartitionState> {
+    let state = partitions.get_mut(&entries.first()?.0)?;
+    state.numbers.position += entries.len() as u64;
+    Some(state)
+}
+
+fn map_delta(
+    &PartitionState { partition, partitions, numbers, .. }: &PartitionState,
+    entries: &[PartitionEntry],
+) -> MapDelta {
+    let entries = entries.iter().map(|(_, key, entry)| (key.clone(), entry.clone())).collect();
+    // Whatever their time, removals are remembered for the whole retention after the first start.
+    MapDelta { partition, partitions, numbers, written_ms: 0, entries, forgotten: Vec::new() }
+}
+
+impl Target {
+    pub(crate) fn new(store: Arc<dyn Store>, loader: Loader, writes_max: usize, may_have_floors: bool) -> Self {
+        Self { store, loader, writes_max, may_have_floors, settled: Bytes::from_static(DEFAULT_TYPE) }
+    }
+
+    /// Writes the rest of a dump that was [loaded](load) into this store.
+    pub(crate) async fn complete(&self, Loaded { summary, settings, lacking }: Loaded) -> Result<Summary, DumpError> {
+        if let Some(record) = records::encode_left_out(&lacking) {
+            self.loader.put_record(records::MAP_LEFT_OUT.as_bytes(), Some(&record)).await?;
+        }
+        self.put_settings(settings).await?;
+        Ok(summary)
+    }
+
+    /// Writes a dump whose Atomix maps were skipped.
+    pub(crate) async fn restore(&mut self, reader: Reader<impl Read + Send + 'static>) -> Result<Summary, DumpError> {
         // The dump may lack the bucket types of a first start.
-        for (name, _) in self.target.store.records().await?.records {
+        for (name, _) in self.store.records().await?.records {
             if records::is_dumped(&name) {
-                self.put_record(name, None).await?;
+                self.loader.put_record(&name, None).await?;
             }
         }
-        if self.target.maps.is_some() {
-            let value = MapCopies::default().with_new(self.partitions.values())?;
-            self.put_record(records::MAP_COPY.into(), Some(value)).await?;
+        let mut batches = read_ahead(reader)?;
+        loop {
+            let Batch { settings, objects, summary, .. } = batches.recv().await.ok_or(DumpError::Ended)??;
+            self.put_settings(settings).await?;
+            for (name, _) in &objects {
+                self.settle(name).await?;
+            }
+            let objects = stream::iter(objects.into_iter().filter(|(_, cells)| !cells.is_empty()).map(Ok));
+            let this = &*self;
+            let put = |(name, cells): (ObjectName, Vec<Cell>)| async move {
+                this.check(&name, &cells, this.loader.load(&name, &cells).await).await
+            };
+            objects.try_for_each_concurrent(self.writes_max, put).await?;
+            if let Some(summary) = summary {
+                return Ok(summary);
+            }
         }
-        // A partition without keys has numbers too.
-        for state in self.partitions.values() {
-            self.commit_map(*state, &[]).await?;
+    }
+
+    async fn put_settings(&self, settings: Vec<Setting>) -> Result<(), StoreError> {
+        for Setting { name, value } in settings {
+            self.loader.put_record(&name, Some(&value)).await?;
         }
         Ok(())
     }
 
-    /// Writes entries of one partition.
-    async fn put_map_entries(&mut self, entries: &[PartitionEntry]) -> Result<(), DumpError> {
-        let state = entries.first().and_then(|(partition, ..)| self.partitions.get_mut(partition));
-        let state = state.ok_or(DumpError::Ended)?;
-        state.numbers.position += entries.len() as u64;
-        let state = *state;
-        Ok(self.commit_map(state, entries).await?)
-    }
-
-    async fn commit_map(&self, state: PartitionState, entries: &[PartitionEntry]) -> Result<(), StoreError> {
-        let maps = self.target.maps.as_ref().ok_or_else(|| StoreError::failed("it keeps no Atomix maps"))?;
-        let PartitionState { partition, partitions, numbers, .. } = state;
-        let entries = entries.iter().map(|(_, key, entry)| (key.clone(), entry.clone())).collect();
-        // Whatever their time, removals are remembered for the whole retention after the first start.
-        let delta = MapDelta { partition, partitions, numbers, written_ms: 0, entries, forgotten: Vec::new() };
-        let values = delta.entries.iter().filter_map(|(_, entry)| entry.value.as_ref());
-        let _permit = self.loader.permit(values.map(Bytes::len).sum()).await;
-        maps.commit_map(delta, &mut Receipt::default()).await
-    }
-
-    async fn put_setting(&self, Setting { name, value, bucket_type }: Setting) -> Result<(), StoreError> {
-        if let Some((name, bucket_type)) = bucket_type.as_deref().filter(|(_, bucket_type)| bucket_type.active) {
-            self.target.store.settle_type(name, bucket_type.props.n_val).await?;
+    /// Gives the type of an object a place. A repair may have left objects without their type, and the ledger of imports
+    /// has none. Any other type keeps the place that it has.
+    pub(crate) async fn settle(&mut self, ObjectName { bucket, .. }: &ObjectName) -> Result<(), StoreError> {
+        if bucket.bucket_type != self.settled && !bucket.is_default_type() {
+            let bucket_type = Bytes::copy_from_slice(&bucket.bucket_type);
+            self.store.settle_type(&bucket_type, 0).await?;
+            self.settled = bucket_type;
         }
-        // The store may keep a record, and a slice would keep its whole block.
-        self.put_record(Bytes::copy_from_slice(&name), Some(Bytes::copy_from_slice(&value))).await
+        Ok(())
     }
 
-    async fn put_record(&self, name: Bytes, value: Option<Bytes>) -> Result<(), StoreError> {
-        self.target.store.put_record(name, value, None, &mut Receipt::default()).await.map(drop)
-    }
-
-    async fn put_objects(&mut self, objects: Vec<(ObjectName, Vec<Cell>)>) -> Result<(), DumpError> {
-        for (ObjectName { bucket, .. }, _) in &objects {
-            // A repair may have left objects without their type. Any other type keeps the place that it has.
-            if bucket.bucket_type != self.settled && !bucket.is_default_type() {
-                self.settled = Bytes::copy_from_slice(&bucket.bucket_type);
-                self.target.store.settle_type(&self.settled, 0).await?;
-            }
-        }
-        let objects = stream::iter(objects.into_iter().filter(|(_, cells)| !cells.is_empty()).map(Ok));
-        objects.try_for_each_concurrent(self.target.writes_max, |(name, cells)| self.put_cells(name, cells)).await
-    }
-
-    async fn put_cells(&self, name: ObjectName, cells: Vec<Cell>) -> Result<(), DumpError> {
-        let failed = |cause| DumpError::Object { object: shown_object(&name), cause };
-        self.loader.load(&name, &cells).await.map_err(failed)?;
-        if self.target.may_have_floors && !self.loader.are_live(&name, &cells).await.map_err(failed)? {
-            let object = shown_object(&name);
+    /// Checks the outcome of a write of these cells.
+    pub(crate) async fn check(
+        &self,
+        name: &ObjectName,
+        cells: &[Cell],
+        written: Result<(), StoreError>,
+    ) -> Result<(), DumpError> {
+        let failed = |cause| DumpError::Object { object: shown_object(name), cause };
+        written.map_err(failed)?;
+        if self.may_have_floors && !self.loader.are_live(name, cells).await.map_err(failed)? {
+            let object = shown_object(name);
             return Err(DumpError::Refused(format!(
                 "{object} was deleted in this store, and the deletion hides what is restored: use a new keyspace"
             )));

@@ -1,14 +1,17 @@
-//! Writes the cells of a dump into a store that serves nobody. They keep their dots. No limit of the configuration
-//! applies, since a store has taken them before.
+//! Writes what another store has taken: the cells of a dump, and the writes of an archive. Cells keep their dots. No
+//! limit of the configuration applies, and no fence.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::clock::HybridClock;
+use super::{Engine, Inner, decode_bucket_record};
 use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
+use crate::domain::floor::Floor;
 use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
 use crate::domain::quorum::Level;
@@ -22,18 +25,25 @@ const ATTEMPTS_MAX: u32 = 8;
 /// The pause grows by this after each attempt.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Fills a store. The caller makes the writes of one object one after another.
+/// Fills a store that nobody else writes to. The caller makes the writes of one object one after another.
 pub(crate) struct Loader {
     store: Arc<dyn Store>,
-    clock: HybridClock,
-    demand: Demand,
+    clock: Arc<HybridClock>,
+    /// The engine that serves the store meanwhile, if any.
+    engine: Option<Arc<Inner>>,
+}
+
+impl Engine {
+    /// A loader whose writes the watches of this engine hear of.
+    pub(crate) fn loader(&self) -> Loader {
+        Loader { store: self.inner.store.clone(), clock: self.inner.clock.clone(), engine: Some(self.inner.clone()) }
+    }
 }
 
 impl Loader {
+    /// A loader for a store that serves nobody.
     pub(crate) fn new(store: Arc<dyn Store>) -> Result<Self, StoreError> {
-        // This is a quorum of however many replicas there are, within the store's own deadline.
-        let demand = Demand { level: Level::majority(3), timeout: Duration::ZERO, is_conditional: false };
-        Ok(Self { clock: HybridClock::new(store.clone())?, store, demand })
+        Ok(Self { clock: Arc::new(HybridClock::new(store.clone())?), store, engine: None })
     }
 
     /// Waits until the store has memory for a write of this size.
@@ -44,29 +54,96 @@ impl Loader {
 
     /// Adds cells to an object.
     pub(crate) async fn load(&self, name: &ObjectName, cells: &[Cell]) -> Result<(), StoreError> {
-        let _permit = self.permit(cells.iter().map(Cell::size_bytes).sum()).await;
-        for attempt in 1..ATTEMPTS_MAX {
-            match self.commit(name, cells).await {
-                Err(StoreError::NotGranted) => self.clock.give_up(),
-                Err(StoreError::Unavailable { .. } | StoreError::Unanswered { .. } | StoreError::Overloaded) => {}
-                ended => return ended,
+        self.write(name, cells, &[], true).await
+    }
+
+    /// Makes the next write of another store, with its own dot. This store must have had all writes before it, and no later one.
+    pub(crate) async fn append(&self, name: &ObjectName, delta: Delta) -> Result<(), StoreError> {
+        let _permit = self.permit(delta.puts.iter().map(Cell::size_bytes).sum()).await;
+        let written = self.store.commit(name.clone(), delta, demand(), &mut Receipt::default()).await;
+        self.note_write(name);
+        written
+    }
+
+    /// Merges the write of a request, which the store may have had before. If the store cannot take it at once, it gets
+    /// it in parts, the floors first.
+    pub(crate) async fn merge(&self, name: &ObjectName, delta: &Delta) -> Result<(), StoreError> {
+        let mut parts = match self.write(name, &delta.puts, &delta.floors, false).await {
+            Err(StoreError::TooLarge { .. }) => vec![(&delta.puts[..], &[][..]), (&[], &delta.floors[..])],
+            written => return written,
+        };
+        while let Some((cells, floors)) = parts.pop() {
+            match self.write(name, cells, floors, true).await {
+                Err(StoreError::TooLarge { .. }) if cells.len() + floors.len() > 1 => {
+                    let (cells, floors) = (cells.split_at(cells.len() / 2), floors.split_at(floors.len() / 2));
+                    parts.extend([(cells.1, floors.1), (cells.0, floors.0)]);
+                }
+                written => written?,
             }
-            sleep(PAUSE * attempt).await;
         }
-        self.commit(name, cells).await
+        Ok(())
     }
 
     /// Whether the object shows all of these cells, or later ones of their actors.
     pub(crate) async fn are_live(&self, name: &ObjectName, cells: &[Cell]) -> Result<bool, StoreError> {
         let keys: Vec<_> = cells.iter().map(|cell| Selection::Key(cell.key.clone())).collect();
-        let live = self.store.read(name, &keys, self.demand, &mut Receipt::default()).await?.cells;
+        let live = self.store.read(name, &keys, demand(), &mut Receipt::default()).await?.cells;
         Ok(cells.iter().all(|cell| live.at(&cell.key).iter().any(|live| live.dot.actor == cell.dot.actor)))
     }
 
-    async fn commit(&self, name: &ObjectName, cells: &[Cell]) -> Result<(), StoreError> {
-        // A dump of Cassandra may have read the presence before these cells were written.
-        let cells = cells.iter().cloned().chain(presence_of(cells)).collect();
-        let delta = Delta::merging(self.clock.draw()?, cells, Vec::new());
-        self.store.commit(name.clone(), delta, self.demand, &mut Receipt::default()).await
+    /// Writes or removes a record, and decides where the objects of a bucket type are kept.
+    pub(crate) async fn put_record(&self, name: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
+        // The store may keep a record, and a slice would keep its whole block.
+        let (name, value) = (Bytes::copy_from_slice(name), value.map(Bytes::copy_from_slice));
+        let bucket_type = value.as_ref().map(|value| decode_bucket_record(&name, value)).transpose();
+        let bucket_type = bucket_type.map_err(|error| StoreError::failed(error.to_string()))?.flatten();
+        if let Some((name, bucket_type)) = bucket_type.filter(|(_, bucket_type)| bucket_type.active) {
+            self.store.settle_type(&name, bucket_type.props.n_val).await?;
+        }
+        self.store.put_record(name, value, None, &mut Receipt::default()).await.map(drop)
     }
+
+    /// `is_part` says that the cells may lack the presence that belongs to them.
+    async fn write(
+        &self,
+        name: &ObjectName,
+        cells: &[Cell],
+        floors: &[Floor],
+        is_part: bool,
+    ) -> Result<(), StoreError> {
+        if cells.is_empty() && floors.is_empty() {
+            return Ok(());
+        }
+        let _permit = self.permit(cells.iter().map(Cell::size_bytes).sum()).await;
+        let commit = async || {
+            // Of two puts at one key, the later one counts. A merge keeps the first.
+            let mut all: Vec<_> = cells.iter().rev().cloned().collect();
+            all.extend(is_part.then(|| presence_of(cells)).into_iter().flatten());
+            let delta = Delta::merging(self.clock.draw()?, all, floors.to_vec());
+            self.store.commit(name.clone(), delta, demand(), &mut Receipt::default()).await
+        };
+        let mut written = commit().await;
+        for attempt in 1..ATTEMPTS_MAX {
+            match written {
+                Err(StoreError::NotGranted) => self.clock.give_up(),
+                Err(StoreError::Unavailable { .. } | StoreError::Unanswered { .. } | StoreError::Overloaded) => {}
+                _ => break,
+            }
+            sleep(PAUSE * attempt).await;
+            written = commit().await;
+        }
+        self.note_write(name);
+        written
+    }
+
+    fn note_write(&self, name: &ObjectName) {
+        if let Some(engine) = &self.engine {
+            engine.watched.note_write(name);
+        }
+    }
+}
+
+/// A quorum of however many replicas there are, within the store's own deadline.
+fn demand() -> Demand {
+    Demand { level: Level::majority(3), timeout: Duration::ZERO, is_conditional: false }
 }

@@ -120,7 +120,7 @@ pub struct Engine {
 /// The state that all operations share.
 struct Inner {
     store: Arc<dyn Store>,
-    clock: HybridClock,
+    clock: Arc<HybridClock>,
     locks: ObjectLocks,
     large: LargeRequests,
     budget: MemoryBudget,
@@ -303,6 +303,7 @@ impl Inner {
         receipt: &mut Receipt,
         resolve: impl FnOnce(LiveCells) -> Result<Option<Delta>, EngineError> + Send,
     ) -> Result<bool, EngineError> {
+        let _entered = self.store.abilities().enter()?;
         let mut resolve = Some(resolve);
         let mut outcome = Ok(false);
         let mut resolve = |seen: LiveCells| match resolve.take()?(seen) {

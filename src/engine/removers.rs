@@ -33,7 +33,7 @@ impl Removers {
         self.client_writes.load(Ordering::Relaxed)
     }
 
-    /// Begins a job, once the disk has room. `None` if the store has failed for good.
+    /// Begins a job, once the disk has room and no fence is in the way. `None` if the store has failed for good.
     pub(super) async fn begin(&self) -> Option<RemovalPacer> {
         self.takes_writes().await.then(|| RemovalPacer::begin(self.written()))
     }
@@ -51,6 +51,7 @@ impl Removers {
     }
 
     async fn takes_writes(&self) -> bool {
+        self.store.abilities().unfenced().await;
         loop {
             match self.store.failure() {
                 Some(failure) if failure.is_disk_full() => sleep(FULL_DISK_INTERVAL).await,

@@ -41,7 +41,7 @@ impl Engine {
         expiry: ExpiryOptions,
         budget: MemoryBudget,
     ) -> Result<Self, EngineError> {
-        let clock = HybridClock::with_wall(store.clone(), expiry.wall_clock)?;
+        let clock = Arc::new(HybridClock::with_wall(store.clone(), expiry.wall_clock)?);
         let default_props = options.default_props()?;
         let buckets = Buckets::load(store.clone(), options.n_val_default, default_props, options.key_size_bytes_max);
         let buckets = buckets.await?;

@@ -23,7 +23,7 @@ use super::{header, large_answers, monitored};
 use crate::budget::{Allowance, NoMemory, Pool};
 use crate::domain::atomix::{Condition, MapKey, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::{Cause, Receipt, StoreError};
 use crate::security::{Access, Permission};
 
 pub(super) struct MapServer {
@@ -89,8 +89,8 @@ impl MapServer {
     /// The status for a failed mutation. If the store takes no more writes, this also reports it to the health service.
     async fn refuse(&self, partition: Partition, error: MapError) -> Status {
         use StoreError::{Closed, Failed, ReadOnly};
-        // A full disk may pass, so it is left to the regular look at the health.
-        if matches!(&error, MapError::Store(error @ (Closed | Failed { .. } | ReadOnly { .. })) if !error.is_disk_full())
+        // A full disk or a fence may pass, so they are left to the regular look at the health.
+        if matches!(&error, MapError::Store(error @ (Closed | Failed { .. } | ReadOnly { .. })) if !error.is_disk_full() && Cause::of(error).is_none())
         {
             for service in ["", MAP_SERVICE] {
                 self.health.set_service_status(service, ServingStatus::NotServing).await;

@@ -2,19 +2,16 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
 
 use crate::cli::CliError;
 use crate::config::{Config, StoreKind};
-use crate::domain::dot::ActorId;
 use crate::group::doubt_of_stopped;
-use crate::server::options::store_options;
+use crate::server::options::offline_store_options;
+use crate::server::restore;
 use crate::store::Snapshot;
-use crate::store::embedded::{EmbeddedOptions, Idleness, OpenError, offline};
+use crate::store::embedded::{EmbeddedOptions, OpenError, offline};
 use crate::store::records::{self, MAP_GROUP};
 
-/// These commands read most blocks only once.
-const CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 pub(super) const NOT_EMBEDDED: &str =
     "this command is for the embedded store; Cassandra has `nodetool` and `ombak cassandra check`";
 
@@ -22,9 +19,7 @@ pub(super) fn embedded_options(config: &Config) -> Result<EmbeddedOptions, CliEr
     if config.store != StoreKind::Embedded {
         return Err(failed(NOT_EMBEDDED));
     }
-    let actor = ActorId(getrandom::u64().map_err(failed)?);
-    let store = store_options(config, actor, Arc::new(Idleness::new(0)));
-    Ok(EmbeddedOptions { cache_size_bytes: store.cache_size_bytes.min(CACHE_BYTES_MAX), ..store })
+    offline_store_options(config).map_err(failed)
 }
 
 /// Checks that a command may open the store. Only a server makes or converts a data directory.
@@ -54,11 +49,7 @@ pub(super) async fn doubt(stopped: &mut dyn Snapshot) -> Result<Option<String>, 
 }
 
 pub(super) fn not_opened(error: OpenError) -> CliError {
-    match error {
-        OpenError::Locked { .. } => failed(format!("{error}: stop the server first")),
-        OpenError::Failed { dir, reason } => failed(format!("{}: {reason}", dir.display())),
-        error => failed(error),
-    }
+    failed(restore::not_opened(error))
 }
 
 pub(super) fn failed(reason: impl ToString) -> CliError {

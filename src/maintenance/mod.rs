@@ -1,8 +1,9 @@
-//! Job: the commands that work on a whole store: `check`, `repair`, `compact`, `backup`, `restore`, `export`,
+//! Job: the commands that work on a whole store: `check`, `repair`, `compact`, `backup`, `restore`, `archive`, `export`,
 //! `import` and `cassandra`.
 //! Knows: the stores, dumps, the configuration, and the control socket of a server that runs on the directory.
 //! Must not know: the engine, front ends, what requests mean.
 
+mod archive;
 mod backup;
 pub(crate) mod cassandra;
 mod checkpoint;
@@ -27,6 +28,7 @@ use crate::store::Store;
 use crate::store::embedded::EmbeddedStore;
 use crate::store::embedded::offline::{self, RepairOptions, Repaired};
 
+pub(crate) use self::archive::ArchiveCommand;
 pub use self::backup::BackupArgs;
 pub use self::export::ExportArgs;
 pub use self::import::ImportCommand;

@@ -38,6 +38,11 @@ impl Observer for Terminal {
     }
 }
 
+/// Shows work of so many steps, from its first one until the result is dropped.
+pub(super) fn bar(step: &'static str, total: u64) -> ProgressBar {
+    ProgressBar::new(total).with_style(style(BAR)).with_message(step)
+}
+
 /// Shows work of unknown length, until the result is dropped.
 pub(super) fn spinner(step: &'static str) -> ProgressBar {
     let spinner = ProgressBar::new_spinner().with_style(style("{spinner} {msg} {elapsed}")).with_message(step);

@@ -96,11 +96,19 @@ enum Command {
     /// The dump has objects with their causal state, bucket types and properties, users and grants, and Atomix maps. From
     /// the embedded store it shows one moment. From Cassandra it shows each object at a moment of its own.
     Backup(BackupArgs),
-    /// Fill the empty store of the configuration from a dump, or verify a dump
+    /// Fill the empty store of the configuration from a dump or an archive, or verify a dump
     ///
     /// The store may be embedded or Cassandra, whichever the dump came from. No server may run on it, and none starts
     /// until the restore is complete. If a restore was interrupted, run it again.
     Restore(RestoreArgs),
+    /// Show and verify an archive, without a server
+    #[command(subcommand)]
+    Archive(maintenance::ArchiveCommand),
+    /// Make the running standby of an archive take writes
+    ///
+    /// It tells the former primary to stop, through the archive, and applies its last writes. If that one does not
+    /// answer, the writes that it had not shipped are lost.
+    Promote(cli::promote::PromoteArgs),
     /// Write objects and data types as JSON Lines, whether the server runs or not
     ///
     /// The lines have values and metadata. Only a backup has causal state, bucket types, users and Atomix maps.
@@ -193,6 +201,8 @@ impl Arguments {
             Command::Inspect(args) => wait(inspect::run(args, &data_dir()?))?,
             Command::Backup(args) => wait(args.run(&config()?))?,
             Command::Restore(args) => wait(args.run(&self.settings()?))?,
+            Command::Archive(command) => wait(command.run(&self.settings()?))?,
+            Command::Promote(args) => wait(cli::promote::run(args, &data_dir()?))?,
             Command::Export(args) => wait(args.run(&self.settings()?))?,
             Command::Import(command) => wait(command.run(&self.settings()?))?,
             Command::Check => maintenance::check(&config()?)?,

@@ -40,9 +40,13 @@ pub(super) fn set_up(config: &Config) -> Result<Traces, Box<dyn Error>> {
 }
 
 /// Whether an event gets its line. Cassandra adds warnings to its answers, and one read of a set with many deletions can
-/// cause hundreds. So only one of them is written in a minute.
+/// cause hundreds. So only one of them is written in a minute. The library for S3 tells of each retry, but an archive
+/// logs its failures itself.
 fn is_written(event: &Metadata<'_>) -> bool {
     static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    if event.target().starts_with("object_store") && *event.level() == tracing::Level::INFO {
+        return false;
+    }
     if !event.target().starts_with("scylla") || event.fields().field("warning").is_none() {
         return true;
     }

@@ -14,6 +14,10 @@ pub(crate) enum Cause {
     LongNames { bytes_max: usize },
     /// Other answers have held the memory that a read needs for too long.
     NoMemory,
+    /// The server follows an archive.
+    Standby,
+    /// A standby of the server's archive was promoted.
+    Replaced,
 }
 
 /// The quorums of Riak's requests.
@@ -47,11 +51,16 @@ const LONG_NAMES: [&str; 2] = [
 ];
 const NO_MEMORY: &str =
     "other large answers hold all memory for answers: read it again later, or raise buffered_bytes_max";
+const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
+const REPLACED: &str = "this server takes no writes, because its standby was promoted";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
-        if reason == NO_MEMORY {
-            return Some(Self::NoMemory);
+        match reason {
+            NO_MEMORY => return Some(Self::NoMemory),
+            STANDBY => return Some(Self::Standby),
+            REPLACED => return Some(Self::Replaced),
+            _ => {}
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
             return Some(Self::LongNames { bytes_max: rest.strip_suffix(LONG_NAMES[1])?.parse().ok()? });
@@ -69,6 +78,8 @@ impl Cause {
             }
             Self::LongNames { bytes_max } => format!("{}{bytes_max}{}", LONG_NAMES[0], LONG_NAMES[1]),
             Self::NoMemory => NO_MEMORY.to_owned(),
+            Self::Standby => STANDBY.to_owned(),
+            Self::Replaced => REPLACED.to_owned(),
         }
     }
 
@@ -79,7 +90,7 @@ impl Cause {
 
     pub(super) fn severity(self) -> Severity {
         match self {
-            Self::Shortfall { .. } => Severity::Known,
+            Self::Shortfall { .. } | Self::Standby | Self::Replaced => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory => Severity::Limit,
         }
     }

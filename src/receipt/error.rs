@@ -175,7 +175,8 @@ mod tests {
     #[test]
     fn every_cause_comes_back_and_no_failure_passes_for_one() {
         let shortfalls = QuorumName::ALL.map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
-        for cause in shortfalls.into_iter().chain([Cause::LongNames { bytes_max: 1024 }, Cause::NoMemory]) {
+        let others = [Cause::LongNames { bytes_max: 1024 }, Cause::NoMemory, Cause::Standby, Cause::Replaced];
+        for cause in shortfalls.into_iter().chain(others) {
             let error = cause.error();
             assert_eq!(Cause::of(&error), Some(cause));
             assert!(!error.to_string().contains("failed"), "{error}");

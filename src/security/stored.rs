@@ -250,6 +250,11 @@ impl Security {
         self.0.reload().await
     }
 
+    /// Takes in a record that came from an archive.
+    pub(crate) async fn reload(&self) -> Result<(), SecurityError> {
+        self.0.reload().await
+    }
+
     /// Takes in the changes of other servers that are due before a request. If that fails, the known directory stays.
     pub(super) async fn catch_up(&self) {
         let Some(records) = self.0.shared_records() else { return };
@@ -286,6 +291,7 @@ impl Inner {
     /// Returns the version of the records afterwards.
     async fn write(&self, record: Bytes) -> Result<u64, StoreError> {
         let Some(store) = &self.store else { return Ok(0) };
+        let _entered = store.abilities().enter()?;
         let since = self.version.load(Ordering::Relaxed);
         let mut receipt = Receipt::default();
         let version = store.put_record(Bytes::from_static(RECORD), Some(record), Some(since), &mut receipt).await?;

@@ -34,7 +34,9 @@ pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<
     }
     let behaviour = Behaviour { serves, ..behaviour(settings) };
     let (session, claims) = setup::open_behaving(&cluster(config)?, &behaviour).await.map_err(refused)?;
-    complete(open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?).await
+    let store = open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?;
+    // A standby keeps other servers away with the mark of a restore.
+    if serves && !settings.extra.standby_of_archive.is_empty() { Ok(store) } else { complete(store).await }
 }
 
 /// Connects to the cluster, unless it has only a part of a dump.
@@ -43,11 +45,13 @@ pub(crate) async fn connect_to_complete(config: &Config) -> Result<CassandraStor
 }
 
 async fn complete(store: CassandraStore) -> Result<CassandraStore, ServerError> {
-    if records::find(&store.records().await.map_err(ServerError::Cluster)?.records, records::RESTORE).is_none() {
-        return Ok(store);
-    }
+    let stored = store.records().await.map_err(ServerError::Cluster)?.records;
+    let reason = match [records::RESTORE, records::STANDBY].map(|name| records::find(&stored, name)) {
+        [None, _] => return Ok(store),
+        [Some(_), None] => "a restore is in work or was cut off: run `ombak restore` again, or drop the keyspace",
+        [Some(_), Some(_)] => "the keyspace is a standby: run `ombak promote` at its server with standby_of_archive",
+    };
     store.leave().await.map_err(ServerError::Cluster)?;
-    let reason = "a restore is in work or was cut off: run `ombak restore` again, or drop the keyspace";
     Err(ServerError::Cluster(StoreError::failed(reason)))
 }
 

@@ -1,9 +1,12 @@
 //! Creates the bucket types that the configuration asks for.
 
+use std::convert::Infallible;
+
 use super::error::{ServerError, StartError};
 use crate::config::{Config, Declaration, Settings, declarations};
 use crate::control::{creation_refusal, declared_type};
 use crate::engine::{Buckets, CreateError, DeclaredType};
+use crate::store::Fence;
 
 /// Declarations that are valid by themselves.
 pub(super) struct DeclaredTypes(Vec<(Declaration, DeclaredType)>);
@@ -37,6 +40,15 @@ impl DeclaredTypes {
             buckets.declare_type(checked).await.map_err(|error| refused(given, error))?;
         }
         Ok(())
+    }
+
+    /// Does the same once a standby is promoted.
+    pub(super) async fn create_once_open(&self, fence: &Fence, buckets: &Buckets, config: &Config) -> Infallible {
+        fence.opened().await;
+        if let Err(error) = self.create(buckets, config).await {
+            tracing::error!(%error, "the bucket types of the configuration cannot be created, and the next start fails");
+        }
+        std::future::pending().await
     }
 }
 

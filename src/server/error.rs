@@ -27,6 +27,10 @@ pub enum StartError {
     /// The server cannot be a member of its group.
     #[error("{0}")]
     Group(String),
+    /// The archive of the configuration cannot be used, or the store is no standby of it.
+    #[error("{0}")]
+    #[doc(hidden)]
+    Archive(String),
 }
 
 impl<E: Into<ServerError>> From<E> for StartError {

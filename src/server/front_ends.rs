@@ -17,6 +17,7 @@ use super::options::{grpc_options, http_options, service_options, session_option
 use super::report::Parts;
 use super::sockets::Sockets;
 use super::standbys::{Feeds, Standbys};
+use crate::archive::Roles;
 use crate::config::Settings;
 use crate::control::{Admin, ControlServer, MapAdmin};
 use crate::door::{Accepting, BoundSocket, Budget, Listener};
@@ -73,7 +74,7 @@ impl FrontEnds {
         mut sockets: Sockets,
         limits: ConnectionLimits,
         engine: Engine,
-        (maps, group): (Option<Maps>, Option<Group>),
+        (maps, group, archive): (Option<Maps>, Option<Group>, Roles),
         guard: Guard,
     ) -> Result<Self, ServerError> {
         let config = &settings.config;
@@ -87,11 +88,12 @@ impl FrontEnds {
             budget: budget.clone(),
             feeds: feeds_shown,
             group: group.clone(),
+            archive: archive.clone(),
         };
         let report = parts.into_report(config, limits);
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
-        (control.connections_max, control.group.0) = (limits.control, group.clone());
+        (control.connections_max, control.group.0, control.archive.0) = (limits.control, group.clone(), archive);
         let grpc = sockets.grpc.take().map(listen).transpose()?.zip(maps.clone()).map(|(listener, maps)| {
             GrpcServer::new(listener, maps, GrpcOptions { connections_max: limits.grpc, ..grpc_options(config) })
                 .guarded_by(guard.entrance.clone(), guard.logins.clone())

@@ -89,8 +89,15 @@ impl Guard {
     ) -> Result<Self, ServerError> {
         let config = &settings.config;
         let GuardFiles { tls, hangup, metrics_token, commands } = files;
+        let is_fenced = store.abilities().enter().is_err();
         let security = load_security(config, store).await?;
-        let (_, warnings) = run_security_file(config, &security, commands).await?;
+        let warnings = match is_fenced && security.is_new() && named(&config.security_file).is_some() {
+            true => vec![
+                "security is off: the primary has no users, and security_file waits for a start after the promotion"
+                    .to_owned(),
+            ],
+            false => run_security_file(config, &security, commands).await?.1,
+        };
         for warning in warnings.into_iter().chain(expiry_warning(tls.as_ref())) {
             tracing::warn!("{warning}");
         }

@@ -2,6 +2,7 @@
 //! Knows: every module and the configuration.
 //! Must not know: what requests mean.
 
+pub(crate) mod archive;
 pub(crate) mod cassandra;
 mod declared_types;
 mod descriptors;
@@ -15,6 +16,7 @@ mod offline;
 pub mod options;
 mod preflight;
 mod report;
+pub(crate) mod restore;
 mod sockets;
 mod standbys;
 mod stores;
@@ -29,13 +31,13 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::archive::Archives;
 use self::declared_types::DeclaredTypes;
 use self::front_ends::FrontEnds;
 use self::guard::Guard;
 use self::host::Host;
 use self::options::{engine_options, map_options};
 use self::preflight::Preflight;
-use self::stores::OpenStore;
 use crate::config::{Config, Effective, Settings};
 use crate::engine::atomix::Maps;
 use crate::engine::{Engine, EngineOptions};
@@ -100,16 +102,22 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    let etcd = group::etcd_options(effective)?;
+    let (etcd, archives) = (group::etcd_options(effective)?, Archives::of(effective)?);
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
-    let store = OpenStore::open(effective, idleness, true).await?;
+    let store = tokio::select! {
+        biased;
+        store = archives.open_store(effective, &idleness) => store?,
+        // A standby may wait long for its archive.
+        () = host.stop(), if archives.has_followed() => return Ok(()),
+    };
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };
     let engine =
         Engine::start_within(store.objects(), options, options::expiry_options(effective), options::budget(config));
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
-    if let Err(error) = types.create(engine.buckets(), config).await {
+    let is_fenced = store.fence.cause().is_some();
+    if !is_fenced && let Err(error) = types.create(engine.buckets(), config).await {
         store.close().await;
         return Err(error);
     }
@@ -120,7 +128,9 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     }
     let group = group::open(effective, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
     let logins = guard.logins.clone();
-    let mut front_ends = FrontEnds::open(effective, sockets, limits, engine, (maps.clone(), group.clone()), guard)?;
+    let archiving = archives.run(effective, &store, (&engine, maps.as_ref(), &guard.security)).await;
+    let parts = (maps.clone(), group.clone(), archiving.roles.clone());
+    let mut front_ends = FrontEnds::open(effective, sockets, limits, engine.clone(), parts, guard)?;
     host.announce(&mut front_ends, group::announcement(effective));
 
     let stopping = CancellationToken::new();
@@ -131,6 +141,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let ended = tokio::select! {
         () = host.stop() => Ok(()),
         error = group::failed(effective, member.as_mut()) => Err(error),
+        never = types.create_once_open(&store.fence, engine.buckets(), config), if is_fenced => match never {},
     };
     health.stop();
     host.tell_systemd(NotifyState::Stopping);
@@ -151,9 +162,13 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
         () = serving.end() => {}
         () = host.stop() => tracing::warn!("stopped at once"),
     }
-    drop(member);
+    drop((member, engine));
     if let Some(maps) = maps {
         maps.close().await;
+    }
+    tokio::select! {
+        () = archiving.finish() => {}
+        () = host.stop() => {}
     }
     store.close().await;
     ended

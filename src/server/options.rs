@@ -27,6 +27,8 @@ use crate::session::SessionOptions;
 use crate::store::cassandra::CassandraOptions;
 use crate::store::embedded::{self, EmbeddedOptions, Idleness, MemoryShares};
 
+const OFFLINE_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
 /// The memory that the store may take, in bytes.
 pub fn store_memory_bytes(config: &Config) -> u64 {
     match config.store_memory_bytes_max {
@@ -283,4 +285,10 @@ fn ms(milliseconds: impl Into<u64>) -> Duration {
 /// A time of which 0 means none.
 fn ms_unless_0(milliseconds: u32) -> Option<Duration> {
     (milliseconds > 0).then(|| ms(milliseconds))
+}
+
+/// The options of the embedded store for a command, which reads most blocks only once.
+pub(crate) fn offline_store_options(config: &Config) -> Result<EmbeddedOptions, getrandom::Error> {
+    let store = store_options(config, ActorId(getrandom::u64()?), Arc::new(Idleness::new(0)));
+    Ok(EmbeddedOptions { cache_size_bytes: store.cache_size_bytes.min(OFFLINE_CACHE_BYTES_MAX), ..store })
 }

@@ -3,6 +3,7 @@
 
 use std::io::ErrorKind;
 
+use super::archive::Archives;
 use super::cassandra::cluster;
 use super::declared_types::DeclaredTypes;
 use super::descriptors::ConnectionLimits;
@@ -52,6 +53,7 @@ pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError
     DeclaredTypes::read(settings, &mut warnings)?;
     Sockets::check(settings)?;
     etcd_options(settings)?;
+    Archives::of(settings)?;
     warnings.extend(GuardFiles::check(config).await?);
     // Standbys and collectors need it even without a certificate.
     if let authorities @ Some(_) = named(&config.tls_ca_file) {

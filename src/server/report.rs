@@ -4,12 +4,14 @@ use std::path::Path;
 
 use super::descriptors::ConnectionLimits;
 use super::standbys::Feeds;
+use crate::archive::Roles;
 use crate::config::Config;
 use crate::door::{Budget, Door};
 use crate::dump::last_backup_seconds;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
+use crate::receipt::Cause;
 use crate::telemetry::health::{Health, Look};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
@@ -24,6 +26,7 @@ pub(super) struct Parts {
     pub(super) budget: Budget,
     pub(super) feeds: Feeds,
     pub(super) group: Option<Group>,
+    pub(super) archive: Roles,
 }
 
 impl Parts {
@@ -35,8 +38,15 @@ impl Parts {
         if let Some(group) = self.group.clone() {
             checks.push(("group", Box::new(move || group.status().problem)));
         }
-        let group = self.group.clone();
+        if let Some(shipper) = self.archive.shipper.clone() {
+            checks.push((
+                "primary",
+                Box::new(move || shipper.is_replaced().then(|| Cause::Replaced.error().to_string())),
+            ));
+        }
+        let (group, archive) = (self.group.clone(), self.archive.clone());
         let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));
+        health.notice_with(move || archive.notices());
         let data_dir = config.data_dir.clone();
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
         Report::new(health, move || {
@@ -54,6 +64,7 @@ impl Parts {
         measures.extend(self.maps.iter().flat_map(Maps::measures));
         measures.extend(self.budget.measures());
         measures.extend(self.feeds.measures());
+        measures.extend(self.archive.measures());
         measures.extend(self.group.iter().flat_map(|group| group.status().measures()));
         let expires_at = self.tls.as_ref().and_then(TlsServer::expires_at);
         measures.extend(expires_at.map(|at| Measure::new(&metrics::TLS_CERTIFICATE_EXPIRATION, at)));

@@ -7,16 +7,28 @@ use super::cassandra::open_cassandra;
 use super::error::ServerError;
 use super::machine::random;
 use super::options::{map_options, store_options};
+use crate::archive::{Following, is_replaced};
 use crate::config::{Config, Settings, StoreKind};
 use crate::domain::dot::ActorId;
 use crate::fault;
+use crate::receipt::Cause;
 use crate::store::cassandra::CassandraStore;
-use crate::store::embedded::{Durability, EmbeddedStore, Idleness};
+use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
-use crate::store::{Store, StoreBase};
+use crate::store::{Fence, Store, StoreBase};
 
 /// An open store.
-pub(super) enum OpenStore {
+pub(super) struct OpenStore {
+    kind: Kind,
+    /// The backlog of the archive, and the position at which the store was opened.
+    backlog: Option<(Arc<Backlog>, u64)>,
+    /// What it has noted as a standby, by the time that it was opened.
+    pub(super) following: Option<Following>,
+    /// It is closed while clients may not write.
+    pub(super) fence: Arc<Fence>,
+}
+
+enum Kind {
     Embedded(Arc<EmbeddedStore>),
     Cassandra(Arc<CassandraStore>),
 }
@@ -24,33 +36,59 @@ pub(super) enum OpenStore {
 impl OpenStore {
     /// `serves` tells a server from a command.
     pub(super) async fn open(settings: &Settings, idleness: Arc<Idleness>, serves: bool) -> Result<Self, ServerError> {
-        let config = &settings.config;
-        match config.store {
-            StoreKind::Embedded => Ok(Self::Embedded(Arc::new(open_embedded(config, idleness)?))),
-            StoreKind::Cassandra => Ok(Self::Cassandra(Arc::new(open_cassandra(settings, serves).await?))),
+        let (config, extra, fence) = (&settings.config, &settings.extra, Arc::<Fence>::default());
+        let backlog = Backlog::new(&config.data_dir, extra.archive_backlog_bytes_max);
+        let backlog = (!extra.archive_url.is_empty()).then(|| Arc::new(backlog));
+        // Writes pay for a fence only if it can ever be closed.
+        let needed =
+            Some(fence.clone()).filter(|_| !serves || backlog.is_some() || !extra.standby_of_archive.is_empty());
+        let kind = match config.store {
+            StoreKind::Embedded => {
+                Kind::Embedded(Arc::new(open_embedded(config, idleness, backlog.clone())?.behind(needed)))
+            }
+            StoreKind::Cassandra => Kind::Cassandra(Arc::new(open_cassandra(settings, serves).await?.behind(needed))),
+        };
+        let backlog = backlog.map(|backlog| (backlog.clone(), backlog.state().position));
+        let mut store = Self { kind, backlog, following: None, fence };
+        let objects = store.objects();
+        let following = objects.records().await.and_then(|stored| Following::find(&stored.records));
+        store.following = following
+            .map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause: cause.into() })?;
+        store.following.take_if(|following| !following.holds_for(objects.identity()));
+        if store.following.as_ref().is_some_and(|following| !following.is_promoted) {
+            store.fence.close(Cause::Standby);
+        } else if store.backlog.as_ref().is_some_and(|(backlog, _)| is_replaced(backlog, objects.identity())) {
+            store.fence.close(Cause::Replaced);
         }
+        Ok(store)
     }
 
     pub(super) fn objects(&self) -> Arc<dyn Store> {
-        match self {
-            Self::Embedded(store) => store.clone(),
-            Self::Cassandra(store) => store.clone(),
+        match &self.kind {
+            Kind::Embedded(store) => store.clone(),
+            Kind::Cassandra(store) => store.clone(),
         }
     }
 
     /// The store of the Atomix maps. A partition of them needs one writer, so a store of many servers keeps none.
     pub(super) fn maps(&self) -> Option<Arc<dyn MapStore>> {
-        match self {
-            Self::Embedded(store) => Some(store.clone()),
-            Self::Cassandra(_) => None,
+        match &self.kind {
+            Kind::Embedded(store) => Some(store.clone()),
+            Kind::Cassandra(_) => None,
         }
     }
 
+    /// What the shipper of an archive needs.
+    pub(super) fn shipped(&self) -> Option<(Arc<EmbeddedStore>, Arc<Backlog>, u64)> {
+        let (Kind::Embedded(store), Some((backlog, position))) = (&self.kind, &self.backlog) else { return None };
+        Some((store.clone(), backlog.clone(), *position))
+    }
+
     pub(super) async fn close(&self) {
-        match self {
+        match &self.kind {
             // This blocks until all writes are durable. No other work needs the thread any more.
-            Self::Embedded(store) => store.close(),
-            Self::Cassandra(store) => {
+            Kind::Embedded(store) => store.close(),
+            Kind::Cassandra(store) => {
                 if let Err(error) = store.leave().await {
                     tracing::warn!(%error, "the next server must wait until the lease of this one ends");
                 }
@@ -60,10 +98,14 @@ impl OpenStore {
 }
 
 /// Opens the store on its data directory. A new directory gets a random identity.
-fn open_embedded(config: &Config, idleness: Arc<Idleness>) -> Result<EmbeddedStore, ServerError> {
+fn open_embedded(
+    config: &Config,
+    idleness: Arc<Idleness>,
+    backlog: Option<Arc<Backlog>>,
+) -> Result<EmbeddedStore, ServerError> {
     let mut options = store_options(config, ActorId(random()? as u64), idleness);
     if fault::is_planted("ack-before-disk") {
         options.durability = Durability::Relaxed(Duration::from_secs(60));
     }
-    Ok(EmbeddedStore::open_for(options, Some(map_options(config).partitions))?)
+    Ok(EmbeddedStore::open_for(options, Some(map_options(config).partitions), backlog)?)
 }

@@ -1,14 +1,18 @@
 //! What only some stores can do. Each ability is a small trait, and the engine has a way without it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::StoreFuture;
+use super::fence::{Entered, Fence};
+use super::maps::MapDelta;
+use crate::domain::cell::Cell;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::Receipt;
+use crate::receipt::{Receipt, StoreError};
 
 /// The abilities of a store.
 #[derive(Clone, Copy, Default)]
@@ -16,6 +20,40 @@ pub(crate) struct Abilities<'a> {
     pub(crate) ages: Option<&'a dyn Ages>,
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
     pub(crate) recovery: Option<&'a dyn Recovery>,
+    /// Only the store of a server with an archive has one.
+    pub(crate) fence: Option<&'a Arc<Fence>>,
+}
+
+impl<'a> Abilities<'a> {
+    /// Passes the fence, if there is one. The caller keeps the result until its write is made.
+    ///
+    /// # Errors
+    /// While it is closed.
+    pub(crate) fn enter(self) -> Result<Option<Entered<'a>>, StoreError> {
+        self.fence.map(|fence| fence.enter()).transpose()
+    }
+
+    /// Waits until the fence is open, if there is one.
+    pub(crate) async fn unfenced(self) {
+        if let Some(fence) = self.fence {
+            fence.opened().await;
+        }
+    }
+}
+
+/// Fills a new store before it is opened. This is fastest for what comes in the store's own order.
+pub(crate) trait BulkLoad {
+    /// Adds keys that no other call has.
+    ///
+    /// # Errors
+    /// When they cannot be written.
+    fn put_map(&mut self, delta: &MapDelta) -> Result<(), StoreError>;
+
+    /// Adds live cells to an object. The calls for one object must follow each other.
+    ///
+    /// # Errors
+    /// When they cannot be written.
+    fn put_cells(&mut self, name: ObjectName, cells: Vec<Cell>) -> Result<(), StoreError>;
 }
 
 /// Removes the values of an object that have lost a race between two servers.

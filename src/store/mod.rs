@@ -54,6 +54,7 @@ mod backoff;
 pub mod cassandra;
 pub mod embedded;
 mod encoding;
+mod fence;
 mod grant;
 pub(crate) mod map_copies;
 pub mod maps;
@@ -86,8 +87,9 @@ use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::measure::Measure;
 
-pub(crate) use self::abilities::{Abilities, Ages, Recovery, ResolveRace, SharedRecords};
+pub(crate) use self::abilities::{Abilities, Ages, BulkLoad, Recovery, ResolveRace, SharedRecords};
 pub(crate) use self::backoff::Backoff;
+pub(crate) use self::fence::Fence;
 pub use self::grant::Grant;
 
 #[doc(hidden)]

@@ -27,11 +27,18 @@ pub(crate) const MAP_GROUP: &str = "map_group";
 pub(crate) const MAP_LEFT_OUT: &str = "map_left_out";
 /// The id of the dump whose restore into Cassandra has begun, and is not complete.
 pub(crate) const RESTORE: &str = "restore";
+/// The archive that this store follows or has followed, and how far.
+pub(crate) const STANDBY: &str = "standby_of_archive";
 
 /// Whether a backup and a restore copy a record.
 pub(crate) fn is_dumped(name: &[u8]) -> bool {
-    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT, RESTORE];
+    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT, RESTORE, STANDBY];
     !own.iter().any(|own| name.starts_with(own.as_bytes()))
+}
+
+/// Whether the change of a record is taken from an archive.
+pub(crate) fn is_replayed(name: &[u8]) -> bool {
+    is_dumped(name) || name == MAP_LEFT_OUT.as_bytes()
 }
 
 /// The value of one among all records.

@@ -1,7 +1,9 @@
 //! Whether the server is ready for requests.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use serde::{Deserialize, Serialize};
 
 /// The name of the check that fails while the server stops.
 const STOPPING: &str = "stopping";
@@ -17,6 +19,7 @@ struct Inner {
     checks: Vec<(&'static str, Look)>,
     /// A line for operators besides the checks.
     note: Look,
+    notices: OnceLock<Box<dyn Fn() -> Vec<Notice> + Send + Sync>>,
     is_stopping: AtomicBool,
 }
 
@@ -29,6 +32,14 @@ pub(crate) struct Checked {
     pub(crate) problem: Option<String>,
 }
 
+/// The state of a part on which readiness does not depend.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Notice {
+    pub(crate) name: String,
+    pub(crate) text: String,
+    pub(crate) problem: Option<String>,
+}
+
 impl Health {
     /// A server with these checks. They must not block.
     pub fn new(checks: Vec<(&'static str, Look)>) -> Self {
@@ -37,11 +48,20 @@ impl Health {
 
     /// The same, with a line for operators.
     pub(crate) fn noting(checks: Vec<(&'static str, Look)>, note: Look) -> Self {
-        Self(Arc::new(Inner { checks, note, is_stopping: AtomicBool::new(false) }))
+        Self(Arc::new(Inner { checks, note, notices: OnceLock::new(), is_stopping: AtomicBool::new(false) }))
     }
 
     pub(crate) fn note(&self) -> Option<String> {
         (self.0.note)()
+    }
+
+    /// Sets where the notices come from. Only the first call counts.
+    pub(crate) fn notice_with(&self, notices: impl Fn() -> Vec<Notice> + Send + Sync + 'static) {
+        self.0.notices.get_or_init(|| Box::new(notices));
+    }
+
+    pub(crate) fn notices(&self) -> Vec<Notice> {
+        self.0.notices.get().map(|notices| notices()).unwrap_or_default()
     }
 
     /// Notes that the server is about to stop. From now on it is not ready.

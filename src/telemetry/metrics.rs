@@ -172,6 +172,15 @@ metrics! { pub static {
 // New ones go here.
 pub(crate) static {
     MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "updates of maps without a context that were read as removes, but are adds in the preview layout";
+    ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds for which there have been writes that the archive cannot restore";
+    ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the last write that the archive can restore";
+    ARCHIVE_FAILING: Gauge, "ombak_archive_failing", [], "1 while shipping, a base, the retention or following fails";
+    ARCHIVE_BACKLOG_BYTES: Gauge, "ombak_archive_backlog_bytes", [], "bytes of writes that wait for the archive";
+    ARCHIVE_UPLOADED_BYTES: Counter, "ombak_archive_uploaded_bytes_total", [], "bytes of segments and bases that the archive has taken";
+    ARCHIVE_GAPS: Counter, "ombak_archive_gaps_total", [], "times that the archive has needed a new base, because it lacks writes";
+    ARCHIVE_REPLACED: Gauge, "ombak_archive_replaced", [], "1 if the server refuses writes because its standby was promoted";
+    ARCHIVE_STANDBY_LAG: Gauge, "ombak_archive_standby_lag_seconds", [], "seconds since this standby last had all that its archive had";
+    ARCHIVE_STANDBY_WRITE_AGE: Gauge, "ombak_archive_standby_write_age_seconds", [], "seconds since the primary made the last write that this standby has";
 }}
 
 #[cfg(test)]

@@ -31,6 +31,9 @@ async fn run(maps: Weak<Inner>, pause: Duration) {
     loop {
         sleep(pause).await;
         let Some(inner) = maps.upgrade() else { return };
+        if inner.store.abilities().enter().is_err() {
+            continue;
+        }
         match forget_everywhere(&inner).await {
             Ok(()) => {}
             Err(MapError::Store(error)) if error.is_disk_full() => {}

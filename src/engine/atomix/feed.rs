@@ -90,7 +90,7 @@ impl Maps {
         let mut receipt = Receipt::until_synced();
         let missing = self.read_missing(partition, keys, &mut receipt).await;
         let missing = self.inner.when_synced(missing, receipt).await?;
-        if self.inner.copies.latest_us().is_some() {
+        if self.inner.copies.borrow().latest_us().is_some() {
             self.follow_shared(partition, keys).await?;
         }
         Ok(missing)
@@ -182,7 +182,7 @@ impl Maps {
     /// Whether these maps are a copy that has not fed this standby yet.
     pub(crate) async fn is_new_copy_for(&self, address: &str, node: u64) -> Result<bool, MapError> {
         let is_known = self.stored_mark(address).await?.is_some_and(|mark| mark.node == node);
-        Ok(self.inner.copies.latest_us().is_some() && !is_known)
+        Ok(self.inner.copies.borrow().latest_us().is_some() && !is_known)
     }
 
     /// Whether a change is part of the history of these maps. If its key is unknown here, it was removed since.
@@ -190,7 +190,7 @@ impl Maps {
         let numbers = self.numbers(partition).await;
         digest.term <= numbers.term
             && digest.timestamp <= numbers.timestamp
-            && !self.inner.copies.have_skipped(partition, digest.timestamp)
+            && !self.inner.copies.borrow().have_skipped(partition, digest.timestamp)
     }
 
     /// Whether a change is of the term in which these maps write, and their next write would not replace it.
@@ -210,7 +210,7 @@ impl Maps {
 
     /// The marks of the original do not count in a copy.
     fn record_name(&self, address: &str) -> String {
-        let copy = self.inner.copies.latest_us().map(|at| format!(" {at}")).unwrap_or_default();
+        let copy = self.inner.copies.borrow().latest_us().map(|at| format!(" {at}")).unwrap_or_default();
         format!("{MAP_STANDBYS}{address}{copy}")
     }
 }

@@ -63,6 +63,14 @@ impl Maps {
         }
     }
 
+    /// Takes in what was written to the store from an archive.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    pub(crate) async fn reload(&self) -> Result<(), MapError> {
+        self.inner.reload().await
+    }
+
     /// The largest value that may be stored, in bytes.
     pub(crate) fn value_size_bytes_max(&self) -> usize {
         self.inner.options.value_size_bytes_max

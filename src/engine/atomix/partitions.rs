@@ -63,7 +63,7 @@ pub(super) struct Inner {
     /// The terms of all partitions, by index.
     pub(super) terms: watch::Sender<Vec<u64>>,
     pub(super) retention_clock: RetentionClock,
-    pub(super) copies: MapCopies,
+    pub(super) copies: watch::Sender<MapCopies>,
     /// Only the maps of a group's member have one.
     pub(super) gate: OnceLock<Arc<Gate>>,
     /// A member's last changes. Without a gate, this stays as it was at the start.
@@ -150,8 +150,23 @@ impl Inner {
         };
         let partitions = options.partitions.all().zip(numbers).map(cell).collect::<Result<_, StoreError>>()?;
         let retention_clock = RetentionClock::start(&records, wall_ms)?;
-        let (gate, forgetting, sealed) = Default::default();
+        let (copies, (gate, forgetting, sealed)) = (watch::Sender::new(copies), Default::default());
         Ok(Self { store, options, partitions, terms, retention_clock, copies, gate, written, forgetting, sealed })
+    }
+
+    /// Reads the numbers again, after writes from an archive.
+    ///
+    /// # Errors
+    /// Those of [`load`](Self::load).
+    pub(super) async fn reload(&self) -> Result<(), MapError> {
+        let loaded = Self::load(self.store.clone(), self.options.clone(), 0).await?;
+        for partition in self.options.partitions.all() {
+            let numbers = loaded.cell(partition).ledger.lock().await.numbers;
+            self.cell(partition).ledger.lock().await.numbers = numbers;
+            self.publish(partition, numbers);
+        }
+        self.copies.send_replace(loaded.copies.send_replace(MapCopies::default()));
+        Ok(())
     }
 
     /// Waits for room in the store, and then for the partition. Waiters get it in the order in which they asked.
@@ -300,6 +315,7 @@ impl Inner {
         forgotten: Vec<(MapKey, Digest)>,
     ) -> Result<Receipt, MapError> {
         self.sealed.get().cloned().map_or(Ok(()), Err)?;
+        let _entered = self.store.abilities().enter()?;
         let written_ms = self.retention_clock.now_ms();
         let (partition, partitions) = (held.partition, self.options.partitions);
         let delta = MapDelta { partition, partitions, numbers, written_ms, entries, forgotten };

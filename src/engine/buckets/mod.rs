@@ -133,6 +133,7 @@ impl Shared {
 
     /// Writes a record. When it is durable, it takes effect for all requests at once.
     async fn write(&self, change: Change) -> Result<(), StoreError> {
+        let _entered = self.store.abilities().enter()?;
         if let Change::Type(name, TypeRecord { props, active: true, .. }) = &change {
             self.store.settle_type(name, props.n_val).await?;
         }
@@ -191,6 +192,11 @@ impl Buckets {
     pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
         let Some(records) = self.shared.store.abilities().shared_records else { return Ok(()) };
         records.refresh().await?;
+        self.shared.reload().await
+    }
+
+    /// Takes in the records that a [`Loader`](super::Loader) has written.
+    pub(crate) async fn reload(&self) -> Result<(), StoreError> {
         self.shared.reload().await
     }
 

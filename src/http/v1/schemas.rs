@@ -112,6 +112,7 @@ fn answers() -> Vec<(&'static str, Json)> {
     let status = json!({
         "version": text(), "node": text(), "user": or_null(text()), "ready": of_type("boolean"),
         "checks": list(object(json!({ "name": text(), "problem": or_null(text()) }), &[])),
+        "notices": list(object(json!({ "name": text(), "text": text(), "problem": or_null(text()) }), &[])),
         "requests": list(object(json!({ "door": text(), "count": count(), "errors": count() }), &[])),
         "latency": list(object(json!({ "up_to_seconds": of_type("number"), "count": count() }), &[])),
     });

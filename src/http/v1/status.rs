@@ -22,6 +22,7 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
         "user": call.access.user(),
         "ready": checked.iter().all(|check| check.problem.is_none()),
         "checks": checked.iter().map(|check| json!({ "name": check.name, "problem": check.problem })).collect::<Json>(),
+        "notices": call.api.shared.report.health.notices(),
         "requests": requests.collect::<Json>(),
         "latency": latency.map(|(bound, count)| json!({ "up_to_seconds": bound, "count": count })).collect::<Json>(),
     }))

@@ -101,8 +101,8 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{
-    Abilities, Demand, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store, StoreBase,
-    StoreFuture,
+    Abilities, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store,
+    StoreBase, StoreFuture,
 };
 use crate::telemetry::measure::{DurableCounts, Measure};
 use crate::telemetry::task;
@@ -203,6 +203,7 @@ pub struct CassandraStore {
     claims: Arc<Claims>,
     heartbeat: Heartbeat,
     is_closed: Arc<AtomicBool>,
+    fence: Option<Arc<Fence>>,
 }
 
 impl CassandraStore {
@@ -269,7 +270,13 @@ impl CassandraStore {
         task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what publishes the progress", publish_progress(Arc::downgrade(&reader), writes_ended));
         task::spawn("what follows the records", records::follow(Arc::downgrade(&records), records.checks.clone()));
-        Ok(Self { identity, options, reader, writer, records, claims, heartbeat, is_closed })
+        Ok(Self { identity, options, reader, writer, records, claims, heartbeat, is_closed, fence: None })
+    }
+
+    /// The same store behind a fence.
+    pub(crate) fn behind(mut self, fence: Option<Arc<Fence>>) -> Self {
+        self.fence = fence;
+        self
     }
 
     /// Ends the lease, so that another server can take it at once. Nothing can be written afterwards.
@@ -439,7 +446,12 @@ impl StoreBase for CassandraStore {
 
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
-        Abilities { shared_records: Some(&*self.records), recovery: Some(&self.heartbeat), ..Abilities::default() }
+        Abilities {
+            shared_records: Some(&*self.records),
+            recovery: Some(&self.heartbeat),
+            fence: self.fence.as_ref(),
+            ages: None,
+        }
     }
 
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {

@@ -18,6 +18,7 @@ use crossbeam_utils::CachePadded;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
+use super::backlog::Backlog;
 use super::disk_space::{DiskSpace, Shortages, Work, space_needed};
 use super::log::{FrameBuilder, FrameLimits};
 use super::log_entry::{self, LogEntry};
@@ -104,6 +105,8 @@ pub(super) struct Commits {
     pub(super) merge_signal: MergeSignal,
     /// The positions up to which the log is written. Receipts wait for them.
     pub(super) watermarks: Arc<Watermarks>,
+    /// Gets all that the log gets, if the server has an archive.
+    pub(super) backlog: Option<Arc<Backlog>>,
     /// Makes the flusher panic.
     #[cfg(test)]
     pub(super) flusher_panics: AtomicBool,
@@ -231,6 +234,7 @@ impl Commits {
             records_version: watch::Sender::new(0),
             merge_signal: MergeSignal::default(),
             watermarks: Arc::new(Watermarks::new(position, false)),
+            backlog: None,
             #[cfg(test)]
             flusher_panics: AtomicBool::new(false),
         })
@@ -534,6 +538,7 @@ impl Commits {
 
     /// Refuses writes until [`end_shortage`](Self::end_shortage), and wakes everybody who waits for a flush.
     pub(super) fn note_shortage(&self, work: Work, error: &StoreError) {
+        self.backlog.iter().for_each(|backlog| backlog.give_way());
         let merged_bytes = if work == Work::Compaction { self.tree.stored().size_bytes() } else { 0 };
         let mut queue = self.queue();
         let is_first = queue.refusal().is_none();

@@ -128,6 +128,9 @@ impl<'a> Committer<'a> {
                 self.unsynced_since.get_or_insert_with(Instant::now);
             }
         }
+        if let Some(backlog) = &self.commits.backlog {
+            backlog.append(first, frame.entries(), || self.commits.space().admit_compaction(0).is_ok());
+        }
         self.commits.logged_entries.fetch_add(frame.count().into(), Ordering::Relaxed);
         self.commits.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);
         self.commits.watermarks.durable.reach(self.appended);

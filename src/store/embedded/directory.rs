@@ -30,6 +30,8 @@ pub(super) const REPAIRED_DIR: &str = "repair";
 pub(super) const STAGING_DIR: &str = "restoring";
 /// The directory of the commit log.
 pub(super) const LOG_DIR: &str = "log";
+/// The directory of the [backlog](super::backlog).
+pub(super) const BACKLOG_DIR: &str = "backlog";
 
 /// Files that a directory without a format may have: the lock, a format that was not written completely, the
 /// directory that file systems have at their roots, and the trace of a backup of Cassandra.

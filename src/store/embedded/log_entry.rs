@@ -22,10 +22,11 @@ use crate::receipt::StoreError;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::store::encoding::place::{kind_byte, kind_of};
 use crate::store::maps::MapDelta;
+use crate::store::records;
 
 /// A write.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum LogEntry {
+pub(crate) enum LogEntry {
     /// The delta of a request, for an object.
     Delta(ObjectName, Delta),
     /// A new record, or the removal of one.
@@ -134,7 +135,7 @@ impl LogEntry {
     ///
     /// # Errors
     /// When the bytes are damaged.
-    pub(super) fn decode(bytes: Bytes) -> Result<Self, StoreError> {
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, StoreError> {
         let damaged = StoreError::Damaged { what: "log entry" };
         let mut bytes = match bytes.first() {
             Some(&COMPRESSED) => decompressed(&bytes).ok_or(damaged.clone())?,
@@ -164,6 +165,18 @@ impl LogEntry {
             MAP => Self::Map(codec::decode_delta(bytes.split_off(0)).ok()?),
             _ => return None,
         })
+    }
+}
+
+/// Whether a restore from an archive needs an encoded entry. Some tell only of the store that has written them.
+pub(super) fn is_data(entry: &[u8]) -> bool {
+    match entry.split_first() {
+        Some((&CLOCK_BOUND, _)) => false,
+        Some((&(RECORD | RECORD_REMOVED), mut rest)) => {
+            let length = decode_varint(&mut rest).ok().and_then(|length| usize::try_from(length).ok());
+            length.and_then(|length| rest.get(..length)).is_none_or(records::is_replayed)
+        }
+        _ => true,
     }
 }
 

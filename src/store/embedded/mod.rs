@@ -24,6 +24,7 @@ mod row_value;
 mod tree;
 
 // Writes, the commit log, and the threads.
+mod backlog;
 mod commit;
 mod committer;
 mod disk_space;
@@ -56,10 +57,12 @@ pub(crate) mod offline;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::backlog::{Backlog, BacklogFile, Commit};
 pub use self::directory::OpenError;
 pub use self::idleness::Idleness;
 pub use self::log::LogError;
 pub use self::log::disk::{Disk, SystemDisk};
+pub(crate) use self::log_entry::LogEntry;
 pub use self::memory::MemoryShares;
 pub(crate) use self::open_files::open_files_max;
 pub use self::options::{Durability, EmbeddedOptions, RowLimits};

@@ -10,6 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
+use super::backlog::Backlog;
 use super::commit::Commits;
 use super::committer::{Committer, log_error};
 use super::directory::{self, Format, LOG_DIR, OpenError, TABLES_DIR};
@@ -31,6 +32,7 @@ use crate::domain::atomix::Partitions;
 use crate::domain::dot::Time;
 use crate::receipt::watermark::LogPosition;
 use crate::receipt::{FailureKind, StoreError};
+use crate::store::Fence;
 use crate::telemetry::task::ThreadPool;
 
 /// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
@@ -46,12 +48,16 @@ impl EmbeddedStore {
     /// # Errors
     /// When the directory cannot be used, is in use, or lacks acknowledged writes.
     pub fn open(options: EmbeddedOptions) -> Result<Self, OpenError> {
-        Self::open_for(options, None)
+        Self::open_for(options, None, None)
     }
 
     /// Does the same for a server with so many partitions, if one is given. A copy then gets the new actor, and no
     /// directory is converted whose Atomix maps have other partitions.
-    pub(crate) fn open_for(options: EmbeddedOptions, server: Option<Partitions>) -> Result<Self, OpenError> {
+    pub(crate) fn open_for(
+        options: EmbeddedOptions,
+        server: Option<Partitions>,
+        backlog: Option<Arc<Backlog>>,
+    ) -> Result<Self, OpenError> {
         let dir = options.dir.clone();
         let claim = directory::claim(&dir, &*options.log_disk)?;
         directory::refuse_half_repaired(&dir)?;
@@ -72,8 +78,11 @@ impl EmbeddedStore {
         tree.garbage().add(metadata::garbage_bytes(&tree.view()));
         let is_copy = server.is_some() && known_actor.is_some() && identity::is_copy(&dir);
         let actor = known_actor.filter(|_| !is_copy).unwrap_or(options.new_actor);
-        let replayed = replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max);
+        backlog.iter().for_each(|backlog| backlog.recover());
+        let replayed =
+            replay(&tree, recovered, held, options.rows, options.unflushed_size_bytes_max, backlog.as_deref());
         let Replayed { last: position, left_out, disk_full, unflushed } = replayed.map_err(unreadable)?;
+        backlog.iter().for_each(|backlog| backlog.resume(position));
         let issued_before = metadata::clock_bound(&tree.view()).map_err(damaged)?;
         let granted_until = first_bound(options.durability, issued_before);
         let new = NewMetadata {
@@ -100,7 +109,9 @@ impl EmbeddedStore {
                 start.new_rows.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
             tree.write(&tree.active(), rows, position);
         }
-        let commits = Arc::new(new_commits(tree, &options, position).map_err(damaged)?);
+        let mut commits = new_commits(tree, &options, position).map_err(damaged)?;
+        commits.backlog = backlog;
+        let commits = Arc::new(commits);
         if let Err(error) = &log {
             commits.flushed.reach(metadata::position_held(&commits.tree.view_of_tables()).map_err(damaged)?);
             commits.note_shortage(Work::Log, error);
@@ -121,7 +132,14 @@ impl EmbeddedStore {
             threads: Mutex::new(threads),
             readers,
             shares,
+            fence: None,
         })
+    }
+
+    /// The same store behind a fence.
+    pub(crate) fn behind(mut self, fence: Option<Arc<Fence>>) -> Self {
+        self.fence = fence;
+        self
     }
 
     /// The same store for a command that has it to itself. Its background work does not rest.

@@ -2,14 +2,15 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use super::directory::{LOG_DIR, REPAIRED_DIR, STAGING_DIR, TABLES_DIR};
+use super::directory::{BACKLOG_DIR, LOG_DIR, REPAIRED_DIR, STAGING_DIR, TABLES_DIR};
 use super::{identity, migrate, unsecured};
 use crate::store::LAST_BACKUP_FILE;
 
 /// Each may also have `.new` after it.
-const NAMES: [&str; 12] = [
+const NAMES: [&str; 13] = [
     TABLES_DIR,
     LOG_DIR,
+    BACKLOG_DIR,
     REPAIRED_DIR,
     STAGING_DIR,
     LAST_BACKUP_FILE,

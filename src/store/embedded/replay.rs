@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::backlog::Backlog;
 use super::flusher::Frozen;
 use super::log::{LogError, Recovered};
 use super::log_entry::LogEntry;
@@ -50,11 +51,13 @@ pub(super) fn replay(
     held: LogPosition,
     limits: RowLimits,
     unflushed_size_bytes_max: usize,
+    backlog: Option<&Backlog>,
 ) -> Result<Replayed, LogError> {
     let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None };
     let mut active = tree.active();
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
+        backlog.inspect(|backlog| backlog.replay(position, &entry));
         let (mut changes, deferred) = change(tree, LogEntry::decode(entry)?, position, limits, &mut replayed.left_out)?;
         for (part, entry) in (0..).zip(deferred) {
             let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());

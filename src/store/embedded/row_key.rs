@@ -115,6 +115,11 @@ pub(super) fn is_scanned(row: &[u8]) -> bool {
     matches!(row.first(), Some(&(CELLS | INDEXES)))
 }
 
+/// Whether a row is an entry of a secondary index.
+pub(super) fn is_index_entry(row: &[u8]) -> bool {
+    row.first() == Some(&INDEXES)
+}
+
 /// Whether a key was cut. If several keys were cut to the same bytes, they are in the order of their hashes.
 pub(super) fn is_cut(row: &[u8]) -> bool {
     row.len() > KEY_BYTES_MAX

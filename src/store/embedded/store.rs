@@ -30,12 +30,13 @@ use crate::domain::dot::{ActorId, Time};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
+use crate::receipt::watermark::LogPosition;
 use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
-    Abilities, Ages, Demand, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot, Store,
-    StoreBase, StoreFuture, TombstonePage, values_bytes,
+    Abilities, Ages, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot,
+    Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
 };
 use crate::telemetry::measure::{DurableCounts, Measure};
 use crate::telemetry::metrics;
@@ -71,6 +72,7 @@ pub struct EmbeddedStore {
     pub(super) readers: ThreadPool,
     pub(super) shares: MemoryShares,
     pub(super) large_replacements: Semaphore,
+    pub(super) fence: Option<Arc<Fence>>,
 }
 
 /// The threads of the store.
@@ -165,6 +167,43 @@ impl EmbeddedStore {
             receipt.note(&self.commits.watermarks, view.seen());
             result
         })
+    }
+
+    /// A snapshot that has all writes up to a position of the log, and no others. The disk has them.
+    ///
+    /// # Errors
+    /// When the store cannot flush.
+    pub(crate) async fn snapshot_with_position(&self) -> Result<(Box<dyn Snapshot>, u64), StoreError> {
+        self.commits.flush_for_copy().await?;
+        let tree = self.tree().clone();
+        let snapshot = spawn_blocking("a snapshot", move || {
+            let view = tree.view_of_tables();
+            let position = metadata::position_held(&view)?;
+            Ok((Box::new(EmbeddedSnapshot::new(&view, None)) as Box<dyn Snapshot>, position.0))
+        });
+        snapshot.await.map_err(|_| StoreError::Closed)?
+    }
+
+    /// Waits until the disk has all previous writes.
+    ///
+    /// # Errors
+    /// When it may never get them.
+    pub(crate) async fn sync(&self) -> Result<(), StoreError> {
+        let position = self.commits.queue().position;
+        self.synced(position.0).await
+    }
+
+    /// The same for the writes up to a position.
+    ///
+    /// # Errors
+    /// When it may never get them.
+    pub(crate) async fn synced(&self, position: u64) -> Result<(), StoreError> {
+        let (mark, position) = (self.commits.watermarks.synced(), LogPosition(position));
+        if mark.is_reached(position) {
+            return Ok(());
+        }
+        self.hasten_sync();
+        mark.wait(position).await.unwrap_or(Err(StoreError::Closed))
     }
 
     /// The number of rows that were read and written since the store was opened.
@@ -308,7 +347,7 @@ impl StoreBase for EmbeddedStore {
 
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
-        Abilities { ages: Some(self), ..Abilities::default() }
+        Abilities { ages: Some(self), fence: self.fence.as_ref(), ..Abilities::default() }
     }
 
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {

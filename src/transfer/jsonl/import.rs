@@ -10,7 +10,7 @@ use super::weight::Weight;
 use crate::budget::{ImportMemory, Reservation};
 use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::{Cause, Receipt, StoreError};
 use crate::spill::Spill;
 
 // So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
@@ -192,8 +192,12 @@ impl<'a> Importer<'a> {
             if let Err(error) = written {
                 engine.sync(self.receipt.clone()).await?;
                 let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
-                let reason =
-                    format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}");
+                let reason = match &error {
+                    EngineError::Store(error) if Cause::of(error) == Some(Cause::Standby) => error.to_string(),
+                    _ => {
+                        format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}")
+                    }
+                };
                 return Err(ImportError::Line { number, reason, objects: self.objects });
             }
             self.objects += u64::from(!is_continued);

@@ -68,7 +68,7 @@ fn a_restore_that_was_cut_off_is_never_served_and_can_be_repeated() {
     }
     let mut killed = embedded(&data).args(["restore", "--from", "-"]).stdin(Stdio::piped()).spawn().unwrap();
     killed.stdin.as_mut().unwrap().write_all(most).unwrap();
-    wait_until(|| data.join("restoring/log/FILES").exists());
+    wait_until(|| data.join("restoring/scratch").exists());
     killed.kill().unwrap();
     killed.wait().unwrap();
     expect_unusable();
@@ -98,8 +98,8 @@ fn a_backup_that_fails_leaves_the_older_file_and_nothing_else() {
     assert!(Command::new("kill").arg(slow.id().to_string()).status().unwrap().success());
     expect_refusal(slow.wait_with_output().unwrap(), "interrupted");
 
-    let tables = fs::read_dir(data.join("rows/tables")).unwrap().map(|table| table.unwrap().path());
-    let table = tables.max_by_key(|table| table.metadata().unwrap().len()).unwrap();
+    let mut tables = fs::read_dir(data.join("rows/tables")).unwrap().map(|table| table.unwrap().path());
+    let table = tables.find(|table| fs::read(table).unwrap().windows(8).any(|text| text == b"member 0")).unwrap();
     let mut bytes = fs::read(&table).unwrap();
     bytes[100] ^= 1;
     fs::write(table, bytes).unwrap();

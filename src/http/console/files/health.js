@@ -23,6 +23,13 @@ function checkItems(checks) {
   );
 }
 
+/** @param {import("./status.js").Status["notices"]} notices */
+function noticeItems(notices) {
+  return notices.map(({ name, text, problem }) =>
+    h("li", { class: problem === null ? "state good" : "state" }, h("b", {}, `${name}:`), ` ${text}${problem === null ? "" : `; ${problem}`}`),
+  );
+}
+
 /** @param {AbortSignal} signal */
 export function healthView(signal) {
   document.title = "Health · Ombak";
@@ -30,6 +37,8 @@ export function healthView(signal) {
   const identity = h("span", { class: "end hint" });
   const checks = h("ul", { class: "checks", "aria-label": "Checks" });
   const showChecks = changing(checks, checkItems, false);
+  const notices = h("ul", { class: "checks", "aria-label": "Archive" });
+  const showNotices = changing(notices, noticeItems, false);
   const charts = [
     chart({
       title: "Requests per second",
@@ -46,6 +55,7 @@ export function healthView(signal) {
     readiness.classList.toggle("good", Boolean(status?.ready));
     if (status) setText(identity, `${status.node} · version ${status.version}`);
     showChecks(status?.checks ?? []);
+    showNotices(status?.notices ?? []);
     for (const { draw } of charts) draw(samples);
   }
   server.events.addEventListener("change", draw, { signal });
@@ -56,6 +66,7 @@ export function healthView(signal) {
   return [
     h("div", { class: "heading" }, h("h1", { tabindex: -1 }, "Health"), readiness, identity),
     checks,
+    notices,
     welcome(signal),
     h("div", { class: "charts" }, ...charts.map(({ node }) => node)),
   ];

@@ -10,6 +10,7 @@ import { sleep, whileVisible } from "./live.js";
  * @property {string | null} user
  * @property {boolean} ready
  * @property {{name: string, problem: string | null}[]} checks
+ * @property {{name: string, text: string, problem: string | null}[]} notices
  * @property {{door: string, count: number, errors: number}[]} requests
  * @property {{up_to_seconds: number, count: number}[]} latency
  */

@@ -195,6 +195,11 @@ impl FrameBuilder {
         self.bytes[4..CHECKED_FROM].copy_from_slice(&checked.finalize().to_be_bytes());
         &self.bytes
     }
+
+    /// The entries of a finished frame, each after its length.
+    pub(crate) fn entries(&self) -> &[u8] {
+        self.end.and_then(|end| self.bytes.get(HEADER_BYTES..end)).unwrap_or_default()
+    }
 }
 
 /// Every checksum includes the log's name. So if another log has left a frame at the same offset, it is not valid.

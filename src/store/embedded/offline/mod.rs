@@ -1,6 +1,7 @@
 //! Checks, repairs, reads and fills a data directory that no server uses.
 
 mod audit;
+mod bulk_load;
 mod check;
 mod findings;
 mod repair;

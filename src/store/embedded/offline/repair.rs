@@ -35,7 +35,7 @@ use crate::store::embedded::tree::table_files::TableFiles;
 use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::View;
 use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
-use crate::store::records::MAP_GROUP;
+use crate::store::records::{MAP_GROUP, STANDBY};
 
 /// The new tables and the report, while they are written.
 const UNFINISHED_DIR: &str = "repair.new";
@@ -103,6 +103,8 @@ pub(crate) fn repair(
     }
     report.close().and_then(|()| File::open(&unfinished)?.sync_all()).map_err(io)?;
     directory::write_format(dir, &*store.log_disk).map_err(io)?;
+    // The repaired data does not follow from the archive's, so it needs a history of its own.
+    remove_dir(&dir.join(directory::BACKLOG_DIR)).map_err(io)?;
     let is_original = !identity::is_copy(dir);
     let aside = rename(&unfinished, &finished).and_then(|()| install(dir)).map_err(io)?;
     if is_original {
@@ -163,6 +165,11 @@ fn rebuild(
     if tree.view().get(&membership)?.is_some() {
         mend(membership, None)?;
         report.found("the maps may lack writes of their group, so they can no longer join it, only found a new one");
+    }
+    let following = row_key::record(STANDBY.as_bytes()).row;
+    if tree.view().get(&following)?.is_some() {
+        mend(following, None)?;
+        report.found("it may lack writes of the archive that it has followed: begin a standby anew, or remove standby_of_archive");
     }
     let security = row_key::record(SECURITY_RECORD);
     let record = tree.view().get(&security.row)?.map(row_value::content).transpose()?;
@@ -235,7 +242,7 @@ fn replay_log(
     let is_whole = whole.is_ok();
     let is_held_certain = is_certain(&row_key::own_position().row);
     let entries = whole.or_else(|_| log::salvage(&store.dir.join(LOG_DIR), held, is_held_certain, expected))?;
-    let replayed = replay(tree, entries, held, store.rows, store.unflushed_size_bytes_max)?;
+    let replayed = replay(tree, entries, held, store.rows, store.unflushed_size_bytes_max, None)?;
     replayed.disk_full.map_or(Ok((replayed.last, is_whole)), |error| Err(error.into()))
 }
 

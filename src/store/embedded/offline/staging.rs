@@ -4,17 +4,27 @@
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
 
+use super::bulk_load::TableLoad;
 use super::check::failed;
 use super::snapshot::snapshot_under;
-use crate::store::embedded::directory::{self, Format, LOG_DIR, OpenError, STAGING_DIR, TABLES_DIR, remove_dir};
+use crate::store::embedded::directory::{
+    self, BACKLOG_DIR, Format, LOG_DIR, OpenError, STAGING_DIR, TABLES_DIR, remove_dir,
+};
 use crate::store::embedded::options::{Durability, EmbeddedOptions};
 use crate::store::embedded::store::EmbeddedStore;
+use crate::store::embedded::tree::ingest::Ingest;
+use crate::store::embedded::tree::layers::TreeView;
+use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::unsecured;
-use crate::store::{Snapshot, StoreBase};
+use crate::store::{BulkLoad, Snapshot, StoreBase};
 
 const UNFLUSHED_BYTES_MAX: usize = 32 * 1024 * 1024;
-const CACHE_BYTES: u64 = 4 * 1024 * 1024;
+const CACHE_BYTES: u64 = 32 * 1024 * 1024;
+const SCRATCH_CACHE_BYTES: u64 = 1024 * 1024;
+/// The tables in which a load sorts rows.
+const SCRATCH_DIR: &str = "scratch";
 
 /// A locked data directory that is to get a new store.
 pub(crate) struct Staging {
@@ -23,6 +33,11 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
+    /// Whether a directory is neither new nor left by an interrupted restore.
+    pub(crate) fn has_store(dir: &Path) -> bool {
+        !matches!(directory::read_format(dir), Ok(Format::None))
+    }
+
     /// Locks the directory, and makes it if there is none.
     ///
     /// # Errors
@@ -49,12 +64,38 @@ impl Staging {
         }
     }
 
-    /// Deletes the present store and any earlier attempt, and opens the new store.
+    /// Deletes the present store and any earlier attempt, and has `fill` make the tables of the new one.
+    ///
+    /// # Errors
+    /// The outer one, when the directory cannot be written.
+    pub(crate) fn load<T, E>(
+        &self,
+        fill: impl FnOnce(&mut dyn BulkLoad) -> Result<T, E>,
+    ) -> Result<Result<T, E>, OpenError> {
+        let EmbeddedOptions { dir, log_disk, rows, new_actor, .. } = &self.options;
+        let (staged, io) = (dir.join(STAGING_DIR), |error| self.io(error));
+        self.clear().map_err(io)?;
+        let open = |name| Tables::open(&staged.join(name), SCRATCH_CACHE_BYTES).map_err(|error| failed(dir, error));
+        let (tables, scratch) = (open(TABLES_DIR)?, open(SCRATCH_DIR)?);
+        let empty = TreeView::of_tables(tables.current());
+        let mut load = TableLoad::new(Ingest::new(&tables, &scratch).map_err(io)?, empty, *rows, *new_actor);
+        let filled = match fill(&mut load) {
+            Ok(filled) => filled,
+            refused => return Ok(refused),
+        };
+        load.finish().map_err(|error| failed(dir, error))?;
+        drop((tables, scratch));
+        remove_dir(&staged.join(SCRATCH_DIR))
+            .and_then(|_| directory::write_format(&staged, &**log_disk))
+            .map_err(io)?;
+        Ok(Ok(filled))
+    }
+
+    /// Opens the new store, once it is [loaded](Self::load).
     ///
     /// # Errors
     /// When the directory cannot be written.
-    pub(crate) fn begin(&self) -> Result<EmbeddedStore, OpenError> {
-        self.clear().map_err(|error| self.io(error))?;
+    pub(crate) fn open(&self) -> Result<EmbeddedStore, OpenError> {
         EmbeddedStore::open(EmbeddedOptions {
             dir: self.options.dir.join(STAGING_DIR),
             // Nobody ever replays this log. The tables are synced all the same.
@@ -95,6 +136,7 @@ impl Staging {
         }
         remove_dir(&dir.join(TABLES_DIR))?;
         remove_dir(&dir.join(LOG_DIR))?;
+        remove_dir(&dir.join(BACKLOG_DIR))?;
         unsecured::unmark(dir)?;
         for entry in fs::read_dir(dir.join(STAGING_DIR))? {
             let path = entry?.path();

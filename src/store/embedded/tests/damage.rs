@@ -277,6 +277,7 @@ fn a_directory_whose_maps_have_other_partitions_is_not_converted() {
         super::super::EmbeddedStore::open_for(
             earlier.unlocked().clone(),
             Some(Partitions::new(count.try_into().unwrap())),
+            None,
         )
     };
     let before = files(dir);

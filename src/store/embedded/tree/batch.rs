@@ -121,6 +121,14 @@ impl Batch {
         self.put(key, value);
     }
 
+    /// The rows that this batch puts, in order, and then the last one.
+    pub(crate) fn into_rows(mut self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        if let Some(unread) = self.unread {
+            self.changed.extend(unread.finish().iter());
+        }
+        self.changed.into_iter().chain(self.last).filter_map(|(key, value)| Some((key, value?)))
+    }
+
     /// The changes of this batch.
     pub(crate) fn into_prepared(self) -> Prepared {
         let mut changes = match self.unread {

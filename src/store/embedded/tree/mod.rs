@@ -13,6 +13,7 @@ mod deletion;
 mod disk_waits;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;
+pub(crate) mod ingest;
 mod large_rows;
 pub(crate) mod layers;
 pub(crate) mod links;

@@ -105,13 +105,24 @@ fn split_piece(mut piece: &[u8]) -> Option<(&[u8], &[u8])> {
     piece.split_at_checked(owner_bytes)
 }
 
-fn pieces_of(head: Head, owner: Bytes, value: Bytes) -> impl Iterator<Item = Row> {
+fn pieces_of(head: Head, owner: Bytes, value: Bytes) -> impl Iterator<Item = (Bytes, Bytes)> {
     (0_u32..).zip((0..value.len()).step_by(PIECE_BYTES)).map(move |(number, at)| {
         let part = value.slice(at..value.len().min(at + PIECE_BYTES));
         // A key has little more than 8 KiB.
         let piece = [&(owner.len() as u32).to_be_bytes()[..], &owner, &part].concat();
-        ([&head.id[..], &number.to_be_bytes()].concat().into(), Some(piece.into()))
+        ([&head.id[..], &number.to_be_bytes()].concat().into(), piece.into())
     })
+}
+
+/// Whether a value is stored in pieces.
+pub(super) fn is_large(value: &[u8]) -> bool {
+    value.len() > PIECE_BYTES
+}
+
+/// The head and the pieces of a large value. No other value of its owner may have the same number.
+pub(super) fn cut(owner: Bytes, value: Bytes, number: u64) -> (Bytes, impl Iterator<Item = (Bytes, Bytes)>) {
+    let head = Head::new(&owner, number, value.len());
+    (head.encode(), pieces_of(head, owner, value))
 }
 
 /// The rows of a flush as the tables get them, in order.
@@ -122,7 +133,7 @@ pub(super) fn split(rows: impl Iterator<Item = Row>) -> Result<impl Iterator<Ite
     let mut number = getrandom::u64().map_err(|error| StoreError::failed(format!("no random numbers: {error}")))?;
     let (mut rows, mut large, mut pieces) = (rows.fuse(), Vec::new(), None);
     Ok(iter::from_fn(move || match rows.next() {
-        Some((key, Some(value))) if value.len() > PIECE_BYTES => {
+        Some((key, Some(value))) if is_large(&value) => {
             number = number.wrapping_add(1);
             let head = Head::new(&key, number, value.len());
             large.push((head, key.clone(), value));
@@ -134,7 +145,7 @@ pub(super) fn split(rows: impl Iterator<Item = Row>) -> Result<impl Iterator<Ite
                 large.sort_by_key(|(head, ..)| head.id);
                 std::mem::take(&mut large).into_iter().flat_map(|(head, owner, value)| pieces_of(head, owner, value))
             });
-            pieces.next()
+            pieces.next().map(|(key, piece)| (key, Some(piece)))
         }
     }))
 }

@@ -9,10 +9,13 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
 
 /// The size of a piece, in bytes.
 pub(crate) const PIECE_BYTES: usize = 2 * 1024 * 1024;
+const ASIDE_PIECE_BYTES: usize = 4 * PIECE_BYTES;
 /// The greatest number of tables that are written at the same time: one by the flusher and one by the merger.
 const WRITTEN_AT_ONCE: usize = 2;
 
@@ -96,6 +99,39 @@ impl Writeback {
             Some((kind, text)) => Err(io::Error::new(*kind, text.clone())),
             None => Ok(()),
         }
+    }
+}
+
+/// Does the same on a thread of its own, for a writer that has the disk to itself and should not wait for it.
+pub(crate) struct WritebackAside {
+    pieces: SyncSender<()>,
+    thread: JoinHandle<io::Result<()>>,
+    written_bytes: usize,
+}
+
+impl WritebackAside {
+    /// # Errors
+    /// When the system cannot start a thread.
+    pub(crate) fn start(syncs: &Arc<Syncs>) -> io::Result<Self> {
+        let ((pieces, written), mut writeback) = (sync_channel(1), Writeback::new(syncs));
+        let sync = move || written.iter().try_for_each(|()| writeback.note(PIECE_BYTES).map(drop));
+        Ok(Self { pieces, thread: thread::Builder::new().name("writeback".to_owned()).spawn(sync)?, written_bytes: 0 })
+    }
+
+    pub(crate) fn note(&mut self, bytes: usize) {
+        self.written_bytes += bytes;
+        if self.written_bytes >= ASIDE_PIECE_BYTES {
+            self.written_bytes = 0;
+            // Otherwise a sync is due already, or has failed.
+            let _ = self.pieces.try_send(());
+        }
+    }
+
+    /// # Errors
+    /// When a sync has failed. The tables must not be used then.
+    pub(crate) fn finish(self) -> io::Result<()> {
+        drop(self.pieces);
+        self.thread.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
     }
 }
 

@@ -1,0 +1,157 @@
+//! A base: a dump that is cut into parts, and a manifest that is written last.
+
+use std::io::{self, Read, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::{Buf, Bytes};
+use futures_util::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::chain::{Chain, Interruption};
+use super::error::ArchiveError;
+use super::history::History;
+use super::names::Point;
+use super::segment::FORMAT;
+use super::storage::blocking;
+use crate::dump::{Backup, BlockWriter, Chunk};
+use crate::telemetry::task;
+
+/// The size of each part but the last.
+const PART_BYTES: usize = 8 * 1024 * 1024;
+const PARTS_AHEAD: usize = 3;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Manifest {
+    format: u32,
+    /// The host and the data directory, for people.
+    pub(super) origin: String,
+    /// Whether the server has found that the log before this base lacks writes.
+    pub(super) follows_gap: bool,
+    pub(super) size_bytes: u64,
+    /// The CRC-32 of each part.
+    parts: Vec<u32>,
+}
+
+/// What a [`BlockWriter`] has written, and no part has taken.
+#[derive(Clone, Default)]
+struct Pending(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Pending {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Pending {
+    /// The bytes for whole parts, or at the end all.
+    fn take(&self, is_end: bool) -> Bytes {
+        let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match if is_end { bytes.len() } else { bytes.len() / PART_BYTES * PART_BYTES } {
+            0 => Bytes::new(),
+            count => {
+                let rest = bytes.split_off(count);
+                std::mem::replace(&mut *bytes, rest).into()
+            }
+        }
+    }
+}
+
+impl Manifest {
+    /// Uploads the parts of a dump. `uploaded` hears of the size of each.
+    pub(super) async fn of_upload(
+        history: &History,
+        base: Point,
+        mut backup: Backup,
+        uploaded: impl Fn(u64),
+    ) -> Result<Self, ArchiveError> {
+        let failed = |error: io::Error| ArchiveError::Refused(format!("a base cannot be made: {error}"));
+        let (pending, mut parts) = (Pending::default(), Vec::new());
+        let mut blocks = BlockWriter::new(pending.clone()).map_err(failed)?;
+        loop {
+            let Chunk { records, progress, memory } = backup.next().await?;
+            blocks = blocking(move || blocks.write(&records.into_vec()?).map(|()| blocks)).await.map_err(failed)?;
+            drop(memory);
+            let ready = pending.take(progress.is_complete);
+            for part in ready.chunks(PART_BYTES) {
+                history.put_patiently(&base.part_key(parts.len()), ready.slice_ref(part)).await?;
+                parts.push(crc32fast::hash(part));
+                uploaded(part.len() as u64);
+            }
+            if progress.is_complete {
+                let size_bytes = blocks.written_bytes();
+                return Ok(Self { format: FORMAT, origin: String::new(), follows_gap: false, size_bytes, parts });
+            }
+        }
+    }
+
+    pub(super) async fn get(history: &History, base: Point) -> Result<Self, ArchiveError> {
+        match history.get_json::<Self>(&base.manifest_key()).await? {
+            Some(manifest @ Self { format: FORMAT, .. }) => Ok(manifest),
+            Some(_) => Err(history.fault(&base.manifest_key(), "comes from a later release")),
+            None => Err(history.fault(&base.manifest_key(), "is missing")),
+        }
+    }
+
+    /// The dump, for a thread that may block. The runtime must run meanwhile.
+    pub(super) fn open(&self, history: &History, base: Point) -> BaseReader {
+        let (history, checksums, (sender, parts)) = (history.clone(), self.parts.clone(), mpsc::channel(1));
+        let get = move |(number, checksum)| {
+            let (history, key) = (history.clone(), base.part_key(number));
+            AbortOnDropHandle::new(task::spawn("a download", async move {
+                let part = history.get(&key).await?;
+                if crc32fast::hash(&part) == checksum { Ok(part) } else { Err(history.fault(&key, "is damaged")) }
+            }))
+        };
+        let download = task::spawn("the download of a base", async move {
+            let mut downloads = stream::iter(checksums.into_iter().enumerate()).map(get).buffered(PARTS_AHEAD);
+            while let Some(Ok(part)) = downloads.next().await
+                && sender.send(part).await.is_ok()
+            {}
+        });
+        BaseReader {
+            parts,
+            part: Bytes::new(),
+            is_cut_off: Arc::default(),
+            _download: AbortOnDropHandle::new(download),
+        }
+    }
+}
+
+/// Why a history with these bases does not go on after a chain, if it has later writes.
+pub(super) async fn interruption(
+    history: &History,
+    bases: &[Point],
+    chain: &Chain,
+) -> Result<Option<Interruption>, ArchiveError> {
+    let next_base = match chain.next_base(bases) {
+        Some(base) => Some((base.position, Manifest::get(history, base).await?.follows_gap)),
+        None => None,
+    };
+    Ok(chain.interruption(next_base))
+}
+
+pub(super) struct BaseReader {
+    parts: mpsc::Receiver<Result<Bytes, ArchiveError>>,
+    part: Bytes,
+    /// Whether it has failed because the storage has.
+    pub(super) is_cut_off: Arc<AtomicBool>,
+    _download: AbortOnDropHandle<()>,
+}
+
+impl Read for BaseReader {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() {
+            let Some(part) = self.parts.blocking_recv() else { return Ok(0) };
+            self.is_cut_off.store(matches!(part, Err(ArchiveError::Storage(_))), Ordering::Relaxed);
+            self.part = part.map_err(io::Error::other)?;
+        }
+        (&mut self.part).reader().read(out)
+    }
+}

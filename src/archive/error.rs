@@ -1,0 +1,22 @@
+//! Why work on an archive fails.
+
+use crate::dump::DumpError;
+use crate::receipt::StoreError;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ArchiveError {
+    /// The storage of the archive has failed. Another attempt may succeed.
+    #[error("{0}")]
+    Storage(String),
+    /// The archive has nothing to restore so far.
+    #[error("the archive {0} has no complete base")]
+    Empty(String),
+    #[error("the piece {url} {fault}")]
+    Piece { url: String, fault: String },
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Dump(#[from] DumpError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

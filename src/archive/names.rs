@@ -1,0 +1,74 @@
+//! The names of the pieces of a history. They say all that is needed to put the pieces in order.
+
+use serde::{Deserialize, Serialize};
+
+use super::time::Moment;
+
+pub(super) const BASES: &str = "bases";
+pub(super) const PARTS: &str = "parts";
+pub(super) const LOG: &str = "log";
+/// The parent of a segment that follows a gap.
+pub(super) const NO_RUN: u64 = 0;
+
+/// The state after a write: that of a base, or that at the end of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Point {
+    pub(super) position: u64,
+    pub(super) time: Moment,
+    /// The process that has made the write. A later start has a greater number.
+    pub(super) run: u64,
+}
+
+/// Consecutive writes of one run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Segment {
+    pub(super) first: u64,
+    pub(super) end: Point,
+    /// The run of the write before the first.
+    pub(super) parent: u64,
+}
+
+impl Point {
+    pub(super) fn name(self) -> String {
+        format!("{:016x}-{:016x}-{:016x}", self.position, self.time.0, self.run)
+    }
+
+    pub(super) fn parse(name: &str) -> Option<Self> {
+        let [position, time, run] = numbers(name)?;
+        Some(Self { position, time: Moment(time), run }).filter(|point| point.name() == name)
+    }
+
+    pub(super) fn manifest_key(self) -> String {
+        format!("{BASES}/{}", self.name())
+    }
+
+    pub(super) fn part_key(self, number: usize) -> String {
+        format!("{PARTS}/{}/{number:08}", self.name())
+    }
+}
+
+impl Segment {
+    pub(super) fn key(self) -> String {
+        format!("{}{}-{:016x}-{:016x}", log_folder(self.end.position), self.end.name(), self.first, self.parent)
+    }
+
+    pub(super) fn parse(key: &str) -> Option<Self> {
+        let [position, time, run, first, parent] = numbers(key.rsplit('/').next()?)?;
+        let segment = Self { first, end: Point { position, time: Moment(time), run }, parent };
+        Some(segment).filter(|_| segment.key() == key && (1..=position).contains(&first))
+    }
+
+    /// A key between those of the segments that end up to a position, and those that end after it.
+    pub(super) fn key_after(position: u64) -> String {
+        format!("{}{position:016x}z", log_folder(position))
+    }
+}
+
+/// No folder has more than some thousand names, since a standby reads the last one each second.
+fn log_folder(position: u64) -> String {
+    format!("{LOG}/{:010x}/{:03x}/", position >> 24, (position >> 12) & 0xfff)
+}
+
+fn numbers<const N: usize>(name: &str) -> Option<[u64; N]> {
+    name.split('-').map(|number| u64::from_str_radix(number, 16).ok()).collect::<Option<Vec<_>>>()?.try_into().ok()
+}

@@ -1,0 +1,224 @@
+//! Makes the writes of segments again, in either store.
+//!
+//! Cells keep their dots. A write that the store may have had before is merged. So if a crash makes a standby replay a
+//! segment twice, the store is the same at its end.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::task::yield_now;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::error::ArchiveError;
+use super::history::History;
+use super::names::{Point, Segment};
+use super::plan::Plan;
+use super::segment::{SegmentReader, Write};
+use super::time::Moment;
+use crate::domain::atomix::{Numbers, Partition, PartitionSet, Partitions};
+use crate::domain::delta::Delta;
+use crate::domain::key::ObjectName;
+use crate::dump::Target;
+use crate::engine::Loader;
+use crate::receipt::{Receipt, StoreError};
+use crate::store::embedded::LogEntry;
+use crate::store::maps::{MapDelta, MapStore};
+use crate::store::records;
+use crate::telemetry::task;
+
+const SEGMENTS_AHEAD: usize = 4;
+/// Writes are decoded until they have this size, and then made.
+const BATCH_BYTES: usize = 256 * 1024;
+
+/// What becomes of the Atomix maps.
+pub(crate) enum MapTarget {
+    /// They go into a store that has so many partitions. With `only`, the other partitions are left out.
+    Store {
+        store: Arc<dyn MapStore>,
+        partitions: Partitions,
+        only: Option<PartitionSet>,
+    },
+    LeftOut,
+    /// Any key is an error. The text says how to leave them out.
+    Refused(&'static str),
+}
+
+pub(crate) struct Replay {
+    pub(super) target: Target,
+    pub(super) maps: MapTarget,
+    /// The last position of each partition here, once it is known.
+    positions: BTreeMap<Partition, u64>,
+    /// Whether the store is Cassandra.
+    is_shared: bool,
+    /// Whether the store may have some writes of the next segment.
+    pub(super) may_repeat: bool,
+    /// The time of the latest write of an object, by its dot.
+    pub(super) latest: Moment,
+    /// Whether a record or a map was written since this was taken.
+    pub(super) has_changed_settings: bool,
+    /// Whether the key of a map was left out.
+    pub(crate) has_left_out_maps: bool,
+}
+
+impl Replay {
+    pub(crate) fn new(target: Target, maps: MapTarget, is_shared: bool) -> Self {
+        let (positions, latest, may_repeat, has_changed_settings, has_left_out_maps) = Default::default();
+        Self { target, maps, positions, is_shared, may_repeat, latest, has_changed_settings, has_left_out_maps }
+    }
+
+    /// Makes the writes that follow the base of a plan. `reached` hears of their number so far. Returns the time of the last.
+    pub(crate) async fn of_plan(&mut self, plan: &Plan, reached: impl Fn(u64)) -> Result<Moment, ArchiveError> {
+        let (mut at, mut downloads) = (plan.base, download(&plan.history, plan.segments.clone()));
+        let made = |at: Point| reached(at.position - plan.base.position);
+        while let Some((segment, content)) = downloads.try_next().await? {
+            at = self.of_segment(SegmentReader::new(&plan.history, segment, &content)?, at, plan.until, &made).await?;
+        }
+        Ok(at.time)
+    }
+
+    /// Makes the writes after `at`, up to a time. `made` hears how far it is. Returns the position and the time of the last one.
+    pub(super) async fn of_segment(
+        &mut self,
+        mut segment: SegmentReader<'_>,
+        mut at: Point,
+        until: Moment,
+        made: impl Fn(Point),
+    ) -> Result<Point, ArchiveError> {
+        loop {
+            let (mut writes, mut bytes) = (Vec::new(), 0);
+            while bytes < BATCH_BYTES
+                && let Some(more) = segment.read(&mut writes)?
+            {
+                bytes += more;
+            }
+            if bytes == 0 {
+                return Ok(at);
+            }
+            writes.retain(|(position, time, _)| *position > at.position && *time <= until);
+            if let Some((position, time, _)) = writes.last() {
+                (at.position, at.time) = (*position, at.time.max(*time));
+            }
+            self.make(writes).await?;
+            made(at);
+        }
+    }
+
+    pub(crate) fn loader(&self) -> &Loader {
+        &self.target.loader
+    }
+
+    async fn make(&mut self, writes: Vec<Write>) -> Result<(), ArchiveError> {
+        let mut deltas = Vec::new();
+        for (_, _, entry) in writes {
+            match entry {
+                LogEntry::Delta(name, delta) => {
+                    self.target.settle(&name).await?;
+                    self.latest = self.latest.max(Moment(delta.dot.time.0));
+                    deltas.push((name, delta));
+                }
+                LogEntry::Record(name, value) if self.takes_record(&name) => {
+                    self.make_deltas(std::mem::take(&mut deltas)).await?;
+                    self.has_changed_settings = true;
+                    self.target.loader.put_record(&name, value.as_deref()).await?;
+                }
+                LogEntry::Map(delta) => {
+                    self.make_deltas(std::mem::take(&mut deltas)).await?;
+                    self.make_map(delta).await?;
+                }
+                LogEntry::Record(..) | LogEntry::ClockBound(_) => {}
+            }
+        }
+        self.make_deltas(deltas).await
+    }
+
+    fn takes_record(&self, name: &[u8]) -> bool {
+        records::is_dumped(name)
+            || (records::is_replayed(name) && matches!(self.maps, MapTarget::Store { only: None, .. }))
+    }
+
+    async fn make_deltas(&self, deltas: Vec<(ObjectName, Delta)>) -> Result<(), ArchiveError> {
+        let target = &self.target;
+        let in_order = async |deltas: Vec<(ObjectName, Delta)>| {
+            for (number, (name, delta)) in deltas.into_iter().enumerate() {
+                match self.is_shared || self.may_repeat {
+                    true => target.check(&name, &delta.puts, target.loader.merge(&name, &delta).await).await?,
+                    false => target.check(&name, &[], target.loader.append(&name, delta).await).await?,
+                }
+                // The embedded store never waits, and readers need the thread too.
+                if number % 64 == 63 {
+                    yield_now().await;
+                }
+            }
+            Ok(())
+        };
+        if !self.is_shared || deltas.is_empty() {
+            return in_order(deltas).await;
+        }
+        // Cassandra takes no floor of the future, and after a crash the clock of a server is some seconds ahead.
+        sleep(Duration::from_micros(self.latest.0.saturating_sub(Moment::now().0))).await;
+        let mut of_objects = HashMap::<_, Vec<_>>::new();
+        for (name, delta) in deltas {
+            of_objects.entry(name.clone()).or_default().push((name, delta));
+        }
+        let writes: Vec<_> = of_objects.into_values().map(in_order).collect();
+        stream::iter(writes).buffer_unordered(target.writes_max).try_collect().await
+    }
+
+    async fn make_map(&mut self, mut delta: MapDelta) -> Result<(), ArchiveError> {
+        let has_keys = delta.entries.iter().any(|(_, entry)| entry.value.is_some());
+        let store = match &self.maps {
+            MapTarget::Store { partitions, .. } if *partitions != delta.partitions => {
+                let count = delta.partitions.count();
+                return Err(ArchiveError::Refused(format!(
+                    "the Atomix maps of the archive need map_partitions = {count}"
+                )));
+            }
+            MapTarget::Store { only: Some(only), .. } if !only.contains(delta.partition) => return Ok(()),
+            MapTarget::Store { store, .. } => store,
+            MapTarget::Refused(how) if has_keys => {
+                return Err(ArchiveError::Refused(format!(
+                    "Cassandra cannot hold the Atomix maps of the archive: {how}"
+                )));
+            }
+            MapTarget::Refused(_) | MapTarget::LeftOut => {
+                self.has_left_out_maps |= has_keys;
+                return Ok(());
+            }
+        };
+        if !self.positions.contains_key(&delta.partition) {
+            let stored = store.map_partitions(&mut Receipt::default()).await?;
+            self.positions.extend(stored.iter().map(|state| (state.partition, state.numbers.position)));
+        }
+        // The base has numbered the changes anew.
+        let position = self.positions.entry(delta.partition).or_default();
+        *position += delta.entries.len() as u64;
+        (delta.numbers, delta.written_ms) = (Numbers { position: *position, ..delta.numbers }, Moment::now().0 / 1000);
+        let values = delta.entries.iter().filter_map(|(_, entry)| entry.value.as_ref());
+        let _permit = self.target.loader.permit(values.map(|value| value.len()).sum()).await;
+        self.has_changed_settings = true;
+        store.commit_map(delta, &mut Receipt::default()).await?;
+        tokio::task::consume_budget().await;
+        Ok(())
+    }
+}
+
+/// The contents of segments, in their order. Some are read ahead.
+pub(super) fn download(
+    history: &History,
+    segments: Vec<Segment>,
+) -> stream::BoxStream<'static, Result<(Segment, bytes::Bytes), ArchiveError>> {
+    let history = history.clone();
+    let get = move |segment: Segment| {
+        let history = history.clone();
+        let get = async move { Ok((segment, history.get(&segment.key()).await?)) };
+        AbortOnDropHandle::new(task::spawn("a download", get))
+    };
+    stream::iter(segments)
+        .map(get)
+        .buffered(SEGMENTS_AHEAD)
+        .map(|got| got.unwrap_or(Err(StoreError::Closed.into())))
+        .boxed()
+}

@@ -1,0 +1,51 @@
+//! Deletes what no restore within the retention needs.
+//!
+//! This has two steps. First an old base is *withdrawn*: its manifest goes, so that no restore begins with it. Its parts
+//! and its log go only later, so that a restore which has begun can end.
+
+use std::time::Duration;
+
+use super::directory::PARTIAL_SUFFIX;
+use super::error::ArchiveError;
+use super::history::History;
+use super::names::{LOG, PARTS, Point, Segment};
+use super::time::Moment;
+
+/// The longest time between the two steps.
+const GRACE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// `withdrawn` is the result of the last call: since when the bases before a position are withdrawn.
+pub(super) async fn prune(
+    history: &History,
+    bases: &[Point],
+    retention: Duration,
+    mut withdrawn: Option<(Moment, u64)>,
+) -> Result<Option<(Moment, u64)>, ArchiveError> {
+    // The oldest moment within the retention needs the last base before it.
+    let (old, kept) = bases.split_at(bases.iter().rposition(|base| base.time.age() >= retention).unwrap_or(0));
+    let Some(first_kept) = kept.iter().map(|base| base.position).min() else { return Ok(withdrawn) };
+    history.delete(old.iter().map(|base| base.manifest_key())).await?;
+    if let Some((_, before)) = withdrawn.take_if(|(since, _)| since.age() >= retention.min(GRACE_MAX)) {
+        delete_before(history, before.min(first_kept), kept).await?;
+        // Others may have been withdrawn meanwhile.
+        withdrawn = (before < first_kept).then(|| (Moment::now(), first_kept));
+    }
+    Ok(withdrawn.or((!old.is_empty()).then(|| (Moment::now(), first_kept))))
+}
+
+async fn delete_before(history: &History, position: u64, kept: &[Point]) -> Result<(), ArchiveError> {
+    delete_parts(history, |base| base.position <= position && !kept.contains(&base)).await?;
+    let is_old = move |key: &str, _| {
+        let segment = Segment::parse(key.trim_end_matches(PARTIAL_SUFFIX))?;
+        (segment.end.position <= position).then(|| key.to_owned())
+    };
+    history.delete(history.list(LOG, None, is_old).await?).await
+}
+
+/// Deletes the parts of some bases, complete or not.
+pub(super) async fn delete_parts(history: &History, is_doomed: impl Fn(Point) -> bool) -> Result<(), ArchiveError> {
+    let parts =
+        history.list(PARTS, None, |key, _| Some((Point::parse(key.split('/').nth(1)?)?, key.to_owned()))).await?;
+    let doomed: Vec<_> = parts.into_iter().filter(|(base, _)| is_doomed(*base)).map(|(_, key)| key).collect();
+    history.delete(doomed).await
+}

@@ -1,0 +1,45 @@
+//! The times of an archive.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::{Duration, UNIX_EPOCH};
+
+use chrono::{DateTime, SecondsFormat};
+use serde::{Deserialize, Serialize};
+
+/// Microseconds since 1970, by the clock of the server that has written the archive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Moment(pub(super) u64);
+
+impl Moment {
+    pub(crate) fn now() -> Self {
+        Self(u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
+    }
+
+    pub(crate) fn age(self) -> Duration {
+        Duration::from_micros(Self::now().0.saturating_sub(self.0))
+    }
+
+    /// The age for people, such as `3m 2s`.
+    pub(crate) fn age_text(self) -> String {
+        humantime::format_duration(Duration::from_secs(self.age().as_secs())).to_string()
+    }
+}
+
+impl FromStr for Moment {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let time = DateTime::parse_from_rfc3339(text);
+        let time = time
+            .map_err(|_| "must be a time with its zone, such as 2030-01-31T14:05:00Z or 2030-01-31T15:05:00+01:00")?;
+        Ok(Self(time.timestamp_micros().try_into().unwrap_or_default()))
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = i64::try_from(self.0).ok().and_then(DateTime::from_timestamp_micros).unwrap_or(DateTime::UNIX_EPOCH);
+        f.write_str(&time.to_rfc3339_opts(SecondsFormat::Micros, true))
+    }
+}

@@ -1,0 +1,69 @@
+//! Keeps clients from writing to a store that is a standby, or whose standby has taken over.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::receipt::{Cause, StoreError};
+
+const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Every write for a client or in the background must [enter](Self::enter) first. The writes of an archive do not.
+#[derive(Default)]
+pub(crate) struct Fence {
+    is_closed: AtomicBool,
+    writing: AtomicUsize,
+    cause: watch::Sender<Option<Cause>>,
+}
+
+/// A write that has passed the fence.
+pub(crate) struct Entered<'a>(&'a AtomicUsize);
+
+impl Fence {
+    /// # Errors
+    /// While it is closed.
+    pub(crate) fn enter(&self) -> Result<Entered<'_>, StoreError> {
+        // So either this sees that the fence is closed, or `drain` sees this write.
+        self.writing.fetch_add(1, Ordering::SeqCst);
+        let entered = Entered(&self.writing);
+        match self.is_closed.load(Ordering::SeqCst).then(|| self.cause()).flatten() {
+            Some(cause) => Err(cause.error()),
+            None => Ok(entered),
+        }
+    }
+
+    /// Why it is closed, if it is.
+    pub(crate) fn cause(&self) -> Option<Cause> {
+        *self.cause.borrow()
+    }
+
+    pub(crate) fn close(&self, cause: Cause) {
+        self.cause.send_replace(Some(cause));
+        self.is_closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Waits for the writes that have entered before it was closed.
+    pub(crate) async fn drain(&self) {
+        while self.writing.load(Ordering::SeqCst) > 0 {
+            sleep(DRAIN_INTERVAL).await;
+        }
+    }
+
+    pub(crate) fn open(&self) {
+        self.is_closed.store(false, Ordering::SeqCst);
+        self.cause.send_replace(None);
+    }
+
+    /// Waits until it is open.
+    pub(crate) async fn opened(&self) {
+        drop(self.cause.subscribe().wait_for(Option::is_none).await);
+    }
+}
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
