@@ -69,3 +69,34 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
+
+      - alert: OmbakArchiveBehind
+        expr: ombak_archive_lag_seconds > 60 and on (job, instance) ombak_archive_restorable_age_seconds > 60
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} lacks the writes of the last {{ $value | humanizeDuration }}."
+
+      - alert: OmbakArchiveFailing
+        expr: ombak_archive_failing == 1 or (ombak_archive_lag_seconds unless on (job, instance) ombak_archive_restorable_age_seconds) > 3600
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} fails, or has no base. `ombak status` has the reason."
+
+      - alert: OmbakArchiveGap
+        expr: increase(ombak_archive_gaps_total[1h]) > 0 or (ombak_archive_gaps_total > 0 unless ombak_archive_gaps_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has a gap, and its standbys have stopped."
+
+      - alert: OmbakArchiveStandbyBehind
+        expr: ombak_archive_standby_lag_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its archive."
+
+      - alert: OmbakReplaced
+        expr: ombak_archive_replaced == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} takes no writes, because its standby was promoted."

@@ -42,6 +42,12 @@ EXPECTED = {
     ("OmbakBackupOld", "stalled"),
     ("OmbakGroupMemberNotReady", "member"),
     ("OmbakGroupMemberOut", "member"),
+    ("OmbakArchiveBehind", "archived"),
+    ("OmbakArchiveFailing", "archived"),
+    ("OmbakArchiveGap", "archived"),
+    ("OmbakArchiveFailing", "follower"),
+    ("OmbakArchiveStandbyBehind", "follower"),
+    ("OmbakReplaced", "replaced"),
 }
 
 processes = []
@@ -153,6 +159,19 @@ def start_group(work):
     return member
 
 
+def start_archives(work):
+    """A server and its standby whose archive has become a file, and a primary whose standby was promoted."""
+    urls = [(work / name).as_uri() for name in ("broken", "ended")]
+    archived = Server(work, "archived", archive_url=urls[0], archive_backlog_bytes_max=1 << 20)
+    follower = Server(work, "follower", standby_of_archive=urls[0])
+    (work / "broken").rename(work / "gone")
+    (work / "broken").touch()
+    assert archived.ask("/buckets/b/keys/k", os.urandom(2 << 20), "PUT", Content_Type="a/b") == 204
+    replaced = Server(work, "replaced", archive_url=urls[1])
+    assert Server(work, "promoted", standby_of_archive=urls[1]).ombak("promote").wait() == 0
+    return archived, follower, replaced
+
+
 def make_causes(loaded, standby, failed, stalled):
     for server in loaded, stalled:
         assert server.ombak("backup", "--to", "-").wait() == 0
@@ -260,7 +279,7 @@ def check_alerts(work, prometheus, began):
 
 def watch(work):
     servers = loaded, standby, failed, small, stalled, member, damaged = start_servers(work)
-    prometheus = Prometheus(work, servers)
+    prometheus = Prometheus(work, [*servers, *start_archives(work)])
     began = time.time()
     make_causes(loaded, standby, failed, stalled)
     number = 0
