@@ -120,7 +120,8 @@ case $1 in
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
         benches/chart.py | cmp - docs/performance.svg
         FACTORS=1 benches/import.sh 1000
-        LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000 ;;
+        LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
+        LOAD_SECONDS=1 ROUNDS=1 benches/archive.sh ;;
     transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;

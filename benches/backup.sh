@@ -16,13 +16,13 @@ work=$(mktemp -d)
 trap 'kill_server; wait; rm -rf "$work"' EXIT
 backup=("$OMBAK" --data-dir "$work/data" backup --to "$work/dump")
 
-# Runs a command, prints its time and peak memory, and sets `seconds`.
+# Runs a command, prints its time, peak memory and CPU time, and sets `seconds`.
 measure() { # WHAT COMMAND...
-    local kib
+    local kib user system
     sync -f "$work"
-    /usr/bin/time -o "$work/time" -f '%e %M' "${@:2}" >/dev/null
-    read -r seconds kib <"$work/time"
-    printf '%-46s %7s s %5s MiB\n' "$1" "$seconds" $((kib / 1024))
+    /usr/bin/time -o "$work/time" -f '%e %M %U %S' "${@:2}" >/dev/null
+    read -r seconds kib user system <"$work/time"
+    printf '%-46s %7s s %5s MiB %7s s of CPU\n' "$1" "$seconds" $((kib / 1024)) "$(awk "BEGIN { print $user + $system }")"
 }
 
 compare() { # WHAT ITS_SECONDS

@@ -23,6 +23,8 @@
 #              The faults also run beside a second group, and an upgrade as in `faults`. It needs etcd and Go
 #   etcd       all tests of groups with the etcd of conda-forge. It needs micromamba
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
+#   s3         the tests of archives that fit any S3 server, against the Garage of conda-forge, with writes lost for at most three
+#              intervals of a second. It needs micromamba
 #   import     an import of 200,000 objects from a second server, killed ten times (OMBAK_TEST_OBJECTS), and the
 #              recordings of Riak imported into Cassandra
 #   fuzz       each fuzz target for a minute, optimised, with counters in the dependencies too
@@ -37,7 +39,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group etcd whole shared hopping cassandra histories limits nodes faults datacenters dump import fuzz openapi
+parts=(readme power mixed starts set grpc group etcd whole shared hopping cassandra histories limits nodes faults datacenters dump s3 import fuzz openapi
     releases install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
@@ -126,6 +128,11 @@ datacenters() (
 dump() {
     OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture backup::
+}
+s3() {
+    micromamba create -qy -p "$PWD/target/garage" -c conda-forge garage
+    PATH=$PWD/target/garage/bin:$PATH OMBAK_TEST_IN_TIME=1 tests/support/with_garage.sh \
+        tests/support/cargo_test.sh --release --test server -- --test-threads 1 archive::any_server::
 }
 import() {
     OMBAK_TEST_OBJECTS=${OMBAK_TEST_OBJECTS:-200000} run server --exact migration::second_ombak::an_import_that_is_killed_ten_times_ends_equal

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::archives::*;
 use crate::dumps::*;
-use crate::requests::{delete, put, set, update_with};
-use crate::support::{Server, serve};
+use crate::requests::{delete, put, set, update, update_with};
+use crate::support::{Env, Server, serve};
 
 /// The command `ombak` on the keyspace that servers on a directory use.
 fn on_cluster(dir: &Path) -> Command {
@@ -15,15 +16,15 @@ fn on_cluster(dir: &Path) -> Command {
 }
 
 fn start_embedded(dir: &Path) -> Server {
+    start_embedded_with(dir, &[])
+}
+
+fn start_embedded_with(dir: &Path, env: Env) -> Server {
     let mut command = embedded(dir);
+    command.envs(env.iter().copied());
     command.args(["serve", "--pbc", "127.0.0.1:0"]);
     command.env("OMBAK_HTTP_LISTEN", "127.0.0.1:0").env("OMBAK_GRPC_LISTEN", "127.0.0.1:0");
     Server::try_spawn(command, dir, &dir.with_extension("log")).unwrap()
-}
-
-fn stop(mut server: Server) {
-    server.signal("TERM");
-    assert!(server.wait().success());
 }
 
 #[test]
@@ -69,4 +70,54 @@ fn a_restore_notices_that_an_earlier_deletion_hides_an_object() {
     done(&mut server.connect(), &delete("default", "k"));
     stop(server);
     expect_refusal(restore(on_cluster(&keyspace), &dump, &[]), "the key \"k\" in default/b was deleted in this store");
+}
+
+#[test]
+fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
+    let count = std::env::var("OMBAK_TEST_MEMBERS").map_or(2500, |count| count.parse().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let [first, keyspace, earlier] = ["first", "keyspace", "earlier"].map(|name| dir.path().join(name));
+    let url = format!("file://{}/archive", dir.path().display());
+    let interval = ("OMBAK_ARCHIVE_INTERVAL_MS", "100");
+    let mut primary = start_embedded_with(&first, &[("OMBAK_ARCHIVE_URL", &url), interval]);
+    make(&primary, 0..100);
+    wait_until_shipped(&primary);
+    let env = [("OMBAK_STANDBY_OF_ARCHIVE", &url[..]), interval];
+    let mut standby = Server::start_on(&keyspace, &env);
+    make(&primary, 100..200);
+    let moment = now();
+    fill(&primary, count);
+    // Cassandra takes no such update at once.
+    let wide: Vec<_> = (0..60).map(|number| format!("{number:5}").repeat(20_000)).collect();
+    done(&mut primary.connect(), &update("sets", "wide", set(&wide.iter().map(|it| &it[..]).collect::<Vec<_>>(), &[])));
+    primary.printed(&["map", "put", "sessions", "k", "v"]);
+    until("it stops at the map", || {
+        standby.printed(&["status"]).contains("standby_without_atomix_maps leaves them out")
+    });
+    standby.warnings();
+    stop(standby);
+    let refusal = Server::try_spawn(serve(&keyspace), &keyspace, &dir.path().join("refused.log")).err().unwrap();
+    assert!(refusal.contains("the keyspace is a standby"), "{refusal}");
+
+    let mut standby = Server::start_on(&keyspace, &[env[0], interval, ("OMBAK_STANDBY_WITHOUT_ATOMIX_MAPS", "true")]);
+    assert!(standby.connect().refused(&write(0)).contains("this server is a standby"));
+    make(&primary, 200..300);
+    assert!(standby.printed(&["promote"]).contains("all that the former primary has acknowledged"));
+    expect_contents(&standby, &contents(&primary));
+    assert_eq!((State::of(&standby), members(&standby, "wide").0.len()), (State::after(300), 60));
+    primary.expect_warning("a standby was promoted");
+    standby.warnings();
+    let mut command = serve(&keyspace);
+    let other_dir = dir.path().join("other");
+    let envs: Vec<_> =
+        command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned()))).collect();
+    command = serve(&other_dir);
+    command.envs(envs);
+    let other = Server::try_spawn(command, &other_dir, &dir.path().join("other.log")).unwrap();
+    make(&other, 300..350);
+    make(&standby, 350..400);
+    assert_eq!(State::of(&other), State::after(400));
+
+    succeeded(on_cluster(&earlier).args(["restore", "--from-archive", &url, "--at", &moment]).output().unwrap());
+    assert_eq!(State::of(&Server::start_on(&earlier, &[])), State::after(200));
 }

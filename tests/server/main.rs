@@ -1,5 +1,6 @@
 //! Tests of a running server, through its sockets, commands and signals.
 
+mod archive;
 mod backup;
 mod checkpoints;
 mod commands;
@@ -18,6 +19,8 @@ mod pbc;
 mod receipts;
 mod releases;
 
+#[path = "../support/archives.rs"]
+mod archives;
 #[path = "../support/dumps.rs"]
 mod dumps;
 #[path = "../support/examples.rs"]

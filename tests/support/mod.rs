@@ -26,7 +26,7 @@ pub fn ombak() -> Command {
     let program = std::env::var_os("OMBAK_TEST_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_ombak").into());
     let mut command = Command::new(std::path::absolute(program).unwrap());
     for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("OMBAK_") {
+        if name.to_string_lossy().starts_with("OMBAK_") || name.to_string_lossy().starts_with("AWS_") {
             command.env_remove(name);
         }
     }

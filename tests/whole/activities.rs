@@ -35,7 +35,7 @@ pub enum Role {
 const ALWAYS: [&str; 3] = ["bystander", "nested-maps", "python"];
 
 /// These need the embedded store.
-const EMBEDDED_ONLY: [&str; 3] = ["atomix", "checkpoint", "compaction"];
+const EMBEDDED_ONLY: [&str; 5] = ["atomix", "checkpoint", "compaction", "archive", "standby"];
 
 /// The default of `object_size_bytes_max`, less the names, the index entry and the clock.
 const OBJECT_BYTES_MAX: usize = 50 * MIB - 1024;
@@ -123,6 +123,9 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),
         entry("checkpoint", Job(job(seldom, copies::checkpoint)), ""),
+        // With either of these, the server has an archive.
+        entry("archive", Job(job(seldom, copies::restore_archive)), "ombak archive status, ombak archive verify"),
+        entry("standby", Job(job(seldom, copies::follow_archive)), "ombak promote"),
         entry("export", Job(job(seldom, copies::export_all)), "ombak export"),
         entry("export-bucket", Job(job(3000, copies::export_bucket)), ""),
         entry("import", Job(job(seldom, import::import)), "ombak import jsonl"),

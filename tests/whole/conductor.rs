@@ -64,7 +64,10 @@ pub fn play(activities: &[&'static Activity], length: Duration, mut random: Rng)
     let fills_disk = activities.iter().any(|activity| matches!(activity.role, Role::Disk(_)));
     round.disk = fills_disk.then(|| Disk::mount(&disk_dir)).into();
 
-    let (round, store) = (&round, program::new_store());
+    let (round, mut store) = (&round, program::new_store());
+    if activities.iter().any(|activity| ["archive", "standby"].contains(&activity.name)) {
+        store.extend(program::archive_in(&round.scratch));
+    }
     let mut conductor = Conductor { round, servers: Vec::new(), store, log, peak_bytes: 0, restarts: 0 };
     for name in if SETTINGS.is_shared { &["one", "other"][..] } else { &["data"] } {
         let (server, place) = program::start_on(&conductor.store, &disk_dir.join(name), &conductor.log)?;

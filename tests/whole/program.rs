@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::clients::{Failure, Outcome};
 use crate::ledger::{EXPIRE_AFTER, TIMED};
-use crate::settings::SETTINGS;
+use crate::settings::{SETTINGS, scaled};
 use crate::support::{Server, after_shell, cluster_env, ombak, serve};
 
 /// Where a server is, from one start to its end.
@@ -33,6 +33,14 @@ pub fn new_store() -> Store {
     let own = [("KEYSPACE", &keyspace[..]), ("WRITE_DEADLINE_MS", "20000"), ("LEASE_MS", "60000")];
     let own = own.map(|(key, value)| (format!("OMBAK_CASSANDRA_{key}"), value.to_owned()));
     if SETTINGS.is_shared { [cluster_env(), own.to_vec()].concat() } else { Store::new() }
+}
+
+/// An archive that gets new bases and loses old ones within a round. Its backlog has room for the largest write.
+pub fn archive_in(dir: &Path) -> Store {
+    let (url, seconds) = (format!("file://{}/archive", dir.display()), scaled(5, 60));
+    let keys =
+        [("URL", url), ("BASE_INTERVAL_MS", format!("{seconds}s")), ("RETENTION_MS", format!("{}s", 12 * seconds))];
+    keys.map(|(key, value)| (format!("OMBAK_ARCHIVE_{key}"), value)).to_vec()
 }
 
 fn capped(command: &Command) -> Command {

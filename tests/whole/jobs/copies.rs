@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
 
 use fastrand::Rng;
 use serde_json::Value as Json;
@@ -14,7 +15,7 @@ use crate::ledger::{Ledger, Window};
 use crate::model::Value;
 use crate::pace::Paced;
 use crate::program::{self, Place};
-use crate::round::{OWN, Round};
+use crate::round::{OWN, Round, TICK};
 use crate::settings::SETTINGS;
 
 /// The ledgers in a copy, with the positions that it may show.
@@ -48,11 +49,15 @@ impl<'a> Copy<'a> {
     fn compare_server(&mut self, fill: impl FnOnce(&Place)) {
         let (server, place) = program::start(self.path("data").as_ref(), self.path("log").as_ref()).unwrap();
         fill(&place);
+        self.compare(&place);
+        program::expect_peak_under_cap(&server);
+    }
+
+    fn compare(&mut self, place: &Place) {
         for (ledger, window) in &mut self.parts {
             window.is_ageing = true;
-            clients::compare_all(&place, ledger, window);
+            clients::compare_all(place, ledger, window);
         }
-        program::expect_peak_under_cap(&server);
     }
 
     fn compare_lines(&mut self) {
@@ -132,6 +137,84 @@ pub fn backup(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let mut copy = Copy::make(round, &round.ledgers, true, |dir| write_file(round, place, &["backup"], dir, random))?;
     program::run_alone(copy.path("data").as_ref(), &["restore", "--from", &copy.path("file")]);
     copy.compare_server(|_| {});
+    Ok(())
+}
+
+/// The lag of an archive or a standby, without `ombak_archive_` and `_seconds`.
+fn lag(place: &Place, name: &str) -> Outcome<Duration> {
+    let status = json::parse(&place.run(&["status", "--json"])?);
+    Ok(Duration::from_secs_f64(status["metrics"][format!("ombak_archive_{name}_seconds")].as_f64().unwrap()))
+}
+
+/// Waits until it has all writes so far. Returns whether the round still runs.
+fn catch_up(round: &Round, place: &Place, name: &str) -> Outcome<bool> {
+    let began = Instant::now();
+    while began.elapsed() <= lag(place, name)? {
+        if !round.sleep(10 * TICK) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+pub fn restore_archive(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
+    let mut moment = String::new();
+    let mut copy = Copy::make(round, &round.ledgers, true, |_| {
+        moment = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+        Ok(())
+    })?;
+    if !catch_up(round, place, "lag")? {
+        return Ok(());
+    }
+    let url = format!("file://{}/archive", round.scratch.display());
+    let arguments = ["restore", "--from-archive", &url, "--at", &moment];
+    let restored = program::finish(program::command(copy.path("data").as_ref(), &arguments).spawn()?, &arguments);
+    match restored {
+        // The moment may be before the first base, and the backlog gives way on a full disk.
+        Err(failure) if ["reaches back only", "has a gap"].iter().any(|text| failure.text.contains(text)) => {
+            return Ok(());
+        }
+        restored => drop(restored?),
+    }
+    let verified = json::parse(&place.command(&["archive", "verify", "--json"]).output()?.stdout);
+    let faults = verified["histories"][0]["faults"].as_array().unwrap();
+    assert!(faults.iter().all(|fault| fault.as_str().unwrap().contains("has a gap")), "{faults:?}");
+    copy.compare_server(|_| {});
+    Ok(())
+}
+
+/// Starts a standby, kills it while it follows, and promotes it without its archive: the primary must go on.
+pub fn follow_archive(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
+    if !catch_up(round, place, "lag")? {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir_in(&round.scratch)?;
+    let start = |archive: &str| {
+        let store =
+            vec![("OMBAK_STANDBY_OF_ARCHIVE".to_owned(), format!("file://{}/{archive}", round.scratch.display()))];
+        program::start_on(&store, &dir.path().join("data"), &dir.path().join("log")).unwrap()
+    };
+    drop(start("archive"));
+    let (mut server, standby) = start("archive");
+    let mut has_followed = false;
+    let mut copy = Copy::make(round, &round.ledgers, true, |_| {
+        let has_stopped = || String::from_utf8_lossy(&standby.run(&["status"]).unwrap()).contains("has a gap");
+        if catch_up(round, place, "lag")? {
+            let shipped = Instant::now();
+            while !has_followed && !has_stopped() && round.sleep(10 * TICK) {
+                has_followed = shipped.elapsed() > lag(&standby, "standby_lag")?;
+            }
+        }
+        program::expect_peak_under_cap(&server);
+        server.signal("TERM");
+        assert!(server.wait().success());
+        Ok(())
+    })?;
+    if has_followed {
+        let (_server, standby) = start("no-archive");
+        standby.run(&["promote", "--force"])?;
+        copy.compare(&standby);
+    }
     Ok(())
 }
 

@@ -1,0 +1,96 @@
+//! Pieces that are missing or damaged, in an archive in a directory.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use super::Site;
+use crate::archives::*;
+use crate::dumps::{expect_refusal, restore, succeeded};
+use crate::support::{Server, serve, text};
+
+#[test]
+fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
+    let site = Site::in_directory();
+    expect_refusal(site.archive(&["status"]), "has no complete base");
+    let server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    let mut moments = Vec::new();
+    for step in 0..3 {
+        make(&server, 10 * step..10 * (step + 1));
+        wait_until_shipped(&server);
+        moments.push(now());
+    }
+    let history = site.pieces.join(history_of(&server));
+    stop(server);
+    let [manifests, parts, segments] = ["bases", "parts", "log"].map(|folder| files(&history.join(folder)));
+    assert!(files(&history).iter().all(|file| file.metadata().unwrap().permissions().mode() & 0o077 == 0));
+    succeeded(restore(site.command("of-parts"), &fs::read(&parts[0]).unwrap(), &[]));
+
+    let segment = &segments[segments.len() - 2];
+    for piece in [&manifests[0], &parts[0], segment] {
+        let (sound, name) = (fs::read(piece).unwrap(), piece.strip_prefix(&site.pieces).unwrap().to_str().unwrap());
+        let mut flipped = sound.clone();
+        flipped[sound.len() - 2] ^= 0x40;
+        for damaged in [&flipped[..], &sound[..sound.len() - 1], b"", &fs::read(&segments[segments.len() - 1]).unwrap()]
+        {
+            fs::write(piece, damaged).unwrap();
+            let verified = site.archive(&["verify"]);
+            assert!(
+                verified.status.code() == Some(3) && text(&verified.stdout).contains(&format!("{name} is damaged")),
+                "{verified:?}"
+            );
+            expect_refusal(site.restore("restored", &[]), &format!("{name} is damaged"));
+        }
+        fs::remove_file(piece).unwrap();
+        let told = match piece {
+            _ if piece == segment => format!("to {} are missing", &name.rsplit('/').next().unwrap()[..16]),
+            _ if *piece == parts[0] => format!("{name} is missing"),
+            _ => "has no complete base".to_owned(),
+        };
+        let verified = site.archive(&["verify"]);
+        assert!(!verified.status.success() && format!("{verified:?}").contains(&told), "{verified:?}");
+        expect_refusal(site.restore("restored", &[]), &told);
+        fs::write(piece, sound).unwrap();
+    }
+    let refusal =
+        Server::try_spawn(serve(&site.path("restored")), &site.path("restored"), &site.path("log")).err().unwrap();
+    assert!(refusal.contains("restore"), "{refusal}");
+    fs::remove_file(segment).unwrap();
+    let until = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
+    let before = site.restored(&["--at", &until]);
+    assert!(site.archive(&["status"]).status.code() == Some(3) && (10..30).any(|count| State::after(count) == before));
+}
+
+#[test]
+fn a_backlog_that_a_power_failure_has_torn_is_mended_from_the_log_or_is_a_gap() {
+    for has_flushed in [false, true] {
+        let site = Site::in_directory();
+        let env = [("OMBAK_ARCHIVE_INTERVAL_MS", "1h")];
+        let server = site.primary("data", &env);
+        wait_until_shipped(&server);
+        make(&server, 0..40);
+        has_flushed.then(|| server.printed(&["compact"]));
+        drop(server);
+        let file = files(&site.path("data/backlog")).into_iter().rfind(|file| file.extension().is_some()).unwrap();
+        fs::File::options().write(true).open(&file).unwrap().set_len(file.metadata().unwrap().len() / 2).unwrap();
+        let mut server = site.primary("data", &env);
+        wait_until_shipped(&server);
+        assert_eq!((server.warnings().len(), site.restored(&[])), (has_flushed.into(), State::after(40)));
+    }
+}
+
+#[test]
+fn the_archive_of_format_1_is_verified_and_restored() {
+    let site = Site {
+        url: concat!("file://", env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/archive-1").to_owned(),
+        ..Site::new()
+    };
+    succeeded(site.archive(&["verify"]));
+    assert_eq!(site.restored(&[]), State::after(200));
+    assert!(site.histories()[0]["promoted_at"].is_string());
+    succeeded(site.restore("data", &[]));
+    let server = site.start("data", &[]);
+    assert!(
+        server.printed(&["map", "keys", "m"]) == "k\n" && server.printed(&["security", "print-users"]).contains("ann")
+    );
+}

@@ -1,0 +1,234 @@
+//! The ways in which other programs for continuous backups have failed.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use super::Site;
+use super::s3::{Fault, KEY_ID, SECRET};
+use crate::archives::*;
+use crate::dumps::{done, expect_refusal, succeeded};
+use crate::requests::put;
+use crate::support::{Server, http_get, text};
+
+fn wait_for_problem(server: &Server, problem: &str) {
+    let has_it = |line: &str| line.starts_with("archive: PROBLEM: ") && line.contains(problem);
+    until(problem, || server.printed(&["status"]).lines().any(has_it));
+}
+
+#[test]
+fn a_restore_that_has_begun_outlasts_the_retention() {
+    let site = Site::new();
+    let server =
+        site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "3000"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
+    wait_until_shipped(&server);
+    let of_history = site.pieces.join(history_of(&server));
+    let (manifest, part) = (files(&of_history.join("bases")).remove(0), files(&of_history.join("parts")).remove(0));
+    make(&server, 0..20);
+    let moment = now();
+    wait_until_shipped(&server);
+    let mut restore = site.command("restored");
+    let restore = restore.args(["restore", "--from-archive", &site.url, "--at", &moment]).stdout(Stdio::null());
+    site.s3.set(Fault::HangsFor("GET", "/parts/"));
+    let mut restore = restore.spawn().unwrap();
+    until("the base is withdrawn", || !manifest.exists());
+    assert!(part.exists());
+    site.s3.set(Fault::None);
+    assert!(restore.wait().unwrap().success());
+    assert_eq!(State::of(&site.start("restored", &[])), State::after(20));
+    until("its parts are deleted", || !part.exists());
+    let deletes = site.s3.requests(&["POST", "delete"]);
+    assert!(deletes[1..].iter().any(|at| *at - deletes[0] >= Duration::from_secs(3)));
+}
+
+#[test]
+fn a_restored_or_copied_directory_is_archived_in_a_history_of_its_own() {
+    let site = Site::new();
+    let original = site.primary("data", &[]);
+    make(&original, 0..30);
+    wait_until_shipped(&original);
+    succeeded(site.restore("restored", &[]));
+    stop(original);
+    assert!(Command::new("cp").arg("-a").args([site.path("data"), site.path("copy")]).status().unwrap().success());
+    let servers = ["data", "restored", "copy"].map(|name| site.primary(name, &[]));
+    for (server, count) in servers.iter().zip([40, 50, 60]) {
+        make(server, 30..count);
+        wait_until_shipped(server);
+    }
+    assert_eq!(servers.each_ref().map(|server| site.restored_of(server)), [40, 50, 60].map(State::after));
+    let refusal = site.restore("which", &[]);
+    assert!(
+        servers.iter().all(|server| text(&refusal.stderr).contains(&format!("history {}, of ", history_of(server))))
+    );
+    expect_refusal(refusal, "has several histories. Name one with --history");
+    expect_refusal(site.restore("which", &["--history", "0123456789abcdef"]), "no base in a history 0123456789abcdef");
+}
+
+#[test]
+fn a_clone_that_passes_for_its_original_does_not_spoil_its_history() {
+    let site = Site::new();
+    let original = site.primary("data", &[]);
+    make(&original, 0..30);
+    wait_until_shipped(&original);
+    let history = history_of(&original);
+    // Without this file a copy counts as the original, as the snapshot of a disk does.
+    for name in ["early", "late"] {
+        assert!(Command::new("cp").arg("-a").args([site.path("data"), site.path(name)]).status().unwrap().success());
+        std::fs::remove_file(site.path(name).join("IDENTITY")).unwrap();
+    }
+    let mut early = site.primary("early", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "8000")]);
+    let mut connection = early.connect();
+    (0..50).for_each(|_| drop(done(&mut connection, &put("default", "b", "0", "999"))));
+    wait_until_shipped(&early);
+    make(&original, 30..40);
+    wait_until_shipped(&original);
+    assert_eq!(site.restored(&["--history", &history]), State::after(40));
+    let mut late = site.primary("late", &[]);
+    make(&late, 30..35);
+    for clone in [&mut early, &mut late] {
+        until("the clone has its own history", || history_of(clone) != history);
+        wait_until_shipped(clone);
+        assert_eq!(site.restored_of(clone), State::of(clone));
+        clone.expect_warning("another data directory writes this history");
+    }
+    make(&original, 40..200);
+    wait_until_shipped(&original);
+    assert_eq!((history_of(&original), site.restored_of(&original)), (history, State::after(200)));
+    succeeded(site.archive(&["verify"]));
+}
+
+#[test]
+fn writes_wait_for_an_absent_archive_over_flushes_crashes_and_imports() {
+    let site = Site::new();
+    let mut server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    site.s3.set(Fault::Refuses);
+    make(&server, 0..30);
+    server.printed(&["compact"]);
+    wait_for_problem(&server, r"SlowDown: the test\u001b wants it");
+    assert!(metric(&server, "failing") == Some(1.0) && metric(&server, "lag_seconds") > Some(0.0));
+    let (_, status) = http_get(server.http.unwrap(), "/v1/status", &[]);
+    assert!(status.contains(r#""ready":true"#) && status.contains("SlowDown"), "{status}");
+    make(&server, 30..60);
+    server.expect_warning("work for the archive fails");
+    server.kill();
+    let lines = site.path("lines");
+    std::fs::write(&lines, r#"{"bucket_type":"counters","bucket":"b","key":"imported","type":"counter","value":5}"#)
+        .unwrap();
+    succeeded(
+        site.command("data").env("OMBAK_ARCHIVE_URL", &site.url).args(["import", "jsonl"]).arg(lines).output().unwrap(),
+    );
+    let mut server = site.primary("data", &[]);
+    server.warnings();
+    make(&server, 60..90);
+    site.s3.set(Fault::LosesAnswers);
+    wait_until_shipped(&server);
+    assert_eq!((metric(&server, "gaps_total"), site.histories()[0]["bases"].as_array().unwrap().len()), (Some(0.0), 1));
+    succeeded(site.restore("restored", &[]));
+    let restored = site.start("restored", &[]);
+    assert!(
+        State::of(&restored) == State::after(90)
+            && restored.printed(&["fetch", "counters/b", "imported"]).contains('5')
+    );
+}
+
+#[test]
+fn writes_without_the_archive_are_a_gap_that_is_reported() {
+    let site = Site::new();
+    let server = site.primary("data", &[]);
+    make(&server, 0..30);
+    stop(server);
+    let server = site.start("data", &[]);
+    make(&server, 30..60);
+    let inside = now();
+    stop(server);
+    let mut server = site.primary("data", &[]);
+    make(&server, 60..70);
+    wait_until_shipped(&server);
+    server.expect_warning("the archive has a gap");
+    assert_eq!(site.restored(&[]), State::after(70));
+    let history = site.histories().remove(0);
+    assert_eq!(site.restored(&["--at", history["gaps_after"][0].as_str().unwrap()]), State::after(30));
+    expect_refusal(site.restore("inside", &["--at", &inside]), "has a gap after");
+    assert!(succeeded(site.archive(&["verify"])).contains("has a gap after"));
+}
+
+#[test]
+fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
+    let site = Site::new();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB")]);
+    make(&server, 0..10);
+    wait_until_shipped(&server);
+    site.s3.set(Fault::HangsFor("PUT", ""));
+    let mut connection = server.connect();
+    for key in 0..50 {
+        done(&mut connection, &put("default", "large", &key.to_string(), &"v".repeat(100_000)));
+        assert!(metric(&server, "backlog_bytes") <= Some(1024.0 * 1024.0));
+    }
+    make(&server, 10..30);
+    let on_disk =
+        || files(&site.path("data/backlog")).iter().flat_map(|file| file.metadata()).map(|it| it.len()).sum::<u64>();
+    until("the backlog is small", || on_disk() < 1100 * 1024);
+    wait_for_problem(&server, "it has a gap until its next base is complete");
+    assert!(metric(&server, "gaps_total") == Some(1.0) && metric(&server, "lag_seconds") > Some(0.0));
+    assert!(server.warnings()[0].contains("it has reached archive_backlog_bytes_max"));
+    let puts = site.s3.requests(&["PUT", "/log/"]).len();
+    until("the upload is given up, and tried again", || site.s3.requests(&["PUT", "/log/"]).len() > puts);
+    site.s3.set(Fault::None);
+    wait_until_shipped(&server);
+    succeeded(site.restore("restored", &[]));
+    let restored = site.start("restored", &[]);
+    assert_eq!((State::of(&restored), restored.printed(&["keys", "large"]).lines().count()), (State::after(30), 50));
+    assert!(!site.histories()[0]["gaps_after"][0].is_null());
+}
+
+#[test]
+fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval_without_conditions() {
+    let site = Site::new();
+    let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000"), ("OMBAK_DELETE_MODE", "keep")]);
+    wait_until_shipped(&server);
+    let began = std::time::Instant::now();
+    make(&server, 0..300);
+    wait_until_shipped(&server);
+    let (segments, bases) = (site.s3.requests(&["PUT", "/log/"]).len(), site.s3.requests(&["PUT", "/bases/"]).len());
+    assert!(segments as u128 <= began.elapsed().as_millis() / 50 + 3 * bases as u128 + 1);
+    let last_write = site.histories()[0]["restorable"][0]["until"].take();
+    until("a base has all writes", || {
+        site.histories()[0]["bases"].as_array().unwrap().last().unwrap().as_str() >= last_write.as_str()
+    });
+    let (puts, looks) = (site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/promoted"]).len());
+    State::of(&server);
+    until("fifty intervals have passed", || site.s3.requests(&["/promoted"]).len() > looks + 50);
+    assert_eq!((site.s3.requests(&["PUT"]).len(), site.s3.requests(&["\"if-"]).len()), (puts, 0));
+    assert!(metric(&server, "lag_seconds") == Some(0.0) && metric(&server, "restorable_age_seconds") > Some(1.0));
+    assert!(server.printed(&["status"]).contains("restores all writes; the last was "));
+}
+
+#[test]
+fn a_server_notices_that_its_archive_has_lost_a_piece() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "4000")]);
+    wait_until_shipped(&server);
+    make(&server, 0..30);
+    wait_until_shipped(&server);
+    std::fs::remove_file(files(&site.pieces.join(history_of(&server)).join("log")).pop().unwrap()).unwrap();
+    until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
+    wait_until_shipped(&server);
+    server.expect_warning("writes are missing there");
+    assert_eq!(site.restored(&[]), State::after(30));
+}
+
+#[test]
+fn credentials_come_from_a_file_that_may_change() {
+    let site = Site::new();
+    let (file, keys) = (site.path("credentials"), |secret| {
+        format!("[default]\naws_access_key_id={KEY_ID}\naws_secret_access_key={secret}\n")
+    });
+    std::fs::write(&file, keys("wrong-secret")).unwrap();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_S3_CREDENTIALS_FILE", file.to_str().unwrap())]);
+    make(&server, 0..10);
+    wait_for_problem(&server, "SignatureDoesNotMatch");
+    std::fs::write(&file, keys(SECRET)).unwrap();
+    wait_until_shipped(&server);
+    assert!(!server.warnings().is_empty() && server.logged("-secret").is_empty());
+    assert_eq!(site.restored(&[]), State::after(10));
+}

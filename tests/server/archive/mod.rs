@@ -1,0 +1,116 @@
+//! Archives and their standbys, against an S3 server inside the test.
+//!
+//! `OMBAK_TEST_S3` names another server, as `ENDPOINT BUCKET REGION KEY SECRET`, for the tests in `any_server`.
+
+mod any_server;
+mod damage;
+mod failures;
+mod s3;
+mod standby;
+
+use std::path::PathBuf;
+use std::process::{Command, Output};
+
+use serde_json::Value as Json;
+use tempfile::TempDir;
+
+use self::s3::{BUCKET, KEY_ID, S3, SECRET};
+use crate::archives::{State, history_of};
+use crate::dumps::{embedded, succeeded};
+use crate::support::{Env, Server};
+
+/// An archive, and a place for data directories.
+struct Site {
+    url: String,
+    env: Vec<(&'static str, String)>,
+    s3: S3,
+    /// The directory with the pieces.
+    pieces: PathBuf,
+    dir: TempDir,
+}
+
+impl Site {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let s3 = S3::start(&dir.path().join("s3"));
+        let env =
+            [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET), ("OMBAK_ARCHIVE_INTERVAL_MS", "50")];
+        let env = env.into_iter().chain([("OMBAK_ARCHIVE_S3_ENDPOINT", &s3.endpoint[..])]);
+        let (env, pieces) =
+            (env.map(|(name, value)| (name, value.to_owned())).collect(), dir.path().join("s3/backups/a/b"));
+        Self { url: format!("s3://{BUCKET}/a/b"), env, s3, pieces, dir }
+    }
+
+    fn in_directory() -> Self {
+        let site = Self::new();
+        let pieces = site.path("an archive");
+        Self { url: format!("file://{}", pieces.display()), pieces, ..site }
+    }
+
+    fn at_any_server() -> Self {
+        let mut site = Self::new();
+        if let Ok(other) = std::env::var("OMBAK_TEST_S3") {
+            let [endpoint, bucket, region, key, secret] = other.split(' ').collect::<Vec<_>>()[..] else {
+                panic!("{other}")
+            };
+            let names = ["OMBAK_ARCHIVE_S3_ENDPOINT", "AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
+            site.env.extend(names.into_iter().zip([endpoint, region, key, secret].map(str::to_owned)));
+            site.url = format!("s3://{bucket}/{}", fastrand::u64(..));
+        }
+        site
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn start(&self, name: &str, more: Env) -> Server {
+        let env: Vec<_> =
+            self.env.iter().map(|(name, value)| (*name, &value[..])).chain(more.iter().copied()).collect();
+        Server::start_on(&self.path(name), &env)
+    }
+
+    fn primary(&self, name: &str, more: Env) -> Server {
+        self.start(name, &[&[("OMBAK_ARCHIVE_URL", &self.url[..])], more].concat())
+    }
+
+    fn standby(&self, name: &str, more: Env) -> Server {
+        let mut standby = self.start(name, &[&[("OMBAK_STANDBY_OF_ARCHIVE", &self.url[..])], more].concat());
+        // It may have waited for the first base.
+        standby.warnings();
+        standby
+    }
+
+    fn command(&self, name: &str) -> Command {
+        let mut command = embedded(&self.path(name));
+        command.envs(self.env.iter().cloned());
+        command
+    }
+
+    fn restore(&self, name: &str, options: &[&str]) -> Output {
+        self.command(name).args(["restore", "--from-archive", &self.url]).args(options).output().unwrap()
+    }
+
+    #[track_caller]
+    fn restored(&self, options: &[&str]) -> State {
+        let name = format!("restored-{}", fastrand::u32(..));
+        succeeded(self.restore(&name, options));
+        State::of(&self.start(&name, &[]))
+    }
+
+    #[track_caller]
+    fn restored_of(&self, server: &Server) -> State {
+        self.restored(&["--history", &history_of(server)])
+    }
+
+    fn archive(&self, arguments: &[&str]) -> Output {
+        self.command("none").arg("archive").args(arguments).args(["--url", &self.url]).output().unwrap()
+    }
+
+    /// What `ombak archive status` says of each history.
+    fn histories(&self) -> Vec<Json> {
+        let status = self.archive(&["status", "--json"]).stdout;
+        serde_json::from_slice::<Json>(&status)
+            .map_or(Vec::new(), |status| status["histories"].as_array().unwrap().clone())
+    }
+}

@@ -1,0 +1,277 @@
+//! A standby with the embedded store.
+
+use super::Site;
+use super::s3::Fault;
+use crate::archives::*;
+use crate::dumps::{contents, done, expect_contents, expect_refusal, fill, members, succeeded};
+use crate::requests::{set, update, update_with};
+use crate::support::{Env, Server, http_get, serve, text};
+use crate::{grpc_client, v1};
+
+const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
+const REPLACED: &str = "this server takes no writes, because its standby was promoted";
+
+#[track_caller]
+fn expect_writes_refused(server: &Server, reason: &str) {
+    for number in 0..6 {
+        assert!(server.connect().refused(&write(number)).contains(reason));
+    }
+    let refusal = v1::Client::of(server).text("POST", &v1::key("counters", "c"), "1");
+    assert!(refusal.0 == 503 && refusal.1.contains(reason), "{refusal:?}");
+    for command in
+        [&["bucket-type", "create", "new"][..], &["security", "add-user", "eve"], &["map", "put", "m", "k", "x"]]
+    {
+        expect_refusal(server.ombak(command), reason);
+    }
+    let status = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        grpc_client::put(&mut grpc_client::connect(server.grpc.unwrap()).await, "k", "v", 0).await.unwrap_err()
+    });
+    assert_eq!((status.code(), status.message()), (tonic::Code::Unavailable, reason));
+}
+
+fn refusal_to_start(site: &Site, name: &str, env: Env) -> String {
+    let mut command = serve(&site.path(name));
+    command.envs(site.env.iter().cloned()).envs(env.iter().copied());
+    Server::try_spawn(command, &site.path(name), &site.path(&format!("{}.log", fastrand::u32(..)))).err().unwrap()
+}
+
+#[test]
+fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
+    let site = Site::new();
+    let mut primary = site.primary("primary", &[]);
+    let both = [("OMBAK_ARCHIVE_URL", &site.url[..]), ("OMBAK_BUCKET_TYPES", "later=set")];
+    let mut standby = site.standby("standby", &both);
+    fill(&primary, 2000);
+    primary.printed(&["map", "put", "m", "k", "v"]);
+    wait_until_followed(&primary, &standby);
+    expect_contents(&standby, &contents(&primary));
+    expect_writes_refused(&standby, STANDBY);
+    assert!(standby.printed(&["status"]).contains("with a lag of ") && site.histories().len() == 1);
+    expect_refusal(primary.ombak(&["promote"]), "this server is no standby");
+
+    for round in 0..4 {
+        make(&primary, 50 * round..50 * round + 25);
+        standby.kill();
+        make(&primary, 50 * round + 25..50 * (round + 1));
+        standby = site.standby("standby", &both);
+    }
+    let (history, held) = (history_of(&primary), members(&primary, "small").1);
+    let mut connection = primary.connect();
+    let writer = std::thread::spawn(move || {
+        (200..).find(|number| matches!(connection.ask(&write(*number)), ombak::message::Reply::Error(_))).unwrap()
+    });
+    let mut waiting = standby.connect();
+    // The last writes arrive late.
+    site.s3.set(Fault::HangsFor("PUT", "/log/"));
+    let promoted = std::thread::scope(|scope| {
+        let promoted = scope.spawn(|| standby.ombak(&["promote"]));
+        until("the standby waits", || promoted.is_finished() || site.s3.requests(&["GET", "/ended"]).len() > 4);
+        site.s3.set(Fault::None);
+        promoted.join().unwrap()
+    });
+    assert!(
+        promoted.stderr.is_empty() && succeeded(promoted).contains("has all that the former primary has acknowledged")
+    );
+    let count = writer.join().unwrap();
+    assert_eq!(State::of(&standby), State::after(count));
+    done(&mut waiting, &update("sets", "small", set(&["a"], &[])));
+    done(&mut waiting, &update_with("sets", "small", set(&[], &["a", "c"]), &held));
+    assert_eq!(members(&standby, "small").0, ["a"]);
+    let put: serde_json::Value = serde_json::from_str(&standby.printed(&["map", "put", "m", "k", "w"])).unwrap();
+    assert!(put["version"].as_u64() > Some(1 << 50), "{put}");
+    until("the declared type exists", || standby.printed(&["bucket-type", "list"]).contains("later"));
+    standby.kill();
+    let standby = site.standby("standby", &both);
+    make(&standby, count..count + 20);
+    wait_until_shipped(&standby);
+    assert_eq!(
+        (site.restored_of(&standby), site.restored(&["--history", &history])),
+        (State::after(count + 20), State::after(count))
+    );
+    assert!(standby.printed(&["promote"]).contains("promoted already"));
+
+    expect_writes_refused(&primary, REPLACED);
+    primary.expect_warning("a standby was promoted");
+    assert_eq!(
+        (http_get(primary.http.unwrap(), "/readyz", &[]).0, primary.ombak(&["status"]).status.code()),
+        (503, Some(3))
+    );
+    primary.kill();
+    site.s3.set(Fault::Refuses);
+    let mut primary = site.primary("primary", &[]);
+    primary.warnings();
+    expect_writes_refused(&primary, REPLACED);
+    site.s3.set(Fault::None);
+    expect_refusal(primary.ombak(&["promote"]), "--force");
+    primary.printed(&["promote", "--force"]);
+    make(&primary, count..count + 5);
+    until("it has another history", || history_of(&primary) != history);
+    wait_until_shipped(&primary);
+    assert_eq!(site.restored_of(&primary), State::after(count + 5));
+}
+
+#[test]
+fn after_a_failover_the_former_primary_comes_back_without_taking_a_write() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    let (standby, other) = (site.standby("standby", &[]), site.standby("other", &[]));
+    make(&primary, 0..40);
+    wait_until_shipped(&primary);
+    drop(primary);
+    let promoted = standby.ombak(&["promote"]);
+    assert!(succeeded(promoted).contains("has not answered. Any later write of the former primary is lost"));
+    assert_eq!(State::of(&standby), State::after(40));
+    expect_refusal(other.ombak(&["promote"]), "another standby was promoted");
+    let mut primary = site.primary("primary", &[]);
+    expect_writes_refused(&primary, REPLACED);
+    primary.warnings();
+    stop(standby);
+    let mut standby = site.start("standby", &[]);
+    standby.warnings();
+    make(&standby, 40..50);
+}
+
+#[test]
+fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
+    let site = Site::new();
+    let primary = site.primary("primary", &[]);
+    make(&primary, 0..20);
+    let standby = site.standby("standby", &[]);
+    stop(primary);
+    let unarchived = site.start("primary", &[]);
+    make(&unarchived, 20..30);
+    stop(unarchived);
+    let mut primary = site.primary("primary", &[]);
+    make(&primary, 30..40);
+    wait_until_shipped(&primary);
+    primary.warnings();
+    until("it tells of the gap", || standby.printed(&["status"]).contains("standby: PROBLEM: the archive has a gap"));
+    assert!(metric(&standby, "failing") == Some(1.0) && State::of(&standby) == State::after(20));
+    expect_refusal(standby.ombak(&["promote"]), "--force promotes this server with the writes that it has");
+    assert!(site.s3.requests(&["PUT", "promoted"]).is_empty());
+    site.s3.set(Fault::Refuses);
+    assert!(text(&standby.ombak(&["promote", "--force"]).stderr).contains("SlowDown"));
+    make(&standby, 20..25);
+    site.s3.set(Fault::None);
+    until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
+}
+
+#[test]
+fn only_an_empty_store_becomes_a_standby_and_only_a_promotion_ends_that() {
+    let site = Site::in_directory();
+    let (primary, follow) = (site.primary("primary", &[]), ("OMBAK_STANDBY_OF_ARCHIVE", &site.url[..]));
+    make(&primary, 0..20);
+    wait_until_shipped(&primary);
+    make(&site.start("used", &[]), 0..1);
+    assert!(refusal_to_start(&site, "used", &[follow]).contains("or remove standby_of_archive"));
+    stop(site.standby("standby", &[]));
+    assert!(refusal_to_start(&site, "standby", &[]).contains("this store is a standby"));
+    let mistyped = site.standby("standby", &[(follow.0, &format!("{}-typo", site.url))]);
+    assert!(mistyped.printed(&["status"]).contains("check the URL"));
+    drop(mistyped);
+    let lines = site.command("standby").arg("export").output().unwrap().stdout;
+    std::fs::write(site.path("lines"), lines).unwrap();
+    let imported = site.command("standby").args(["import", "jsonl"]).arg(site.path("lines")).output().unwrap();
+    assert!(!imported.status.success() && text(&imported.stderr).contains(STANDBY), "{imported:?}");
+
+    let second = site.primary("used", &[]);
+    wait_until_shipped(&second);
+    assert!(refusal_to_start(&site, "new", &[follow]).contains("Name one with standby_of_history"));
+    let chosen = [("OMBAK_STANDBY_OF_HISTORY", &history_of(&second)[..])];
+    assert!(refusal_to_start(&site, "standby", &[follow, chosen[0]]).contains("needs an empty store"));
+    let standbys = [site.standby("standby", &[]), site.standby("new", &chosen)];
+    wait_until_followed(&second, &standbys[1]);
+    assert_eq!(standbys.each_ref().map(State::of), [20, 1].map(State::after));
+}
+
+#[test]
+fn a_standby_that_applies_its_segments_again_ends_with_the_same_data() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    wait_until_shipped(&primary);
+    stop(site.standby("standby", &[]));
+    make(&primary, 0..3000);
+    stop(primary);
+    // It is killed inside the one segment.
+    for pause_ms in [150, 250, 350, 450] {
+        let mut command = serve(&site.path("standby"));
+        command
+            .env("OMBAK_STANDBY_OF_ARCHIVE", &site.url)
+            .stdout(std::process::Stdio::null())
+            .stderr(std::process::Stdio::null());
+        let mut child = command.spawn().unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(pause_ms));
+        child.kill().and_then(|()| child.wait()).unwrap();
+    }
+    let standby = site.standby("standby", &[]);
+    standby.printed(&["promote"]);
+    assert_eq!(State::of(&standby), State::after(3000));
+    stop(standby);
+    succeeded(site.command("standby").arg("check").output().unwrap());
+}
+
+#[test]
+fn a_copy_or_a_repair_of_a_standby_is_none_and_a_restored_primary_is_noticed() {
+    let site = Site::in_directory();
+    let (primary, follow) = (site.primary("primary", &[]), ("OMBAK_STANDBY_OF_ARCHIVE", &site.url[..]));
+    let (standby, damaged) = (site.standby("standby", &[]), site.standby("damaged", &[]));
+    make(&primary, 0..20);
+    wait_until_followed(&primary, &standby);
+    standby.printed(&["backup", "--checkpoint", site.path("copy").to_str().unwrap()]);
+    damaged.printed(&["compact"]);
+    stop(damaged);
+    let table = files(&site.path("damaged/rows/tables")).into_iter().max_by_key(|file| file.metadata().unwrap().len());
+    std::fs::write(
+        table.as_ref().unwrap(),
+        [&[0; 64], &std::fs::read(table.as_ref().unwrap()).unwrap()[64..]].concat(),
+    )
+    .unwrap();
+    succeeded(site.command("damaged").arg("repair").output().unwrap());
+    for name in ["copy", "damaged"] {
+        assert!(refusal_to_start(&site, name, &[follow]).contains("the store is not empty"), "{name}");
+    }
+    let copy = site.start("copy", &[]);
+    make(&copy, 20..30);
+    assert_eq!(State::of(&copy), State::after(30));
+
+    stop(primary);
+    std::fs::remove_dir_all(site.path("primary")).unwrap();
+    succeeded(site.restore("primary", &[]));
+    let primary = site.primary("primary", &[]);
+    wait_until_shipped(&primary);
+    let told = format!("writes the history {} now", history_of(&primary));
+    expect_refusal(standby.ombak(&["promote"]), &told);
+    until("its status says so", || standby.printed(&["status"]).contains(&told));
+}
+
+#[test]
+fn a_promotion_that_was_cut_off_is_told_and_can_be_repeated() {
+    let site = Site::new();
+    let mut primary = site.primary("primary", &[]);
+    let mut standby = site.standby("standby", &[]);
+    site.s3.set(Fault::HangsFor("GET", "/ended"));
+    let mut promotion = site.command("standby").arg("promote").stderr(std::process::Stdio::null()).spawn().unwrap();
+    until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
+    standby.kill();
+    assert!(!promotion.wait().unwrap().success());
+    site.s3.set(Fault::None);
+    let standby = site.standby("standby", &[]);
+    until("its status says so", || standby.printed(&["status"]).contains("run `ombak promote` again"));
+    standby.printed(&["promote"]);
+    make(&standby, 0..6);
+    primary.warnings();
+}
+
+#[test]
+fn a_new_standby_has_the_users_that_came_after_the_base() {
+    let site = Site::in_directory();
+    let (primary, file) = (site.primary("primary", &[]), site.path("security"));
+    std::fs::write(&file, "add-user bob\n").unwrap();
+    let env = [("OMBAK_SECURITY_FILE", file.to_str().unwrap())];
+    site.standby("early", &env).warnings().iter().find(|line| line.contains("security is off")).unwrap();
+    primary.printed(&["security", "add-user", "ann"]);
+    wait_until_shipped(&primary);
+    let standby = site.standby("standby", &env);
+    assert!(standby.logged("security is off").is_empty());
+    assert_eq!(standby.printed(&["security", "print-users"]), primary.printed(&["security", "print-users"]));
+}
