@@ -2,14 +2,14 @@
 # archive.sh : measures what an archive costs map updates, and how far a standby lags at half of their top rate.
 # The archive is a directory, unless tests/support/with_garage.sh runs this.
 #   OMBAK          the program (default: the release build)
-#   LOAD_SECONDS   how long each load runs (default: 10)
+#   LOAD_SECONDS   how long each load runs (default: 5)
 #   ROUNDS         pairs of loads without and with an archive (default: 5)
 set -euo pipefail
 # shellcheck source=tests/support/server.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../tests/support/server.sh"
 need_program
 need_tools python3
-work=$(mktemp -d) seconds=${LOAD_SECONDS:-10} primary=
+work=$(mktemp -d) seconds=${LOAD_SECONDS:-5} primary=
 trap 'kill_server; SERVER_PID=$primary; kill_server; wait; rm -rf "$work"' EXIT
 archives=file://$work/archives
 if [ -n "${OMBAK_TEST_S3:-}" ]; then

@@ -9,7 +9,6 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use zeroize::Zeroizing;
 
-use super::S3Options;
 use crate::text_file;
 
 const NONE: &str = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
@@ -37,8 +36,12 @@ enum Source {
     File(CredentialsFile),
 }
 
-pub(super) fn with_credentials(builder: AmazonS3Builder, options: &S3Options) -> Result<AmazonS3Builder, String> {
-    Ok(match source(options.uses_instance_role, options.credentials_file.clone(), |name| variable(&[name]))? {
+pub(super) fn with_credentials(
+    builder: AmazonS3Builder,
+    uses_instance_role: bool,
+    file: Option<PathBuf>,
+) -> Result<AmazonS3Builder, String> {
+    Ok(match source(uses_instance_role, file, |name| variable(&[name]))? {
         Source::Role => {
             let given = ROLE_VARIABLES.into_iter().filter_map(|(name, key)| Some((key, variable(&[name])?)));
             given.fold(builder, |builder, (key, value)| builder.with_config(key, value))

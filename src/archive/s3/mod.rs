@@ -51,12 +51,17 @@ impl S3 {
         if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
             return Err(format!("the region {region:?} may have only letters, digits, hyphens and underscores"));
         }
-        let builder = with_credentials(AmazonS3Builder::new(), options)?
-            .with_bucket_name(&options.bucket)
-            .with_region(region)
-            .with_retry(RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIME, ..RetryConfig::default() })
-            .with_crypto_provider(Arc::new(OpenSsl))
-            .with_http_connector(Transport::new(tls.map_err(|error| error.to_string())?));
+        let builder =
+            with_credentials(AmazonS3Builder::new(), options.uses_instance_role, options.credentials_file.clone())?
+                .with_bucket_name(&options.bucket)
+                .with_region(region)
+                .with_retry(RetryConfig {
+                    max_retries: RETRIES_MAX,
+                    retry_timeout: RETRY_TIME,
+                    ..RetryConfig::default()
+                })
+                .with_crypto_provider(Arc::new(OpenSsl))
+                .with_http_connector(Transport::new(tls.map_err(|error| error.to_string())?));
         let builder = match options.endpoint.clone().or_else(|| variable(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]))
         {
             Some(endpoint) => builder.with_endpoint(transport::checked_endpoint(endpoint)?),

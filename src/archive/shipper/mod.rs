@@ -2,6 +2,7 @@
 //! the backlog, one [tends](tend) the bases, and one looks for a promotion.
 
 mod progress;
+mod report;
 mod tend;
 
 use std::convert::Infallible;

@@ -61,7 +61,8 @@ fn every_metric_is_served() {
     server.printed(&["put", "b", "k", "v"]);
     let (_, scrape) = http_get(server.http.unwrap(), "/metrics", &[]);
     let all = metrics::ALL.iter().map(|metric| metric.name);
-    let expected: BTreeSet<_> = all.filter(|name| !ABSENT.contains(name)).collect();
+    let expected: BTreeSet<_> = // `tests/server/archive` reads those of archives.
+        all.filter(|name| !ABSENT.contains(name) && !name.starts_with("ombak_archive_")).collect();
     assert_eq!(scraped_names(&scrape), expected);
     let put = r#"ombak_request_duration_seconds_count{door="pbc",request="RpbPutReq",outcome="ok"} 1"#;
     assert!(scrape.lines().any(|line| line == put), "{scrape}");
