@@ -10,6 +10,9 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, 
 
 const RIAK: [&str; 5] = ["riak.proto", "riak_kv.proto", "riak_dt.proto", "riak_search.proto", "riak_yokozuna.proto"];
 
+/// The last field of messages that have more than their released types. `src/message/later.rs` reads the others.
+const LAST_RELEASED_FIELDS: [(&str, i32); 1] = [("RpbBucketProps", 29)];
+
 const GRPC: [&str; 5] = [
     "atomix/pb/map/map.proto",
     "atomix/partition/partition.proto",
@@ -21,11 +24,16 @@ const GRPC: [&str; 5] = [
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let out_dir = PathBuf::from(std::env::var("OUT_DIR")?);
-    let descriptors = protox::compile(RIAK, ["proto"])?;
+    let mut descriptors = protox::compile(RIAK, ["proto"])?;
     std::fs::write(out_dir.join("schema.rs"), schema(&descriptors))?;
     let mut without_comments = descriptors.clone();
     without_comments.file.iter_mut().for_each(|file| file.source_code_info = None);
     std::fs::write(out_dir.join("riak_descriptors.bin"), without_comments.encode_to_vec())?;
+    for message in descriptors.file.iter_mut().flat_map(|file| &mut file.message_type) {
+        if let Some((_, last)) = LAST_RELEASED_FIELDS.iter().find(|(name, _)| *name == message.name()) {
+            message.field.retain(|field| field.number() <= *last);
+        }
+    }
     prost_build::Config::new()
         // Fields of bytes are slices of the received frame, so that values are not copied.
         .bytes(["."])

@@ -64,6 +64,15 @@ pub enum BucketTypeCommand {
 }
 
 pub(crate) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<Outcome, CliError> {
+    run_without(command, data_dir, &[]).await
+}
+
+/// Runs a command for which some types do not exist.
+pub(super) async fn run_without(
+    command: &BucketTypeCommand,
+    data_dir: &Path,
+    hidden: &[String],
+) -> Result<Outcome, CliError> {
     let mut warning = None;
     let mut read =
         |given: String| read_text("JSON", given.as_ref()).inspect(|props| warning = control::unknown_properties(props));
@@ -83,7 +92,17 @@ pub(crate) async fn run(command: &BucketTypeCommand, data_dir: &Path) -> Result<
         BucketTypeCommand::Status { name, json: false } => Request::BucketTypeStatus { name },
         BucketTypeCommand::List { .. } => Request::BucketTypeList,
     };
-    let outcome = print(command, control::ask(data_dir, &request).await?)?;
+    let mut reply = control::ask(data_dir, &request).await?;
+    match (command, &mut reply) {
+        (_, ControlReply::BucketTypeList { types }) => types.retain(|entry| !hidden.contains(&entry.name)),
+        (BucketTypeCommand::Status { name, .. }, ControlReply::BucketTypeStatus { state, .. })
+            if hidden.contains(name) =>
+        {
+            *state = BucketTypeState::Undefined;
+        }
+        _ => {}
+    }
+    let outcome = print(command, reply)?;
     Ok(Outcome { warning: warning.filter(|_| outcome.exit_code == 0), ..outcome })
 }
 

@@ -15,7 +15,7 @@ const MISSING: [(&[&str], &str); 3] = [
         "Ombak does not detach itself; run `ombak serve` under a supervisor, or with &",
     ),
     (
-        &["cluster", "join", "leave", "down", "member-status", "ring-status", "transfers", "handoff"],
+        &["cluster", "join", "leave", "down", "member-status", "ring-status", "handoff"],
         "Ombak has no ring of nodes; see `ombak status`, and `ombak cassandra --help` for several servers",
     ),
     (&["stat", "top", "diag", "vnode-status"], "this command of Riak is not here; see `ombak status --json`"),
@@ -26,8 +26,7 @@ const MISSING: [(&[&str], &str); 3] = [
 /// # Errors
 /// For commands of Riak that have no counterpart.
 pub fn translate_arguments(mut words: Vec<OsString>) -> Result<Vec<OsString>, CliError> {
-    let name = words.first().and_then(|program| Path::new(program).file_name()).unwrap_or_default();
-    let is_riak = name == "riak" || name == "riak-admin";
+    let is_riak = has_riak_name(&words);
     match command_index(&words) {
         Some(index) if words[index] == "admin" => drop(words.remove(index)),
         _ if is_riak => {}
@@ -51,8 +50,19 @@ pub fn translate_arguments(mut words: Vec<OsString>) -> Result<Vec<OsString>, Cl
     {
         words[index + offset] = words[index + offset].to_string_lossy().replace('_', "-").into();
     }
+    if command == "ping" || command == "stop" {
+        // Riak ignores further words. Ansible names the node there.
+        let further = words[index + 1..].iter().take_while(|word| !word.as_encoded_bytes().starts_with(b"-")).count();
+        words.drain(index + 1..=index + further);
+    }
     words.splice(index..=index, ours.iter().map(OsString::from));
     Ok(words)
+}
+
+/// Whether the program was called as `riak` or `riak-admin`.
+pub(crate) fn has_riak_name(words: &[OsString]) -> bool {
+    let name = words.first().and_then(|program| Path::new(program).file_name()).unwrap_or_default();
+    name == "riak" || name == "riak-admin"
 }
 
 fn command_index(words: &[OsString]) -> Option<usize> {

@@ -15,7 +15,7 @@ use crate::control::{self, ControlReply, Notice, Request};
 pub struct StatusArgs {
     /// Print JSON that includes all metrics
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
 }
 
 pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {

@@ -23,6 +23,7 @@ use zeroize::Zeroizing;
 
 use crate::frame::{Frame, FrameCodec, FrameError};
 use crate::message::generated::RpbAuthReq;
+use crate::message::later::Props;
 use crate::message::{MessageError, Reply};
 use crate::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
@@ -242,6 +243,16 @@ impl Client {
         }
     }
 
+    /// Sends a request for the properties of a bucket or of a type.
+    pub(crate) async fn props(&mut self, request: &Request) -> Result<Props, ClientError> {
+        self.send(request).await?;
+        let frame = self.receive_frame().await?;
+        match decoded(&frame)? {
+            Reply::Bucket(reply) => Ok(Props::of_reply(*reply, &frame.payload)?),
+            reply => Err(unexpected(reply)),
+        }
+    }
+
     /// Makes a larger reply an error.
     pub(crate) fn limit_replies(&mut self, size_bytes_max: usize) {
         self.codec = FrameCodec::new(size_bytes_max.min(FRAME_SIZE_BYTES_MAX));
@@ -267,13 +278,7 @@ impl Client {
 
     /// Waits for a reply. It is cancellation safe: the bytes that have arrived stay in the buffer.
     async fn receive(&mut self) -> Result<Reply, ClientError> {
-        let frame = self.receive_frame().await?;
-        match Reply::decode(frame.code, frame.payload)? {
-            Reply::Error(error) => {
-                Err(ClientError::Refused { reason: String::from_utf8_lossy(&error.errmsg).into_owned() })
-            }
-            reply => Ok(reply),
-        }
+        decoded(&self.receive_frame().await?)
     }
 
     /// Does the same, but does not decode it.
@@ -311,6 +316,15 @@ pub fn encode_request(request: &Request) -> Result<BytesMut, ClientError> {
     let mut bytes = BytesMut::new();
     FrameCodec::new(FRAME_SIZE_BYTES_MAX).encode(frame, &mut bytes).map_err(ClientError::Frame)?;
     Ok(bytes)
+}
+
+fn decoded(frame: &Frame) -> Result<Reply, ClientError> {
+    match Reply::decode(frame.code, frame.payload.clone())? {
+        Reply::Error(error) => {
+            Err(ClientError::Refused { reason: String::from_utf8_lossy(&error.errmsg).into_owned() })
+        }
+        reply => Ok(reply),
+    }
 }
 
 fn unexpected(reply: Reply) -> ClientError {

@@ -5,6 +5,8 @@ use super::values::{OFF, Replicas, StoreKind, keyspace_by_n_val};
 
 /// Riak has the same upper limit, because it treats a longer length as an error.
 const FRAME_BYTES_MAX: u64 = 0x7FFF_FFFB;
+/// The largest limit on the size of an object.
+pub(super) const OBJECT_BYTES_MAX: u64 = FRAME_BYTES_MAX / 2;
 
 /// Checks the keys that [`Config`] does not have, except those of proxies and groups.
 pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
@@ -61,7 +63,7 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
     check_bucket_defaults(config)?;
     in_range("list_keys_chunk", config.list_keys_chunk as u64, 1, 100_000)?;
     in_range("list_buckets_chunk", config.list_buckets_chunk as u64, 1, 100_000)?;
-    in_range("object_size_bytes_max", config.object_size_bytes_max as u64, 1, FRAME_BYTES_MAX / 2)?;
+    in_range("object_size_bytes_max", config.object_size_bytes_max as u64, 1, OBJECT_BYTES_MAX)?;
     in_range("frame_size_bytes_max", config.frame_size_bytes_max as u64, 1024, FRAME_BYTES_MAX)?;
     in_range("connections_max", config.connections_max as u64, 1, 1_000_000)?;
     if config.frame_size_bytes_max / 2 < config.object_size_bytes_max {

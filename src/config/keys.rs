@@ -188,7 +188,7 @@ config_keys! {
     stream_list_buckets_enabled: bool = true,
         "Whether buckets may be listed as a stream.";
     stream_list_keys_enabled: bool = true,
-        "Whether the keys of a bucket may be listed.";
+        "Whether the keys of a bucket may be listed as a stream, or in pages under /v1.";
     secondary_index_enabled: bool = true,
         "Whether index queries may be answered in one reply.";
     stream_secondary_index_enabled: bool = true,
@@ -327,6 +327,8 @@ config_keys! {
         "Bucket types that each start creates and activates: a table of names, each with a data type or a table of properties, or a string such as \"carts=set,users=map\".";
     bucket_types_dir: PathBuf = PathBuf::new(),
         "Directory whose files NAME.dt declare further bucket types. Each holds a data type, or properties as JSON.";
+    list_keys_enabled: bool = true,
+        "Whether the keys of a bucket may be listed in one answer, with keys=true in Riak's HTTP API.";
     expire_after_ms_default: u64 = 0,
         "Objects expire this long after their last write, in every bucket of every type that does not set the property expire_after_ms. 0 means never.";
     watchers_max: usize = 8000,

@@ -26,7 +26,7 @@ use crate::engine::{EngineError, InspectError, TypeError};
 use crate::erlang::print;
 use crate::group::Group;
 use crate::receipt::Receipt;
-use crate::riak::{property_json, props_reasons};
+use crate::riak::{property_json, props_reasons, stats};
 use crate::telemetry::measure::{DurableCounts, Measure, Value};
 use crate::telemetry::monitor::Sighting;
 use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
@@ -123,7 +123,12 @@ async fn refresh(admin: &Admin, request: &Request) {
         | Request::BucketProps { .. } => {
             drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
         }
-        Request::Status | Request::Notices | Request::Node | Request::Stop | Request::Monitor { .. } => {}
+        Request::Status
+        | Request::RiakStatus
+        | Request::Notices
+        | Request::Node
+        | Request::Stop
+        | Request::Monitor { .. } => {}
         _ => admin.engine.catch_up().await,
     }
 }
@@ -191,6 +196,12 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::GroupRemove { member } => group()?.remove(&member).await.map(Answer::done)?,
         Request::GroupRecover { is_forced } => group()?.recover(is_forced).await.map(Answer::done)?,
         Request::Notices => Answer::done(admin.report.health.notices()),
+        Request::RiakStatus => Answer::done(
+            served.node.as_ref().map(|node| stats::printed(node, &admin.report.measures())).unwrap_or_default(),
+        ),
+        Request::UnusedTypes => {
+            admin.engine.buckets().unused_types().await.map(Answer::done).map_err(EngineError::from)?
+        }
         Request::Promote { is_forced } => {
             served.archive.promote(is_forced).await.map_or_else(Answer::failed, Answer::done)
         }

@@ -9,12 +9,14 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use super::admin::Admin;
 use crate::archive::Roles;
 use crate::group::Group;
+use crate::riak::stats::Node;
 
 /// The server that requests are about.
 pub(super) struct Served {
     pub(super) admin: Arc<Admin>,
     pub(super) group: Option<Group>,
     pub(super) archive: Roles,
+    pub(super) node: Option<Node>,
     pub(super) data_dir: PathBuf,
     /// Whether the process belongs to another program.
     pub(super) is_embedded: bool,

@@ -66,6 +66,10 @@ requests! {
     "group_recover": GroupRecover { is_forced: bool },
     /// Returns each `Notice`.
     "notices": Notices,
+    /// Returns the text of `riak-admin status`.
+    "riak_status": RiakStatus,
+    /// Returns the names of the ready-made types that nobody has created, changed or written to.
+    "unused_types": UnusedTypes,
     /// Returns the `Promoted`.
     "promote": Promote { is_forced: bool },
 

@@ -20,6 +20,7 @@ use crate::archive::Roles;
 use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 use crate::engine::atomix::MapError;
 use crate::group::Group;
+use crate::riak::stats::Node;
 
 /// The server of the control socket, which is bound already.
 #[derive(Debug)]
@@ -30,6 +31,8 @@ pub struct ControlServer {
     /// The wrapper keeps a trait that this type was released with.
     pub(crate) group: AssertUnwindSafe<Option<Group>>,
     pub(crate) archive: AssertUnwindSafe<Roles>,
+    /// `None` if the program that embeds the server has not named it.
+    pub(crate) node: Option<Node>,
     /// Whether the process belongs to another program.
     pub(crate) is_embedded: bool,
 }
@@ -75,6 +78,7 @@ impl ControlServer {
             connections_max,
             group: AssertUnwindSafe(None),
             archive: AssertUnwindSafe::default(),
+            node: None,
             is_embedded: false,
         })
     }
@@ -87,6 +91,7 @@ impl ControlServer {
             admin,
             group: self.group.0,
             archive: self.archive.0,
+            node: self.node,
             data_dir,
             is_embedded: self.is_embedded,
         });

@@ -36,6 +36,8 @@ pub(crate) enum Unmet {
     Matches(Version),
     /// `if_modified_since`.
     Unchanged(Version),
+    /// The bucket is strongly consistent, and the write lacks the object's current context.
+    Stale,
     /// There is nothing to delete. A tombstone has a context.
     Missing(Option<Bytes>),
 }

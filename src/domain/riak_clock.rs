@@ -19,6 +19,8 @@ const LIMITS: TermLimits = TermLimits { depth_max: 8, terms_max: 16 * 1024 };
 pub(crate) struct ClockEntry {
     pub(crate) actor: Bytes,
     pub(crate) count: u64,
+    /// The count, if it has more than 64 bits and `count` is at its limit. So it is in the vclock of a consistent object.
+    wide_count: Option<i128>,
     /// The time of the last count. Only a vclock has it.
     pub(crate) seconds: Option<i128>,
 }
@@ -31,6 +33,11 @@ pub(crate) fn may_be_riak_clock(bytes: &[u8]) -> bool {
 /// Whether the bytes begin with a clock in one of Riak's encodings.
 pub(crate) fn is_riak_clock(bytes: &[u8]) -> bool {
     entries(bytes).is_some()
+}
+
+/// Whether the bytes are none at all, or a clock of Riak without entries.
+pub(crate) fn is_empty(bytes: &[u8]) -> bool {
+    bytes.is_empty() || (may_be_riak_clock(bytes) && entries(bytes).is_some_and(|entries| entries.is_empty()))
 }
 
 /// The entries of the clock that the bytes begin with.
@@ -79,5 +86,11 @@ fn entry(entry: &Term) -> Option<ClockEntry> {
         _ => return None,
     };
     let actor = actor.as_binary().cloned().or_else(|| encode(actor).ok().map(Bytes::from))?;
-    Some(ClockEntry { actor, count: u64::try_from(count).unwrap_or(u64::MAX), seconds })
+    let narrow = u64::try_from(count).ok();
+    Some(ClockEntry {
+        actor,
+        count: narrow.unwrap_or(u64::MAX),
+        wide_count: narrow.is_none().then_some(count),
+        seconds,
+    })
 }

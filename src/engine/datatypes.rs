@@ -119,7 +119,8 @@ impl Engine {
         let content = content.map_err(|error| options.failure(&bucket.props, error))?;
         options.check_confirmed(&bucket.props, &content.values)?;
         if !object::exists(&content.values) || self.inner.has_expired(&bucket.props, &content.values) {
-            return Ok(Fetched::NotFound);
+            // What an earlier release has stored in a consistent bucket can still be read.
+            return if bucket.props.is_consistent() { Err(EngineError::NoDataType) } else { Ok(Fetched::NotFound) };
         }
         let is_found = !content.values.data_type_clock().is_empty();
         let context = send_value(data_type, content.pages, sink, &mut receipt.memory).await?;
@@ -143,6 +144,9 @@ impl Engine {
         let inner = &self.inner;
         let Update { operation, context, options } = update;
         let (data_type, given) = (bucket.data_type()?, operation.data_type());
+        if bucket.props.is_consistent() {
+            return Err(EngineError::NoDataType);
+        }
         if given != data_type {
             return Err(EngineError::DataTypeMismatch { operation: given, bucket: data_type });
         }

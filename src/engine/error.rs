@@ -55,8 +55,8 @@ pub enum EngineError {
     /// The bucket has a precommit hook, which cannot be run.
     #[error("a precommit hook cannot be run")]
     Precommit(Hook),
-    /// The bucket is strongly consistent. There is no consensus group for it.
-    #[error("strongly consistent buckets are not available")]
+    /// The bucket is strongly consistent, but conditions do not hold across the servers.
+    #[error("strongly consistent buckets need cassandra_conditional = \"cluster\"")]
     ConsistentUnavailable,
     /// The bucket does not keep siblings, which data types need.
     #[error("the bucket must be allow_mult=true")]

@@ -10,7 +10,9 @@ use md5::{Digest, Md5};
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::riak_contexts::Use;
-use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
+use super::{
+    DeleteRequest, Engine, EngineError, Guarantees, PutRequest, ReadOptions, WriteOptions, check_hooks, consistent,
+};
 use crate::budget::Allowance;
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
@@ -20,8 +22,8 @@ use crate::domain::dot::Dot;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
-use crate::domain::precondition::{Preconditions, Unmet, Version};
-use crate::domain::props::{BucketProps, SyncOnWrite};
+use crate::domain::precondition::{Unmet, Version};
+use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
 use crate::domain::selection::LiveCells;
 use crate::domain::{base62, index, object_size};
@@ -77,52 +79,6 @@ impl ObjectView {
     }
 }
 
-/// What a client can demand of a put or a delete. The conditions are decided under the object's lock.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Guarantees {
-    pub(crate) preconditions: Preconditions,
-    /// The context that the object must have. It fails like [`PutCondition::if_not_modified`].
-    pub(crate) if_context: Option<Bytes>,
-    pub(crate) sync_on_write: Option<SyncOnWrite>,
-}
-
-impl Guarantees {
-    fn is_conditional(&self) -> bool {
-        !self.preconditions.is_empty() || self.if_context.is_some()
-    }
-}
-
-/// A put, as a front end passes it to the engine.
-#[derive(Debug)]
-pub struct PutRequest {
-    /// The new value with its metadata. The engine sets the modification time and the index entries.
-    pub content: Content,
-    /// The index entries as the client gave them. An entry may lack its value.
-    pub indexes: Vec<(Bytes, Option<Bytes>)>,
-    /// The context's bytes, if the client sent any.
-    pub context: Option<Bytes>,
-    /// The conditions.
-    pub condition: PutCondition,
-    /// Quorums and timeout.
-    pub options: WriteOptions,
-    /// Whether the client wants to see the object afterwards.
-    pub return_view: bool,
-}
-
-/// A delete, as a front end passes it to the engine.
-#[derive(Debug)]
-pub struct DeleteRequest {
-    /// The context's bytes, if the client sent any. With an empty context all values stay, and the tombstone becomes
-    /// another sibling.
-    pub context: Option<Bytes>,
-    /// The quorum of the read and of the write, where these have none of their own.
-    pub rw: Option<Quorum>,
-    /// The options for the read. A delete without a context reads first.
-    pub read: ReadOptions,
-    /// The options for the write.
-    pub write: WriteOptions,
-}
-
 impl Engine {
     /// Does the same as [`get`](Self::get) for the conditions of a write, which must not wait for the memory of answers.
     /// Of each plain value, the view has only the media type, the encodings and the time.
@@ -169,6 +125,7 @@ impl Engine {
         let _counted = tally::begin(Operation::Get);
         let inner = &self.inner;
         let props = self.plain_props(&name.bucket)?;
+        let options = if props.is_consistent() { consistent::read(options) } else { options };
         options.check(&props)?;
         let demand = inner.demand(options.level(&props), options.timeout);
         let seen = inner.read_values(name, demand, receipt).await;
@@ -213,22 +170,27 @@ impl Engine {
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<Option<ObjectView>, EngineError> {
-        Ok(self.put_with(name, request, &Guarantees::default(), sink, receipt).await?.unwrap_or_default())
+        self.put_with(name, request, &Guarantees::default(), sink, receipt)
+            .await?
+            .map_err(|_| ObjectError::Modified.into())
     }
 
     /// [`put`](Self::put) with guarantees. If a precondition is unmet, nothing is written.
     pub(crate) async fn put_with(
         &self,
         name: &ObjectName,
-        request: PutRequest,
+        mut request: PutRequest,
         guarantees: &Guarantees,
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<Result<Option<ObjectView>, Unmet>, EngineError> {
         let _counted = tally::begin(Operation::Put);
         let inner = &self.inner;
-        let PutRequest { mut content, indexes, mut context, condition, options, return_view } = request;
         let props = self.plain_props(&name.bucket)?;
+        if props.is_consistent() {
+            consistent::put(&mut request);
+        }
+        let PutRequest { mut content, indexes, mut context, condition, options, return_view } = request;
         inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
         let guarantees = &*self.adopted(name, guarantees, receipt).await?;
         // Riak first checks the condition, with a separate read (`riak-behaviour.md#put`). So if this read fails, the
@@ -242,7 +204,7 @@ impl Engine {
         let context = match self.check_put(name, &props, &mut content, indexes, &context, options) {
             Ok(context) => context,
             Err(refusal) => {
-                if read.is_ok() {
+                if read.is_ok() && !props.is_consistent() {
                     // This needs no permit, because nothing will be written.
                     self.check_condition(name, &props, &context, condition, receipt).await?;
                 }
@@ -259,11 +221,16 @@ impl Engine {
 
         let large = inner.large.permit(is_large, metadata.names_bytes, patience).await?;
         let permit = inner.permit(name, &props, size_bytes, demand).await?;
+        let may_be_late = props.is_consistent() && !guarantees.is_conditional();
+        if may_be_late && Box::pin(self.is_late(name, &props, (condition, &context), receipt)).await? {
+            return Ok(Err(Unmet::Stale));
+        }
         let deleted = content.deleted;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
         let mut unmet = None;
         let resolve = |seen: LiveCells| {
-            unmet = self.unmet(name, &props, &seen, guarantees, false)?;
+            let is_stale = || props.is_consistent() && condition.check(&context, &seen, &props).is_err();
+            unmet = self.unmet(name, &props, &seen, guarantees, false)?.or_else(|| is_stale().then_some(Unmet::Stale));
             if unmet.is_some() {
                 return Ok(None);
             }
@@ -365,21 +332,24 @@ impl Engine {
         request: DeleteRequest,
         receipt: &mut Receipt,
     ) -> Result<(), EngineError> {
-        self.delete_with(name, request, &Guarantees::default(), receipt).await.map(drop)
+        self.delete_with(name, request, &Guarantees::default(), receipt)
+            .await?
+            .map_err(|_| ObjectError::Modified.into())
     }
 
     /// [`delete`](Self::delete) with guarantees. If it has conditions, the object must exist.
     pub(crate) async fn delete_with(
         &self,
         name: &ObjectName,
-        request: DeleteRequest,
+        mut request: DeleteRequest,
         guarantees: &Guarantees,
         receipt: &mut Receipt,
     ) -> Result<Result<(), Unmet>, EngineError> {
         let _counted = tally::begin(Operation::Put);
         let inner = &self.inner;
-        let DeleteRequest { mut context, rw, mut read, mut write } = request;
         let props = self.plain_props(&name.bucket)?;
+        let condition = props.is_consistent().then(|| consistent::delete(&mut request));
+        let DeleteRequest { mut context, rw, mut read, mut write } = request;
         inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
         let guarantees = &*self.adopted(name, guarantees, receipt).await?;
         let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
@@ -403,13 +373,15 @@ impl Engine {
         inner.check_lookup(&name.bucket, name.key.len())?;
         // What is removed depends on what was read, so both must meet.
         let demand = inner.demand(write.level(&props).at_least_majority(), write.timeout);
-        let demand = Demand { is_conditional: guarantees.is_conditional(), ..demand };
+        let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
 
         let _permit = inner.permit(name, &props, 0, demand).await?;
         let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
         let mut unmet = None;
         let resolve = |seen: LiveCells| {
-            unmet = self.unmet(name, &props, &seen, guarantees, true)?;
+            let is_stale =
+                condition.zip(context.as_ref()).is_some_and(|(it, held)| it.check(held, &seen, &props).is_err());
+            unmet = self.unmet(name, &props, &seen, guarantees, true)?.or(is_stale.then_some(Unmet::Stale));
             if unmet.is_some() {
                 return Ok(None);
             }
@@ -482,11 +454,13 @@ impl Engine {
     /// The properties of a bucket, for requests of plain objects.
     ///
     /// # Errors
-    /// [`EngineError::NoSuchType`]. [`EngineError::ConsistentUnavailable`], because strong consistency needs a
-    /// consensus group, which one node of Riak is not either (`riak-behaviour.md#special-buckets`).
+    /// [`EngineError::NoSuchType`]. [`EngineError::ConsistentUnavailable`].
     pub(super) fn plain_props(&self, bucket: &BucketName) -> Result<Arc<BucketProps>, EngineError> {
-        let props = self.inner.buckets.props(bucket).ok_or(EngineError::NoSuchType)?;
-        if props.consistent == Some(true) { Err(EngineError::ConsistentUnavailable) } else { Ok(props) }
+        let props = self.inner.object_props(bucket).ok_or(EngineError::NoSuchType)?;
+        if props.is_consistent() {
+            self.check_consistency()?;
+        }
+        Ok(props)
     }
 
     /// Counts the size of an object that is written. Logs a warning if an object becomes so large that reads are slow.
@@ -541,8 +515,8 @@ impl Engine {
         let typed = last_update
             .map(|dot| TypedContent { dot, data_type: props.data_type_in(&name.bucket).unwrap_or(DataType::Counter) });
         let mut shown = object::shown(cells, props);
-        if typed.is_some() && !self.inner.store.has_eager_tombstones() {
-            // With other stores, the last update would have replaced these tombstones.
+        if props.is_consistent() || (typed.is_some() && !self.inner.store.has_eager_tombstones()) {
+            // A consistent bucket shows no tombstones. With other stores, the last update would have replaced them.
             shown.retain(|(_, content)| !content.deleted);
         }
         let siblings = shown.into_iter().map(|(dot, content)| (dot, content.clone())).collect();

@@ -185,7 +185,8 @@ impl Engine {
                 pages = self.open_part(name, &path, key_of(field_after(collection)), receipt).await?;
             }
         }
-        folder.finish().map_err(too_large)?;
+        folder.close().map_err(too_large)?;
+        folder.check_exact().map_err(EngineError::from)?;
         let fields = if let Value::Map(fields) = builder.finish() { fields } else { Vec::new() };
         let fields = Fields { fields, next_after: last.filter(|_| until.is_some()) };
         let seen = first_seen.unwrap_or_else(|| pages.seen());

@@ -98,7 +98,8 @@ pub(super) async fn fold(
         let has_more = pages.fold(&mut folder).await?.map_err(too_large)?;
         memory.take(folder.new_bytes()).await?;
         if !has_more {
-            return folder.finish().map_err(too_large);
+            folder.close().map_err(too_large)?;
+            return Ok(folder.check_exact()?);
         }
         tokio::task::yield_now().await;
     }

@@ -72,7 +72,18 @@ impl HttpService {
     ) -> Self {
         let (active_content, is_for_report) = (options.active_content, false);
         let (metrics_token, report, stats) = Default::default();
-        let riak = RiakApi { engine, service, active_content, metrics_token, report, is_for_report, stats, address };
+        let lists_keys_whole = service.listings.keys;
+        let riak = RiakApi {
+            engine,
+            service,
+            lists_keys_whole,
+            active_content,
+            metrics_token,
+            report,
+            is_for_report,
+            stats,
+            address,
+        };
         Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak), v1: None }
     }
 
@@ -87,6 +98,12 @@ impl HttpService {
     pub fn reporting(mut self, report: Report, metrics_token: Option<MetricsToken>) -> Self {
         let riak = Arc::make_mut(&mut self.riak);
         (riak.report, riak.metrics_token) = (report, metrics_token);
+        self
+    }
+
+    /// The same service, which lists the keys of a bucket in one answer or not, whatever holds for streams.
+    pub(crate) fn listing_keys_whole(mut self, is_enabled: bool) -> Self {
+        Arc::make_mut(&mut self.riak).lists_keys_whole = is_enabled;
         self
     }
 

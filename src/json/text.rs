@@ -4,6 +4,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use base64::write::EncoderWriter;
 
 use super::Dialect;
+use crate::erlang::json::{escape, escaped_bytes};
 
 /// Beyond so many bytes of JSON, a text whose escapes would make it much longer is written in base64.
 const COMPACT_FROM_BYTES: usize = 1024 * 1024;
@@ -14,64 +15,83 @@ const BASE64_END: &[u8] = br#""}"#;
 
 /// Bytes in the form that they get at some place of a document.
 pub(super) struct Encoded<'a> {
-    value: &'a [u8],
-    is_text: bool,
+    form: Form<'a>,
     pub(super) size_bytes: usize,
 }
 
+enum Form<'a> {
+    Text(&'a [u8]),
+    Ascii(&'a str),
+    Base64(&'a [u8]),
+}
+
 impl<'a> Encoded<'a> {
-    /// The form after `offset` bytes of JSON.
-    pub(super) fn new(value: &'a [u8], dialect: Dialect, offset: usize) -> Self {
-        if dialect == Dialect::Riak || std::str::from_utf8(value).is_ok() {
+    /// The form after `offset` bytes of JSON. `None` if the dialect has none for these bytes.
+    pub(super) fn new(value: &'a [u8], dialect: Dialect, offset: usize) -> Option<Self> {
+        if dialect != Dialect::Riak {
+            return Some(Self::extended(value, offset));
+        }
+        let text = std::str::from_utf8(value).ok()?;
+        Some(Self { form: Form::Ascii(text), size_bytes: 2 + text.chars().map(escaped_bytes).sum::<usize>() })
+    }
+
+    fn extended(value: &'a [u8], offset: usize) -> Self {
+        if std::str::from_utf8(value).is_ok() {
             let size_bytes = text_bytes(value);
             let is_short = offset + size_bytes <= COMPACT_FROM_BYTES;
-            if dialect == Dialect::Riak || is_short || size_bytes <= (value.len() * 7 / 4).max(base64_bytes(value)) {
-                return Self { value, is_text: true, size_bytes };
+            if is_short || size_bytes <= (value.len() * 7 / 4).max(base64_bytes(value)) {
+                return Self { form: Form::Text(value), size_bytes };
             }
         }
-        Self { value, is_text: false, size_bytes: base64_bytes(value) }
+        Self { form: Form::Base64(value), size_bytes: base64_bytes(value) }
     }
 
     pub(super) fn push(&self, out: &mut Vec<u8>) {
         if self.size_bytes > out.len().max(COMPACT_FROM_BYTES) {
             out.reserve_exact(self.size_bytes + SPARE_BYTES);
         }
-        if self.is_text {
-            return push_text(out, self.value);
-        }
+        let mut value = match self.form {
+            Form::Text(text) => return push_text(out, text),
+            Form::Ascii(text) => return push_ascii(out, text),
+            Form::Base64(value) => value,
+        };
         out.extend_from_slice(BASE64_START);
         // Writes to memory never fail. The encoder writes the last characters when it is dropped.
-        let _ = std::io::copy(&mut &*self.value, &mut EncoderWriter::new(&mut *out, &BASE64));
+        let _ = std::io::copy(&mut value, &mut EncoderWriter::new(&mut *out, &BASE64));
         out.extend_from_slice(BASE64_END);
     }
 }
 
-/// The size of what [`push_text`] appends.
+/// The size of what [`push_text`] appends for UTF-8.
 fn text_bytes(value: &[u8]) -> usize {
     let escaped = |byte: u8| match byte {
         b'"' | b'\\' | 8 | b'\t' | b'\n' | 12 | b'\r' => 2,
         ..b' ' => 6,
         _ => 1,
     };
-    let replaced = |invalid: &[u8]| if invalid.is_empty() { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() };
-    let chunks = value.utf8_chunks();
-    2 + chunks.map(|chunk| chunk.valid().bytes().map(escaped).sum::<usize>() + replaced(chunk.invalid())).sum::<usize>()
+    2 + value.iter().copied().map(escaped).sum::<usize>()
 }
 
 fn base64_bytes(value: &[u8]) -> usize {
     BASE64_START.len() + value.len().div_ceil(3) * 4 + BASE64_END.len()
 }
 
-/// Appends a text in quotes. JSON can only have UTF-8, so other bytes are replaced with a special character. The rest
-/// of the answer stays useful.
+/// Appends a text in quotes. It must be UTF-8.
 pub(crate) fn push_text(out: &mut Vec<u8>, bytes: &[u8]) {
     // Writes to memory never fail.
     let _ = serde_json::to_writer(&mut *out, &String::from_utf8_lossy(bytes));
 }
 
+/// Appends a text in quotes, with Riak's escapes.
+pub(crate) fn push_ascii(out: &mut Vec<u8>, text: &str) {
+    out.push(b'"');
+    text.chars().for_each(|character| escape(character, |byte| out.push(byte)));
+    out.push(b'"');
+}
+
 /// Appends any bytes, as a text or as `{"base64": "…"}`.
 pub(crate) fn push_bytes(out: &mut Vec<u8>, value: &[u8]) {
-    Encoded::new(value, Dialect::Extended, out.len()).push(out);
+    Encoded::extended(value, out.len()).push(out);
 }
 
 /// Appends a list.
@@ -97,7 +117,7 @@ mod tests {
     use super::*;
 
     fn written(value: &[u8], dialect: Dialect, offset: usize) -> String {
-        let (encoded, mut out) = (Encoded::new(value, dialect, offset), Vec::new());
+        let (Some(encoded), mut out) = (Encoded::new(value, dialect, offset), Vec::new()) else { return String::new() };
         encoded.push(&mut out);
         assert_eq!(out.len(), encoded.size_bytes, "{value:?}");
         String::from_utf8(out).unwrap()

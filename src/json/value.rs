@@ -34,13 +34,16 @@ pub(crate) struct JsonValue {
     is_first: bool,
     /// The size of the text that is no longer in `written`.
     moved_bytes: usize,
+    /// Whether it has met bytes for which its dialect has no form.
+    has_gaps: bool,
 }
 
 impl JsonValue {
     /// A value with a size limit in bytes.
     pub(crate) fn new(kind: Kind, dialect: Dialect, size_bytes_max: usize) -> Self {
+        let (written, open) = Default::default();
         let mut value =
-            Self { written: Vec::new(), dialect, size_bytes_max, open: Vec::new(), is_first: true, moved_bytes: 0 };
+            Self { written, dialect, size_bytes_max, open, is_first: true, moved_bytes: 0, has_gaps: false };
         value.begin(kind);
         value
     }
@@ -71,7 +74,10 @@ impl JsonValue {
     }
 
     fn push_bytes(&mut self, value: &[u8]) -> Result<(), Full> {
-        let encoded = Encoded::new(value, self.dialect, self.size_bytes());
+        let Some(encoded) = Encoded::new(value, self.dialect, self.size_bytes()) else {
+            self.has_gaps = true;
+            return Ok(());
+        };
         self.check_size(encoded.size_bytes)?;
         encoded.push(&mut self.written);
         Ok(())
@@ -88,6 +94,11 @@ impl JsonValue {
 
     fn check_size(&self, more_bytes: usize) -> Result<(), Full> {
         if self.size_bytes() + more_bytes > self.size_bytes_max { Err(Full) } else { Ok(()) }
+    }
+
+    /// Whether the text lacks bytes that are not UTF-8, and so is of no use. Only Riak's dialect cannot show them.
+    pub(crate) fn has_gaps(&self) -> bool {
+        self.has_gaps
     }
 
     pub(crate) fn size_bytes(&self) -> usize {
@@ -133,7 +144,10 @@ impl ValueSink for JsonValue {
             Part::Member(member) => return self.take_member(member),
             Part::FieldStart(field) => {
                 self.separate();
-                push_text(&mut self.written, &field::text(field, self.dialect));
+                match self.dialect {
+                    Dialect::Riak => self.push_bytes(&field::text(field, self.dialect))?,
+                    _ => push_text(&mut self.written, &field::text(field, self.dialect)),
+                }
                 self.written.push(b':');
                 self.begin(Kind::Field(field.kind));
             }
@@ -163,12 +177,15 @@ mod tests {
 
     #[test]
     fn values_are_written_in_their_form() {
-        let (a, odd) = ("a".into(), bytes::Bytes::from_static(b"[\"\xff"));
+        let (a, odd) = ("a".into(), bytes::Bytes::from("[\"ö\u{7f}🌊"));
         assert_eq!(written(DataType::Counter, &[Part::Counter(-3)]), "-3");
         assert_eq!(written(DataType::Counter, &[]), "0");
         assert_eq!(written(DataType::Hll, &[Part::Hll(u64::MAX)]), "18446744073709551615");
         assert_eq!(written(DataType::Set, &[]), "[]");
-        assert_eq!(written(DataType::GSet, &[Part::Member(&odd), Part::Member(&a)]), "[\"[\\\"\u{fffd}\",\"a\"]");
+        assert_eq!(
+            written(DataType::GSet, &[Part::Member(&odd), Part::Member(&a)]),
+            r#"["[\"\u00f6\u007f\ud83c\udf0a","a"]"#
+        );
         assert_eq!(written(DataType::Map, &[]), "{}");
         let fields = ["m_map", "s_set", "t_set", "f_flag", "r_register"]
             .map(|name| field::parse(name.as_bytes(), Dialect::Riak).unwrap());

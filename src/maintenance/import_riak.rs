@@ -22,7 +22,9 @@ use crate::domain::key::ObjectName;
 use crate::server::options::engine_options;
 use crate::server::with_engine;
 use crate::text_file::Lines;
-use crate::transfer::riak::{self, Access, Event, KEY_LINE_BYTES_MAX, Mode, Plan, Spool, Target, Tls, parse_line};
+use crate::transfer::riak::{
+    self, Access, Event, KEY_LINE_BYTES_MAX, LISTINGS_DEFAULT, LISTINGS_MAX, Mode, Plan, Spool, Target, Tls, parse_line,
+};
 
 /// The exit code of an import that has listed problems.
 const INCOMPLETE: u8 = 3;
@@ -66,6 +68,10 @@ pub struct RiakArgs {
     /// Read at most so many objects each second
     #[arg(long, value_name = "COUNT", help_heading = "Load")]
     rate: Option<NonZeroU32>,
+    /// Listings of each bucket that are joined, from 1 to 32. Each asks one replica of a key, which may lack it
+    #[arg(long, value_name = "COUNT", default_value_t = LISTINGS_DEFAULT, help_heading = "Load", conflicts_with = "keys_from")]
+    #[arg(value_parser = RangedU64ValueParser::<u8>::new().range(1..=LISTINGS_MAX.into()))]
+    listings: u8,
     /// The primary replicas that must answer each get: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", default_value = "all", value_parser = parse_quorum, help_heading = "Load")]
     quorum: u32,
@@ -95,13 +101,13 @@ impl RiakArgs {
         let plan = self.plan()?;
         let keys = self.keys_from.as_deref().map_or(Ok(Box::new(std::iter::empty()) as Keys), read_keys)?;
         if self.dry_run {
-            let target = Target { engine: None, limits: engine_options(config), scratch: std::env::temp_dir() };
+            let target = Target { engine: None, limits: engine_options(config), scratch: scratch(&config.data_dir) };
             return run_here(plan, keys, target).await;
         }
         let mut remote = match RemoteImport::request(&config.data_dir, plan.clone()).await {
             Err(ControlError::NoServer { .. }) => {
                 check_stopped(config)?;
-                let run = async |engine: &_| run_here(plan, keys, Target::of(engine, std::env::temp_dir())).await;
+                let run = async |engine: &_| run_here(plan, keys, Target::of(engine, scratch(&config.data_dir))).await;
                 return with_engine(settings, run).await.map_err(failed)?;
             }
             remote => remote?,
@@ -136,8 +142,23 @@ impl RiakArgs {
         };
         let types = self.types.iter().map(|name| Bytes::copy_from_slice(name.as_bytes())).collect();
         let readers = NonZeroUsize::new(self.readers).unwrap_or(NonZeroUsize::MIN);
-        Ok(Plan { access, types, has_keys: self.keys_from.is_some(), mode, readers, rate: self.rate })
+        Ok(Plan {
+            access,
+            types,
+            has_keys: self.keys_from.is_some(),
+            mode,
+            readers,
+            rate: self.rate,
+            listings: Some(self.listings),
+        })
     }
+}
+
+/// The directory for the names of all keys. In a container, only the volume may be writable.
+fn scratch(data_dir: &Path) -> PathBuf {
+    let temporary = std::env::temp_dir();
+    let mut candidates = [&*temporary, data_dir].into_iter().chain(data_dir.parent());
+    candidates.find(|dir| tempfile::tempfile_in(dir).is_ok()).unwrap_or(&temporary).to_owned()
 }
 
 /// The keys in a file. A bad line is an error, and so is a file without keys.

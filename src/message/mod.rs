@@ -8,6 +8,7 @@ mod elements;
 mod error;
 mod fields;
 pub mod generated;
+pub(crate) mod later;
 pub mod map_op;
 mod payload;
 mod reply;

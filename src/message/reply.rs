@@ -53,7 +53,7 @@ pub enum Reply {
     DtFetch(Box<DtFetchResp>),
     /// Code 83.
     DtUpdate(Box<DtUpdateResp>),
-    /// Code 81 or 83 with a value that is encoded already.
+    /// A reply that is encoded already: code 81 or 83 with a value, or code 20 with the properties of Riak 3.4.
     Value(EncodedReply),
     /// Code 254: the client has logged in.
     Auth,

@@ -12,7 +12,7 @@ use crate::cli::completions::CompletionsArgs;
 use crate::cli::pbc::PbcCommand;
 use crate::cli::{
     self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, del, fetch, get, help, inspect,
-    list, map, monitor, node, pbc, props, put, security, status, update, watch,
+    list, map, monitor, node, pbc, props, put, riak_output, security, status, update, watch,
 };
 use crate::config::{Flags, Settings, Sources};
 use crate::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -47,6 +47,12 @@ enum Command {
     Ringready(node::TimeoutArgs),
     /// Wait until the server is ready for requests
     WaitForService(node::WaitArgs),
+    /// Print the services of Riak that are up
+    #[command(hide = true)]
+    Services,
+    /// Say that there are no handoffs, as Riak does
+    #[command(hide = true)]
+    Transfers,
 
     /// Look at the configuration
     #[command(subcommand)]
@@ -165,25 +171,29 @@ impl Arguments {
     }
 
     /// Runs the command. The configuration is read only where it is needed: it may be the one to replace.
-    pub(super) fn run(&self, before_serving: BeforeServing) -> Result<Outcome, Box<dyn Error>> {
+    pub(super) fn run(&self, is_riak: bool, before_serving: BeforeServing) -> Result<Outcome, Box<dyn Error>> {
         let config = || self.settings().map(|settings| settings.effective.config);
         let data_dir = || config().map(|config| config.data_dir);
         Ok(match &self.command {
             Command::Serve(_) => serve(&self.settings()?, before_serving).map(|()| Outcome::default())?,
             Command::Stop => wait(node::stop(&config()?))?,
+            Command::Status(args) if is_riak => wait(riak_output::status(args, &data_dir()?))?,
+            Command::BucketType(command) if is_riak => wait(riak_output::bucket_type(command, &data_dir()?))?,
+            Command::Services => wait(riak_output::services(&data_dir()?))?,
+            Command::Transfers => wait(riak_output::transfers(&data_dir()?))?,
             Command::Status(args) => wait(status::run(args, &data_dir()?))?,
             Command::Ping(args) => wait(node::ping(args, &config()?))?,
             Command::Test(args) => wait(node::test(args, &config()?))?,
             Command::Ringready(args) => wait(node::ringready(args, &config()?))?,
             Command::WaitForService(args) => wait(node::wait_for_service(args, &config()?))?,
             Command::Config(ConfigCommand::Convert(args)) => args.run()?,
-            Command::Config(command) => {
+            Command::Config(command @ ConfigCommand::Check) => {
                 let settings = self.settings()?;
-                if let ConfigCommand::Check = command {
-                    wait(check_config(&settings))?.iter().for_each(cli::warn);
-                }
-                command.outcome(&settings)?
+                wait(check_config(&settings))?.iter().for_each(cli::warn);
+                let outcome = command.outcome(&settings)?;
+                if is_riak { riak_output::chkconfig(outcome) } else { outcome }
             }
+            Command::Config(command) => command.outcome(&self.settings()?)?,
             Command::BucketType(command) => wait(bucket_type::run(command, &data_dir()?))?,
             Command::Props(command) => wait(props::run(command, &data_dir()?))?,
             Command::Security(command) => wait(security::run(command, &data_dir()?))?,

@@ -30,8 +30,9 @@ pub fn run(before_serving: fn(u64)) -> ExitCode {
 }
 
 fn exit_code(before_serving: fn(u64)) -> Result<u8, Box<dyn Error>> {
-    let words = cli::translate_arguments(std::env::args_os().collect())?;
-    let outcome = Arguments::from_arg_matches(&definition().get_matches_from(words))?.run(before_serving)?;
+    let words: Vec<_> = std::env::args_os().collect();
+    let (is_riak, words) = (cli::has_riak_name(&words), cli::translate_arguments(words)?);
+    let outcome = Arguments::from_arg_matches(&definition().get_matches_from(words))?.run(is_riak, before_serving)?;
     cli::print(&outcome.text)?;
     outcome.warning.inspect(|warning| cli::warn(warning));
     Ok(outcome.exit_code)

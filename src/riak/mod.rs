@@ -1,5 +1,5 @@
 //! Job: what the two front ends for Riak clients share: the rules of index queries and data types, error texts, the
-//! values of data types for plain requests, and the operations and jobs that are allowed.
+//! values of data types for plain requests, the operations and jobs that are allowed, and the statistics.
 //! Knows: the domain, the engine, jobs, permissions, the messages that hold values.
 //! Must not know: connections, how a request is encoded, stores.
 #![deny(clippy::indexing_slicing)]
@@ -15,6 +15,7 @@ mod metadata_limit;
 mod options;
 mod props;
 pub(crate) mod props_message;
+pub(crate) mod stats;
 mod store_error;
 mod sum;
 mod switch;

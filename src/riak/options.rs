@@ -45,6 +45,6 @@ impl ServiceOptions {
             Switch::Index => self.index_queries.whole,
             Switch::StreamIndex => self.index_queries.stream,
         };
-        if is_on { Ok(()) } else { Err(Off(switch)) }
+        if is_on { Ok(()) } else { Err(Off(switch.name())) }
     }
 }

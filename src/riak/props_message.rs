@@ -2,10 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::domain::props::{BucketProps, Hook, ModFun, Property, PropsChange, ReplicationMode};
+use crate::domain::props::{
+    AAE_TREE_EXCLUDE, BucketProps, Hook, ModFun, Property, PropsChange, ReplicationMode, SyncOnWrite,
+};
 use crate::domain::quorum::Quorum;
+use crate::erlang::Term;
 use crate::message::generated::rpb_bucket_props::RpbReplMode;
 use crate::message::generated::{RpbBucketProps, RpbCommitHook, RpbModFun};
+use crate::message::later::{LaterProps, Props};
 
 /// A missing or unknown part of a message with properties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +21,7 @@ pub(crate) enum Defect {
 }
 
 /// The changes of properties that a message asks for.
-pub(crate) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defect> {
+pub(crate) fn from_message(Props(message, later): Props) -> Result<PropsChange, Defect> {
     let mut properties = Vec::new();
     let mut take = |property: Option<Property>| properties.extend(property);
     // The order is that of `Property`. Riak reports errors in the reverse order.
@@ -56,6 +60,9 @@ pub(crate) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defec
         })));
     }
     take(message.datatype.map(detached).map(Property::Datatype));
+    take(later.node_confirms.map(Quorum).map(Property::NodeConfirms));
+    take(later.sync_on_write.map(|word| Property::from_term("sync_on_write", Term::Binary(word))));
+    take(later.aae_tree_exclude.map(|is_so| Property::Other(AAE_TREE_EXCLUDE.to_owned(), is_so.to_string())));
     Ok(PropsChange { properties })
 }
 
@@ -65,7 +72,7 @@ pub(crate) fn detached(bytes: Bytes) -> Bytes {
 }
 
 /// The message with which clients see the properties (`riak-behaviour.md#bucket-properties`).
-pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
+pub(crate) fn to_message(props: &BucketProps) -> Props {
     let mut message =
         RpbBucketProps { has_precommit: Some(true), has_postcommit: Some(true), ..RpbBucketProps::default() };
     for property in props.properties() {
@@ -97,7 +104,7 @@ pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
             Property::Rw(quorum) => message.rw = Some(quorum.0),
             Property::Repl(mode) => message.repl = Some(replication_message(mode).into()),
             Property::Datatype(name) => message.datatype = Some(name),
-            // The message has no fields for these.
+            // The released message has no fields for these.
             Property::DvvEnabled(_)
             | Property::NodeConfirms(_)
             | Property::SyncOnWrite(_)
@@ -106,7 +113,17 @@ pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
             | Property::Unfit(_) => {}
         }
     }
-    message
+    Props(message, later_props(props))
+}
+
+/// Riak 3.2 does not show these. So they appear only once one of them has left its default.
+fn later_props(props: &BucketProps) -> LaterProps {
+    let aae_tree_exclude = props.others.get(AAE_TREE_EXCLUDE).and_then(|value| value.parse().ok());
+    if (props.node_confirms, props.sync_on_write, aae_tree_exclude) == (0, SyncOnWrite::Backend, None) {
+        return LaterProps::default();
+    }
+    let sync_on_write = Some(props.sync_on_write.name().into());
+    LaterProps { node_confirms: Some(props.node_confirms), sync_on_write, aae_tree_exclude }
 }
 
 fn replication_message(mode: ReplicationMode) -> RpbReplMode {
@@ -157,6 +174,10 @@ mod tests {
     use super::*;
     use crate::domain::datatype::DataType;
 
+    fn of_released(message: RpbBucketProps) -> Result<PropsChange, Defect> {
+        from_message(Props(message, LaterProps::default()))
+    }
+
     #[test]
     fn what_get_returns_may_be_set_again() {
         let datatype = Property::Datatype(DataType::Hll.name().into());
@@ -179,16 +200,16 @@ mod tests {
             RpbBucketProps { chash_keyfun: Some(half()), ..RpbBucketProps::default() },
             RpbBucketProps { linkfun: Some(half()), ..RpbBucketProps::default() },
         ] {
-            assert!(from_message(props).is_err());
+            assert!(of_released(props).is_err());
         }
         let precommit = vec![RpbCommitHook { modfun: Some(half()), name: None }];
         let props = RpbBucketProps { precommit, has_precommit: Some(true), ..RpbBucketProps::default() };
         let hook = Hook::ModFun(ModFun { module: "m".into(), function: "undefined".into() });
-        assert_eq!(from_message(props).unwrap().properties, [Property::Precommit(vec![hook])]);
+        assert_eq!(of_released(props).unwrap().properties, [Property::Precommit(vec![hook])]);
     }
 
     #[test]
     fn an_unknown_replication_mode_is_refused() {
-        assert!(from_message(RpbBucketProps { repl: Some(9), ..RpbBucketProps::default() }).is_err());
+        assert!(of_released(RpbBucketProps { repl: Some(9), ..RpbBucketProps::default() }).is_err());
     }
 }

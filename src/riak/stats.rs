@@ -1,14 +1,12 @@
-//! `/stats`: Riak's statistics with all their names. Numbers without a counterpart in Ombak are 0.
+//! Riak's statistics with all their names. Numbers without a counterpart in Ombak are 0.
 
-use hyper::StatusCode;
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
-use crate::http::response::{self, JSON, Response, TEXT};
-use crate::http::riak::ask::{Ask, RiakApi};
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
+use super::ServiceOptions;
+use crate::erlang::print;
 use crate::telemetry::histogram::Distribution;
+use crate::telemetry::measure::Measure;
 use crate::telemetry::operation::Operation;
 use crate::telemetry::process::Machine;
 use crate::telemetry::tally::{self, Event, Tally, Task};
@@ -40,7 +38,9 @@ const COUNTED: [(&str, &[Operation]); 16] = [
 ];
 
 /// The statistics in `RATES` that count events.
-const EVENTS: [(&str, Event); 4] = [
+const EVENTS: [(&str, Event); 6] = [
+    ("consistent_gets", Event::ConsistentGet),
+    ("consistent_puts", Event::ConsistentPut),
     ("vnode_index_writes", Event::IndexWrite),
     ("vnode_index_writes_postings", Event::EntryAdded),
     ("vnode_index_deletes", Event::IndexDelete),
@@ -136,31 +136,48 @@ const ALONE: &str = "clusteraae_fsm_active clusteraae_fsm_create clusteraae_fsm_
     worker_vnode_pool_queuetime_100 worker_vnode_pool_queuetime_mean worker_vnode_pool_total \
     worker_vnode_pool_worktime_100 worker_vnode_pool_worktime_mean write_once_merge";
 
-/// The statistics.
-pub(super) struct Stats;
+/// What the statistics say of the node itself.
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    name: Bytes,
+    version: Bytes,
+    ring_size: u32,
+}
 
-impl Resource for Stats {
-    fn offer(&self, _ask: &Ask<'_>) -> Offer {
-        Offer { types: vec![JSON.into(), TEXT.into()], charset: None, encoding: Encoding::Gzip }
-    }
-
-    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
-        let stats = ask.api.stats.get(|| stats(ask.api));
-        Ok(match chosen.media_type == JSON {
-            true => response::json(StatusCode::OK, json!(*stats).to_string()),
-            false => response::text(StatusCode::OK, format!("{:#}", json!(*stats))),
-        })
+impl Node {
+    pub(crate) fn of(options: &ServiceOptions) -> Self {
+        Self { name: options.node_name.clone(), version: options.server_version.clone(), ring_size: options.ring_size }
     }
 }
 
-fn stats(api: &RiakApi) -> Map<String, Value> {
+/// The statistics as `riak-admin status` prints them: as Erlang terms.
+pub(crate) fn printed(node: &Node, measures: &[Measure]) -> String {
+    let name = print::atom(&node.name);
+    let line = |(key, value): (&String, &Value)| {
+        let term = match (key.as_str(), value) {
+            ("nodename", _) => name.clone(),
+            ("ring_members", _) => format!("[{name}]"),
+            ("disk", _) => {
+                let [id, size, used] = ["/0/id", "/0/size", "/0/used"].map(|path| value.pointer(path).unwrap_or(value));
+                format!("[{{{id},{size},{used}}}]")
+            }
+            ("storage_backend", Value::String(word)) => print::atom(word.as_bytes()),
+            (_, Value::String(text)) => print::binary(text.as_bytes()),
+            (_, other) => other.to_string(),
+        };
+        format!("{key} : {term}\n")
+    };
+    let lines: String = stats(node, measures).iter().map(line).collect();
+    format!("1-minute stats for {name}\n{}\n{lines}", "-".repeat(43))
+}
+
+/// All statistics, by their names.
+pub(crate) fn stats(Node { name, version, ring_size }: &Node, measures: &[Measure]) -> Map<String, Value> {
     let since_start = Tally::since_start();
     let mut stats = numbers(&since_start, &since_start.of_last_minute());
-    let service = &api.service;
     let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
-    let (node, version) = (text(&service.node_name), text(&service.server_version));
+    let (node, version) = (text(name), text(version));
     let processors = std::thread::available_parallelism().map_or(0, usize::from);
-    let measures = api.report.measures();
     let measured = |metric| {
         let found = measures.iter().find(|measure| measure.metric == metric);
         found.map_or(0, |measure| if let measure::Value::Number(number) = measure.value { number } else { 0 })
@@ -175,9 +192,9 @@ fn stats(api: &RiakApi) -> Map<String, Value> {
         ("nodename", node.clone()),
         ("connected_nodes", json!([])),
         ("ring_members", json!([node])),
-        ("ring_num_partitions", service.ring_size.into()),
-        ("ring_creation_size", service.ring_size.into()),
-        ("ring_ownership", format!("[{{{node},{}}}]", service.ring_size).into()),
+        ("ring_num_partitions", (*ring_size).into()),
+        ("ring_creation_size", (*ring_size).into()),
+        ("ring_ownership", format!("[{{{},{ring_size}}}]", print::atom(name)).into()),
         ("storage_backend", "ombak".into()),
         ("disk", json!([{ "id": "data", "size": disk_bytes / 1024, "used": used_percent }])),
         // Clients use the version to decide which requests they can send.

@@ -38,8 +38,13 @@ impl IndexQueries {
 
 /// The configuration does not allow an operation. The text is Riak's.
 #[derive(Debug, thiserror::Error)]
-#[error("Operation '{{riak_kv,{}}}' is not enabled", .0.name())]
-pub(crate) struct Off(pub(super) Switch);
+#[error("Operation '{{riak_kv,{}}}' is not enabled", .0)]
+pub(crate) struct Off(pub(super) &'static str);
+
+impl Off {
+    /// A listing of keys in one answer, which only the HTTP API has.
+    pub(crate) const LIST_KEYS: Self = Self("list_keys");
+}
 
 /// An operation that the configuration can switch off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -26,6 +26,7 @@ use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::grpc::{GrpcOptions, GrpcServer};
 use crate::http::{CONSOLE_PATH, HttpServer, HttpService};
+use crate::riak::stats::Node;
 use crate::service::Service;
 use crate::session::{self, SessionOptions};
 use crate::telemetry::health::Health;
@@ -94,6 +95,7 @@ impl FrontEnds {
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
         (control.connections_max, control.group.0, control.archive.0) = (limits.control, group.clone(), archive);
+        control.node = Some(Node::of(&service_options(config)));
         let grpc = sockets.grpc.take().map(listen).transpose()?.zip(maps.clone()).map(|(listener, maps)| {
             GrpcServer::new(listener, maps, GrpcOptions { connections_max: limits.grpc, ..grpc_options(config) })
                 .guarded_by(guard.entrance.clone(), guard.logins.clone())
@@ -207,7 +209,7 @@ impl RiakFrontEnd {
         let for_report = |address| service(address).for_report_only();
         let watches = watch_options(settings);
         let for_clients = |address| match settings.extra.serves_riak() {
-            true => service(address).with_v1(watches.clone()),
+            true => service(address).listing_keys_whole(settings.extra.list_keys_enabled).with_v1(watches.clone()),
             false => for_report(address),
         };
         let mut http = Vec::new();

@@ -33,7 +33,7 @@ impl Host {
     /// Does nothing unless `NOTIFY_SOCKET` is set.
     pub(super) fn tell_systemd(&self, state: NotifyState<'_>) {
         if let Self::Process { .. } = self
-            && let Err(error) = sd_notify::notify(&[state])
+            && let Err(error) = notify(state)
         {
             tracing::warn!(%error, "cannot write to NOTIFY_SOCKET");
         }
@@ -53,4 +53,17 @@ impl Host {
             }
         }
     }
+}
+
+/// The library takes a name that begins with `@` for a path, but it is that of an abstract socket.
+fn notify(state: NotifyState<'_>) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    if let Some([b'@', name @ ..]) = std::env::var_os("NOTIFY_SOCKET").as_ref().map(|name| name.as_encoded_bytes()) {
+        use std::os::linux::net::SocketAddrExt;
+        use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+        let address = SocketAddr::from_abstract_name(name)?;
+        return UnixDatagram::unbound()?.send_to_addr(format!("{state}\n").as_bytes(), &address).map(drop);
+    }
+    sd_notify::notify(&[state])
 }

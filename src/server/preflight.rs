@@ -14,6 +14,8 @@ use super::options::engine_options;
 use super::sockets::Sockets;
 use crate::config::{Config, Settings, StoreKind};
 use crate::control::ControlServer;
+use crate::domain::printable;
+use crate::domain::props::PropsError;
 use crate::store::embedded::OpenError;
 use crate::tls::{TlsClient, TlsClientFiles};
 
@@ -33,7 +35,7 @@ impl Preflight {
         if ControlServer::is_served(data_dir).await? && config.store == StoreKind::Embedded {
             return Err(OpenError::Locked { dir: data_dir.clone() }.into());
         }
-        check_default_props(config)?;
+        check_default_props(config)?.iter().for_each(|warning| tracing::warn!("{warning}"));
         let files = GuardFiles::read(config).await?;
         let sockets = Sockets::bind(effective).await?;
         let limits = ConnectionLimits::new(config, &sockets)?;
@@ -48,8 +50,7 @@ impl Preflight {
 /// The first fault.
 pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError> {
     let config = &settings.config;
-    check_default_props(config)?;
-    let mut warnings = Vec::new();
+    let mut warnings = check_default_props(config)?;
     DeclaredTypes::read(settings, &mut warnings)?;
     Sockets::check(settings)?;
     etcd_options(settings)?;
@@ -70,7 +71,10 @@ pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError
     }
 }
 
-fn check_default_props(config: &Config) -> Result<(), ServerError> {
-    let default_props = engine_options(config).default_props().map(drop);
-    default_props.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause: cause.into() })
+/// Returns warnings if they make writes fail.
+fn check_default_props(config: &Config) -> Result<Vec<String>, ServerError> {
+    let refused = |cause: PropsError| ServerError::Engine { data_dir: config.data_dir.clone(), cause: cause.into() };
+    let props = engine_options(config).default_props().map_err(refused)?;
+    let warnings = props.needed_precommit_hook().map(|_| props.hook_warnings()).unwrap_or_default();
+    Ok(warnings.iter().map(|warning| format!("bucket_defaults: {}", printable::line(warning))).collect())
 }

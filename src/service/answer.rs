@@ -57,7 +57,7 @@ impl Service {
             match decode(&self.engine, code, payload, &mut turn).await {
                 Ok(request) => {
                     // The future is large. Pinned here, it is not moved.
-                    let answering = pin!(dispatch(self, state, request, &mut receipt));
+                    let answering = pin!(dispatch(self, state, (request, payload), &mut receipt));
                     caught("a request", answering).await.unwrap_or_else(|panicked| Err(panicked.into()))
                 }
                 Err(refusal) => Err(refusal),

@@ -1,5 +1,7 @@
 //! Calls the function for each request. There is no other logic here.
 
+use bytes::Bytes;
+
 use super::outcome::Outcome;
 use super::refusal::Refusal;
 use super::{ClientState, Service, admin, bucket, datatype, index, kv, permission};
@@ -10,7 +12,7 @@ use crate::receipt::Receipt;
 pub(super) async fn dispatch(
     service: &Service,
     state: &mut ClientState,
-    request: Request,
+    (request, payload): (Request, &Bytes),
     receipt: &mut Receipt,
 ) -> Result<Outcome, Refusal> {
     permission::check(&state.access, &request)?;
@@ -28,11 +30,11 @@ pub(super) async fn dispatch(
         Request::ListBuckets(request) => return kv::list_buckets::list_buckets(service, request, receipt).await,
         Request::ListKeys(request) => return kv::list_keys::list_keys(service, request).map(Outcome::Stream),
         Request::GetBucket(request) => bucket::props::get(service, request)?,
-        Request::SetBucket(request) => bucket::props::set(service, *request).await?,
+        Request::SetBucket(request) => bucket::props::set(service, *request, payload).await?,
         Request::ResetBucket(request) => bucket::reset::reset(service, request).await?,
         Request::Preflist(request) => bucket::preflist::preflist(service, request)?,
         Request::GetBucketType(request) => bucket::type_props::get(service, request)?,
-        Request::SetBucketType(request) => bucket::type_props::set(service, *request).await?,
+        Request::SetBucketType(request) => bucket::type_props::set(service, *request, payload).await?,
         Request::CounterUpdate(request) => datatype::counter::update(service, request, receipt).await?,
         Request::CounterGet(request) => datatype::counter::get(service, request, receipt).await?,
         Request::DtFetch(request) => datatype::fetch::fetch(service, request, receipt).await?,

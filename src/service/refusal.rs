@@ -87,6 +87,9 @@ pub(super) enum Refusal {
     /// The request needs a data type, but the default type has only counters.
     #[error("the default type has counters only")]
     CountersOnly,
+    /// A write to a strongly consistent bucket lacks the current vclock.
+    #[error("the vclock is not the current one")]
+    Stale,
     /// An update names a bucket type without a data type.
     #[error("the bucket type to be updated has no data type")]
     UpdateWithoutDataType,

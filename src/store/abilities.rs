@@ -22,6 +22,8 @@ pub(crate) struct Abilities<'a> {
     pub(crate) recovery: Option<&'a dyn Recovery>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
+    /// Whether other servers write too, and the condition of a write does not exclude theirs.
+    pub(crate) has_local_conditions: bool,
 }
 
 impl<'a> Abilities<'a> {

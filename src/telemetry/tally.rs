@@ -31,6 +31,10 @@ pub(crate) enum Event {
     IndexDelete,
     /// An index entry that a write removes.
     EntryRemoved,
+    /// A get in a strongly consistent bucket.
+    ConsistentGet,
+    /// A put or delete there.
+    ConsistentPut,
     /// A listing of keys.
     KeyListing,
     /// A listing of buckets.

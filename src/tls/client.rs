@@ -6,7 +6,7 @@ use std::pin::Pin;
 
 use hyper::Uri;
 use hyper_util::rt::TokioIo;
-use openssl::ssl::{SslConnector, SslContext, SslMethod, SslVersion};
+use openssl::ssl::{SslConnector, SslConnectorBuilder, SslContext, SslMethod, SslVersion};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tower::{Service, service_fn};
@@ -39,6 +39,20 @@ impl TlsClient {
     /// # Errors
     /// When a file is missing or invalid.
     pub fn new(files: &TlsClientFiles) -> Result<Self, TlsError> {
+        Ok(Self(Self::builder(files)?.build()))
+    }
+
+    /// A client for Erlang R16, which Riak 2 comes with. That server crashes on any curve or signature algorithm that it
+    /// does not know.
+    pub(crate) fn for_old_erlang(files: &TlsClientFiles) -> Result<Self, TlsError> {
+        let mut builder = Self::builder(files)?;
+        builder.set_max_proto_version(Some(SslVersion::TLS1_2))?;
+        builder.set_groups_list("P-256:P-384")?;
+        builder.set_sigalgs_list("RSA+SHA256:RSA+SHA384:RSA+SHA512:ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512")?;
+        Ok(Self(builder.build()))
+    }
+
+    fn builder(files: &TlsClientFiles) -> Result<SslConnectorBuilder, TlsError> {
         let mut builder = SslConnector::builder(SslMethod::tls_client())?;
         builder.set_min_proto_version(Some(SslVersion::TLS1_2))?;
         builder.set_read_ahead(true);
@@ -49,7 +63,7 @@ impl TlsClient {
             // OpenSSL completes the chain of a client by itself.
             Identity::read(certificate, key, &[])?.install(&mut builder)?;
         }
-        Ok(Self(builder.build()))
+        Ok(builder)
     }
 
     /// The OpenSSL context, for a database driver that does the handshake itself.

@@ -7,10 +7,11 @@ use figment::value::Value;
 
 use super::file::{INCLUDE, RiakConf};
 use super::keys::{Rule, counterpart};
+use crate::config::check::OBJECT_BYTES_MAX;
 use crate::config::keys::SECTION;
 use crate::config::layers::{Layer, LayerSource, to_dict};
-use crate::config::units::{parse_duration_in, parse_switch};
-use crate::config::{ConfigError, Settings, Sources};
+use crate::config::units::{parse_duration_in, parse_size, parse_switch};
+use crate::config::{ConfigError, OFF, Settings, Sources};
 
 /// The backends of Riak: the beginning of their keys, and their name in `storage_backend`.
 const BACKENDS: [(&str, &str); 3] = [("bitcask.", "bitcask"), ("leveldb.", "leveldb"), ("memory_backend.", "memory")];
@@ -49,6 +50,8 @@ struct Conversion<'a> {
     /// For each key of `values`, those of Riak from which it comes.
     sources: BTreeMap<&'static str, Vec<&'a str>>,
     left: Vec<(&'a str, Left)>,
+    /// How the result differs from Riak, although its settings were converted.
+    notes: Vec<String>,
 }
 
 /// Converts the text of a riak.conf.
@@ -59,16 +62,18 @@ pub(crate) fn convert_riak_conf(text: &str) -> Result<Converted, String> {
     let (file, defaults) = (RiakConf::parse(text)?, Layer::defaults().values);
     let mut conversion = Conversion::default();
     for &(key, value) in &file.0 {
-        let added =
-            converted(&file, key, value).and_then(|(ours, text)| conversion.add(key, ours, text, &defaults[ours]));
+        let added = converted(&file, key, value, &mut conversion.notes)
+            .and_then(|(ours, text)| conversion.add(key, ours, text, &defaults[ours]));
         conversion.left.extend(added.err().map(|left| (key, left)));
     }
     conversion.drop_refused().map_err(|error| error.to_string())?;
+    conversion.note_hooks();
+    conversion.settle_listeners(&file);
     Ok(Converted { toml: conversion.to_toml(), warnings: conversion.warnings() })
 }
 
 /// Ombak's key for a setting, and its value as a text.
-fn converted(file: &RiakConf, key: &str, value: &str) -> Result<(&'static str, String), Left> {
+fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -> Result<(&'static str, String), Left> {
     if key == INCLUDE {
         return Err(Left::ToDo("other files are not read: append them to this one".to_owned()));
     }
@@ -109,6 +114,11 @@ fn converted(file: &RiakConf, key: &str, value: &str) -> Result<(&'static str, S
             Some((host, port)) if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{port}"),
             _ => value,
         },
+        Rule::ObjectSize if parse_size(&value).is_ok_and(|bytes| bytes > OBJECT_BYTES_MAX) => {
+            notes.push(format!("{key}: lowered to {OBJECT_BYTES_MAX} bytes, the most that Ombak allows"));
+            OBJECT_BYTES_MAX.to_string()
+        }
+        Rule::ObjectSize => value,
         // A bare level would also show the routine work of the libraries.
         Rule::Level if word == "info" || word == "notice" => return Err(by_default()),
         Rule::Level if word == "debug" => "ombak=debug".to_owned(),
@@ -181,6 +191,33 @@ impl<'a> Conversion<'a> {
         }
     }
 
+    fn note_hooks(&mut self) {
+        let effects = [
+            ("precommit", "so writes to the type default fail until you remove them"),
+            ("postcommit", "and are skipped"),
+        ];
+        for (kind, effect) in effects {
+            if self.values.contains_key(&format!("{SECTION}_{kind}")) {
+                self.notes.push(format!("buckets.default.{kind}: hooks cannot run here, {effect}"));
+            }
+        }
+    }
+
+    /// Riak has only the listeners that its file names, but Ombak has two by default. A file without any is a fragment.
+    fn settle_listeners(&mut self, file: &RiakConf) {
+        let is_named = |kind: &str| file.0.iter().any(|(key, _)| key.starts_with(kind));
+        if !["pbc_listen", "http_listen", "https_listen"].iter().any(|key| self.values.contains_key(*key)) {
+            return;
+        }
+        if !is_named("listener.http.") {
+            self.values.insert("http_listen".to_owned(), OFF.into());
+            self.sources.insert("http_listen", vec!["riak.conf has no listener.http"]);
+        }
+        if !is_named("listener.protobuf.") {
+            self.notes.push("there is no listener.protobuf, but Ombak needs one: see pbc_listen".to_owned());
+        }
+    }
+
     /// The settings that are left for a reason, each as a line.
     fn lines(&self, reason: fn(&Left) -> Option<&String>) -> Vec<String> {
         self.left.iter().filter_map(|(key, left)| Some(format!("{key}: {}", reason(left)?))).collect()
@@ -208,6 +245,7 @@ impl<'a> Conversion<'a> {
         }
         let needless = self.lines(|left| if let Left::Needless(reason) = left { Some(reason) } else { None });
         for (title, lines) in [
+            ("Different from Riak", self.notes.clone()),
             ("Not converted, and left to you", self.to_do()),
             ("Nothing to set", needless),
             ("Without a counterpart", self.without_counterpart()),
@@ -221,6 +259,7 @@ impl<'a> Conversion<'a> {
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<_> = self.to_do().iter().map(|line| format!("not converted: {line}")).collect();
+        warnings.extend_from_slice(&self.notes);
         if let Some(age) = self.values.get("expire_after_ms_default") {
             warnings.push(format!("objects of all buckets expire {age} after their last write, also imported ones"));
         }

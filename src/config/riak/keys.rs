@@ -13,6 +13,8 @@ pub(in crate::config) enum Rule {
     Beside,
     /// It is an address, with brackets around one of IPv6.
     Address,
+    /// It is a size, up to the largest limit on objects.
+    ObjectSize,
     /// It is a level of the log.
     Level,
     /// It is `enabled` or `disabled`.
@@ -28,6 +30,7 @@ pub(in crate::config) enum Rule {
 }
 
 const SYNCED: Rule = Rule::Keep("each write is synced before it is answered");
+const ATOMIC: Rule = Rule::Keep("the condition of a put is decided together with its write");
 
 /// Riak's key, Ombak's, and the rule. `NAME` stands for any last part. A test compares this with `riak-conf.md`.
 pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
@@ -44,8 +47,8 @@ pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("check_crl", "tls_crl_files", Rule::Unless("off", "name the revocation lists in tls_crl_files")),
     ("log.console.level", "log", Rule::Level),
     ("logger.level", "log", Rule::Level),
-    ("object.size.maximum", "object_size_bytes_max", Rule::Same),
-    ("object.size.warning_threshold", "object_size_bytes_warn", Rule::Same),
+    ("object.size.maximum", "object_size_bytes_max", Rule::ObjectSize),
+    ("object.size.warning_threshold", "object_size_bytes_warn", Rule::ObjectSize),
     ("object.siblings.maximum", "siblings_max", Rule::Same),
     ("object.siblings.warning_threshold", "siblings_warn", Rule::Same),
     ("buckets.default.NAME", "bucket_defaults_NAME", Rule::Same),
@@ -53,6 +56,11 @@ pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("leveldb.expiration", "expire_after_ms_default", Rule::Expiration),
     ("leveldb.expiration.retention_time", "expire_after_ms_default", Rule::Age),
     ("memory_backend.ttl", "expire_after_ms_default", Rule::Age),
+    ("delete_mode", "delete_mode", Rule::Same),
+    ("secondary_index_timeout", "index_timeout_ms", Rule::Same),
+    ("strong_consistency", "cassandra_conditional", Rule::Keep("strongly consistent types are served")),
+    ("conditional_put_mode", "cassandra_conditional", ATOMIC),
+    ("token_request_mode", "cassandra_conditional", ATOMIC),
     ("max_concurrent_requests", "requests_in_flight_max", Rule::Same),
     ("leveldb.maximum_memory", "store_memory_bytes_max", Rule::Same),
     ("leveldb.sync_on_write", "durability", SYNCED),
@@ -61,6 +69,7 @@ pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("secure_referer_check", "http_allowed_origins", Rule::Unless("on", "name the origins in http_allowed_origins")),
     ("cluster.job.riak_kv.list_buckets", "list_buckets_enabled", Rule::Job),
     ("cluster.job.riak_kv.stream_list_buckets", "stream_list_buckets_enabled", Rule::Job),
+    ("cluster.job.riak_kv.list_keys", "list_keys_enabled", Rule::Job),
     ("cluster.job.riak_kv.stream_list_keys", "stream_list_keys_enabled", Rule::Job),
     ("cluster.job.riak_kv.secondary_index", "secondary_index_enabled", Rule::Job),
     ("cluster.job.riak_kv.stream_secondary_index", "stream_secondary_index_enabled", Rule::Job),

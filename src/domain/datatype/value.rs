@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::DataType;
+use super::{DataType, UpdateError};
 use crate::domain::cell::{Cell, CounterShare, Element, FieldKind, FieldName, Path, Payload, RegisterValue};
 use crate::domain::hll::Sketch;
 use crate::domain::selection::LiveCells;
@@ -98,6 +98,8 @@ pub struct Folder<'a, S: ?Sized> {
     absent: Option<Vec<FieldName>>,
     /// The size of the cells that nobody has [asked for](Self::new_bytes) yet.
     new_bytes: usize,
+    /// Whether a counter did not fit into its [part](Part::Counter).
+    has_overflowed: bool,
 }
 
 /// What a part takes in an answer besides its name or value, in bytes.
@@ -148,7 +150,17 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
         };
         let depth = path.fields().len();
         let (open, last_member) = (path.clone(), Vec::new());
-        Self { sink, open, open_count: depth, last_member, depth, shown, absent: None, new_bytes: 0 }
+        Self {
+            sink,
+            open,
+            open_count: depth,
+            last_member,
+            depth,
+            shown,
+            absent: None,
+            new_bytes: 0,
+            has_overflowed: false,
+        }
     }
 
     /// The size of the members, fields and registers that it has taken since the last call, in bytes.
@@ -241,8 +253,17 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
     /// # Errors
     /// When the sink has no room for more.
     pub fn finish(mut self) -> Result<(), Full> {
+        self.close()
+    }
+
+    pub(crate) fn close(&mut self) -> Result<(), Full> {
         self.close_to(self.depth)?;
         self.end()
+    }
+
+    /// Checks that the sink has got the exact value so far. No client may get another.
+    pub(crate) fn check_exact(&self) -> Result<(), UpdateError> {
+        if self.has_overflowed { Err(UpdateError::CounterOverflow) } else { Ok(()) }
     }
 
     fn show(&mut self, element: &Element, payload: &Payload) {
@@ -276,6 +297,7 @@ impl<'a, S: ValueSink + ?Sized> Folder<'a, S> {
     fn end(&mut self) -> Result<(), Full> {
         match &self.shown {
             Shown::Counter(sum) => {
+                self.has_overflowed |= i64::try_from(sum.value()).is_err();
                 let sum = sum.value().clamp(i64::MIN.into(), i64::MAX.into());
                 self.sink.take(Part::Counter(sum as i64))
             }

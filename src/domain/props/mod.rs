@@ -28,6 +28,9 @@ pub const HLL_PRECISION_DEFAULT: u32 = 14;
 /// [`Property`], so it is kept among the others.
 pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
 
+/// The name of a property of Riak 3.4 that is kept there too. It has no effect, since there is no anti-entropy.
+pub(crate) const AAE_TREE_EXCLUDE: &str = "aae_tree_exclude";
+
 /// Riak's own hooks that Ombak can skip, because they only feed Riak's search. Each is a module and a function.
 const HOOKS_WITHOUT_EFFECT: [(&[u8], &[u8]); 1] = [(b"riak_search_kv_hook", b"precommit")];
 
@@ -87,7 +90,7 @@ pub struct BucketProps {
     pub search_index: Option<Bytes>,
     /// The name of the data type. Buckets of the default type may have any name here, and it has no effect.
     pub datatype: Option<Bytes>,
-    /// Whether the bucket is strongly consistent. Requests to such buckets are refused.
+    /// Whether the bucket is strongly consistent: a write then needs the current context.
     pub consistent: Option<bool>,
     /// Whether each value is written once. Such writes do not read the object first.
     pub write_once: Option<bool>,
@@ -166,6 +169,16 @@ impl BucketProps {
         self.write_once == Some(true)
     }
 
+    pub(crate) fn is_consistent(&self) -> bool {
+        self.consistent == Some(true)
+    }
+
+    /// What holds for the objects of a consistent bucket: each has one value, and every request needs a majority.
+    pub(crate) fn as_consistent(&self) -> Self {
+        let Self { r, w, dw, rw, pr, pw, node_confirms, notfound_ok, .. } = Self::of_new_type(self.n_val);
+        Self { allow_mult: false, r, w, dw, rw, pr, pw, node_confirms, notfound_ok, ..self.clone() }
+    }
+
     /// The data type that these properties name. See [`data_type_in`](Self::data_type_in) for that of a bucket.
     pub fn data_type(&self) -> Option<DataType> {
         self.datatype.as_deref().and_then(DataType::from_name)
@@ -189,13 +202,29 @@ impl BucketProps {
         self.others.get(EXPIRE_AFTER_MS)?.parse().ok().map(Duration::from_millis)
     }
 
-    /// The first precommit hook that would have to run for a write. Buckets that are written once run none.
+    /// The first precommit hook that would have to run for a write. Consistent buckets, and those that are written
+    /// once, run none.
     pub fn needed_precommit_hook(&self) -> Option<&Hook> {
         let is_needed = |hook: &&Hook| match hook {
             Hook::ModFun(hook) => !HOOKS_WITHOUT_EFFECT.contains(&(&hook.module[..], &hook.function[..])),
             Hook::Name(_) => true,
         };
-        self.precommit.iter().find(is_needed).filter(|_| !self.is_write_once())
+        self.precommit.iter().find(is_needed).filter(|_| !self.is_write_once() && !self.is_consistent())
+    }
+
+    /// What becomes of the hooks, since none can run.
+    pub(crate) fn hook_warnings(&self) -> Vec<String> {
+        let name = |hook: &Hook| match hook {
+            Hook::ModFun(hook) => String::from_utf8_lossy(&[&hook.module[..], &hook.function].join(&b':')).into_owned(),
+            Hook::Name(name) => String::from_utf8_lossy(name).into_owned(),
+        };
+        let refused = |hook| {
+            format!("the precommit hook {} cannot run here, so writes are refused until you remove it", name(hook))
+        };
+        let skipped: Vec<_> = self.postcommit.iter().map(name).collect();
+        let skipped =
+            (!skipped.is_empty()).then(|| format!("postcommit hooks do not run here: {}", skipped.join(", ")));
+        self.needed_precommit_hook().map(refused).into_iter().chain(skipped).collect()
     }
 
     /// Every property that has a value. A bucket for which all of them are set has the same properties.

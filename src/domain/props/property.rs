@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::EXPIRE_AFTER_MS;
 use super::error::PropertyError;
+use super::{AAE_TREE_EXCLUDE, EXPIRE_AFTER_MS};
 use crate::domain::quorum::Quorum;
 
 /// One property's new value.
@@ -71,7 +71,7 @@ impl Property {
 
     /// Whether Ombak does not know it, so that it has no effect.
     pub(crate) fn is_unknown(&self) -> bool {
-        matches!(self, Self::Other(name, _) if name != EXPIRE_AFTER_MS)
+        matches!(self, Self::Other(name, _) if name != EXPIRE_AFTER_MS && name != AAE_TREE_EXCLUDE)
     }
 
     /// Its name.

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::rules::unsupported_precision;
-use super::{Hook, ModFun, Property, PropertyError, Reason, ReplicationMode, SyncOnWrite};
+use super::{AAE_TREE_EXCLUDE, Hook, ModFun, Property, PropertyError, Reason, ReplicationMode, SyncOnWrite};
 use crate::domain::quorum::Quorum;
 use crate::erlang::json::{self, Object};
 use crate::erlang::{Term, print};
@@ -105,6 +105,7 @@ fn read(name: &str, value: Term) -> Result<Property, Reason> {
         "search" => Property::Search(boolean(&value)?),
         "stat_tracked" => Property::StatTracked(boolean(&value)?),
         "dvv_enabled" => Property::DvvEnabled(boolean(&value)?),
+        AAE_TREE_EXCLUDE => Property::Other(name.to_owned(), boolean(&value)?.to_string()),
         "write_once" => match boolean(&value) {
             Ok(value) => Property::WriteOnce(value),
             Err(_) => return Err(Reason::Text("cannot update write_once property".into())),

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use self::cells::{Cells, OWN};
 use self::wrapper::Decoder;
-use super::cell::Cell;
+use super::cell::{Cell, CounterShare, Payload};
 use super::content::Content;
 use super::datatype::value::fold;
 use super::datatype::{DataType, Value};
@@ -112,6 +112,13 @@ impl RiakObject {
     pub fn into_values(self, data_type: Option<DataType>) -> (Option<Value>, Vec<Content>) {
         let data_type = data_type.filter(|_| !self.cells.is_empty());
         (data_type.map(|data_type| fold(data_type, &LiveCells::new(self.cells))), self.siblings)
+    }
+
+    /// Whether it has a counter that does not fit into 64 bits.
+    pub(crate) fn has_wide_counter(&self) -> bool {
+        let share = |cell: &Cell| if let Payload::Counter(share) = cell.payload { Some(share) } else { None };
+        let sum = |cells: &[Cell]| cells.iter().filter_map(share).fold(CounterShare::default(), CounterShare::and);
+        self.cells.chunk_by(|a, b| a.key == b.key).any(|cells| i64::try_from(sum(cells).value()).is_err())
     }
 
     /// The time of its last write, since 1970, if Riak tells it.

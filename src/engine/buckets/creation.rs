@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 
-use super::ready_made::{DEFAULT_TYPES, change_for};
+use super::ready_made::{DEFAULT_TYPES, change_for, looks_ready_made};
 use super::records::{Change, TypeRecord};
 use super::{BucketType, Buckets, CreateError, TypeError};
 use crate::domain::datatype::DataType;
-use crate::domain::key::{DEFAULT_TYPE, LEDGER_TYPE};
+use crate::domain::key::{BucketName, DEFAULT_TYPE, LEDGER_TYPE};
 use crate::domain::props::{BucketProps, PropertyError, PropsChange, PropsError, Reason};
 use crate::engine::error::EngineError;
 use crate::receipt::{Receipt, StoreError};
@@ -174,6 +174,32 @@ impl Buckets {
         Ok(new)
     }
 
+    /// The ready-made types that nobody has created, changed or written to. A new node of Riak would not have them.
+    pub(crate) async fn unused_types(&self) -> Result<Vec<&'static str>, StoreError> {
+        let mut unused = Vec::new();
+        for (name, _) in DEFAULT_TYPES {
+            let is_untouched = |record: TypeRecord| {
+                record.ready_made && record.pending.is_none() && looks_ready_made(name.as_bytes(), &record.props)
+            };
+            if self.record(name.as_bytes()).is_some_and(is_untouched)
+                && !self.has_buckets_with_props(name.as_bytes())
+                && !self.is_ready_made_with_objects(&name.into()).await?
+            {
+                unused.push(name);
+            }
+        }
+        Ok(unused)
+    }
+
+    fn has_buckets_with_props(&self, name: &[u8]) -> bool {
+        self.shared.known().buckets.keys().any(|bucket| bucket.bucket_type == name)
+    }
+
+    /// Whether a bucket has properties of its own, and no longer follows its type.
+    pub(crate) fn has_own_props(&self, bucket: &BucketName) -> bool {
+        self.shared.known().buckets.contains_key(bucket)
+    }
+
     async fn is_ready_made_with_objects(&self, name: &Bytes) -> Result<bool, StoreError> {
         if !self.record(name).is_some_and(|record| record.ready_made) {
             return Ok(false);
@@ -194,7 +220,7 @@ impl Buckets {
     ) -> Result<(), PropsError> {
         let Some(property) = other_meaning(old, new) else { return Ok(()) };
         // A bucket with its own properties has a copy of the old ones.
-        if !has_objects && self.shared.known().buckets.keys().all(|bucket| bucket.bucket_type != name) {
+        if !has_objects && !self.has_buckets_with_props(name) {
             return Ok(());
         }
         let text = format!(

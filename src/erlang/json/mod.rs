@@ -165,35 +165,53 @@ fn write_object(pairs: &[Term], out: &mut String, length_max: usize) -> Result<(
 fn write_string(bytes: &Bytes, out: &mut String, length_max: usize) -> Result<(), RenderError> {
     let text = std::str::from_utf8(bytes).map_err(|_| RenderError::NotUtf8(bytes.clone()))?;
     // A long text gets its room at once, with some for the brackets after it. Growing would take twice as much.
-    let escaped_bytes = |character: char| match character {
-        '"' | '\\' | '\n' | '\r' | '\t' => 2,
-        ' '..='~' => 1,
-        _ => 6 * character.len_utf16(),
-    };
     out.reserve(text.chars().take(length_max).map(escaped_bytes).sum::<usize>().min(length_max) + 256);
     out.push('"');
     for character in text.chars() {
         if out.len() >= length_max {
             break;
         }
-        match character {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            '\u{8}' => out.push_str("\\b"),
-            '\u{c}' => out.push_str("\\f"),
-            ' '..='~' => out.push(character),
-            _ => {
-                for unit in character.encode_utf16(&mut [0; 2]) {
-                    out.push_str(&format!("\\u{unit:04x}"));
-                }
-            }
-        }
+        escape(character, |byte| out.push(byte.into()));
     }
     out.push('"');
     Ok(())
+}
+
+/// The letter that stands for a character after a backslash, if there is one.
+fn short_escape(character: char) -> Option<u8> {
+    Some(match character {
+        '"' => b'"',
+        '\\' => b'\\',
+        '\n' => b'n',
+        '\r' => b'r',
+        '\t' => b't',
+        '\u{8}' => b'b',
+        '\u{c}' => b'f',
+        _ => return None,
+    })
+}
+
+/// The length of what [`escape`] writes.
+pub(crate) fn escaped_bytes(character: char) -> usize {
+    match (short_escape(character), character) {
+        (Some(_), _) => 2,
+        (None, ' '..='~') => 1,
+        (None, _) => 6 * character.len_utf16(),
+    }
+}
+
+/// Writes a character of a string as Riak does: in printable ASCII. Old clients read its JSON as Latin-1.
+pub(crate) fn escape(character: char, mut push: impl FnMut(u8)) {
+    match (short_escape(character), character) {
+        (Some(letter), _) => [b'\\', letter].into_iter().for_each(push),
+        (None, ' '..='~') => push(character as u8),
+        (None, _) => {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                let digit = |shift: u16| b"0123456789abcdef"[usize::from(*unit >> shift & 15)];
+                [b'\\', b'u', digit(12), digit(8), digit(4), digit(0)].into_iter().for_each(&mut push);
+            }
+        }
+    }
 }
 
 #[cfg(test)]

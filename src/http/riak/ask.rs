@@ -25,6 +25,8 @@ use crate::telemetry::report::Report;
 pub(in crate::http) struct RiakApi {
     pub(in crate::http) engine: Engine,
     pub(in crate::http) service: ServiceOptions,
+    /// Whether the keys of a bucket may be listed in one answer.
+    pub(in crate::http) lists_keys_whole: bool,
     /// Whether browsers may run code in stored values.
     pub(in crate::http) active_content: bool,
     /// Checks the token for metrics, if there is one.

@@ -33,6 +33,7 @@ impl From<Unmet> for Refusal {
     fn from(unmet: Unmet) -> Self {
         match unmet {
             Unmet::Changed | Unmet::Matches(_) => Self::Precondition,
+            Unmet::Stale => Self::Stale,
             Unmet::Unchanged(version) => Self::NotModified(version.tag),
             Unmet::Missing(vclock) => Self::NotFound(vclock),
         }

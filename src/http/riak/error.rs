@@ -8,6 +8,7 @@ use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, StatusCode};
 use thiserror::Error;
 
+use super::json::{self as riak_json, NotText};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::index::IndexFailure;
@@ -51,6 +52,9 @@ pub(in crate::http) enum Refusal {
     ContentType(Cow<'static, str>),
     #[error("The condition of the request does not hold.\n")]
     Precondition,
+    /// A write to a strongly consistent bucket lacks the current vclock.
+    #[error("failed")]
+    Stale,
     /// The client already has the current value. This has the entity tag, if there is one.
     #[error("not modified")]
     NotModified(Option<Bytes>),
@@ -88,6 +92,8 @@ pub(in crate::http) enum Refusal {
     Type(#[from] TypeError),
     #[error("the answer is larger than one may be\n")]
     AnswerTooLarge,
+    #[error("{0}\n")]
+    NotText(#[from] NotText),
     #[error("The object has more than {HEADERS_MAX} names of metadata and indexes: read it with Protocol Buffers.\n")]
     TooManyHeaders,
     /// The quorums of a request are impossible. For a write, the answer has the media type of the written object.
@@ -148,13 +154,13 @@ fn response(refusal: &Refusal) -> Response {
         Refusal::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
         Refusal::Type(error) => return type_error(error),
         Refusal::NoValue(data_type) => {
-            let found = serde_json::json!({ "type": data_type.name(), "error": refusal.to_string() });
-            return response::json(StatusCode::NOT_FOUND, found.to_string());
+            let members = [("type", &data_type.name().into()), ("error", &refusal.to_string().into())];
+            return response::json(StatusCode::NOT_FOUND, riak_json::object(members));
         }
         other => (status(other), other.to_string()),
     };
     let mut response = match refusal {
-        Refusal::NotModified(_) => response::empty(status),
+        Refusal::NotModified(_) | Refusal::Stale => response::empty(status),
         _ => response::text(status, text),
     };
     let headers = response.headers_mut();
@@ -195,13 +201,14 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::NoAccess(_) | Refusal::Off(_) | Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
         Refusal::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
         Refusal::ContentType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        Refusal::Precondition => StatusCode::PRECONDITION_FAILED,
+        Refusal::Precondition | Refusal::Stale => StatusCode::PRECONDITION_FAILED,
         Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
         Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
         Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
         Refusal::Props(_)
         | Refusal::Type(_)
         | Refusal::AnswerTooLarge
+        | Refusal::NotText(_)
         | Refusal::TooManyHeaders
         | Refusal::Engine(_)
         | Refusal::Job(_)
@@ -248,7 +255,7 @@ fn engine(error: &EngineError) -> (StatusCode, String) {
         EngineError::NoSuchType => (StatusCode::NOT_FOUND, "Unknown bucket type\n".into()),
         EngineError::Timeout => (StatusCode::SERVICE_UNAVAILABLE, TIMED_OUT.into()),
         EngineError::Store(error) => store(error),
-        EngineError::ConsistentUnavailable => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+        EngineError::ConsistentUnavailable => other(StatusCode::INTERNAL_SERVER_ERROR, "unavailable".into()),
         EngineError::DataTypeMismatch { .. }
         | EngineError::ValueTooLarge
         | EngineError::Props(_)
@@ -336,17 +343,16 @@ fn job(error: &JobError) -> Response {
 }
 
 /// The error of a job that failed while it ran, as a JSON object.
-pub(super) fn job_failure(error: &JobError) -> String {
-    let told = |reason: String| serde_json::json!({ "error": reason }).to_string();
+pub(super) fn job_failure(error: &JobError) -> Vec<u8> {
     match error {
-        JobError::Failed(failure) => job_error::failed(failure),
-        JobError::Sending(error) => told(job_error::sending(error)),
-        other => told(other.to_string()),
+        JobError::Failed(failure) => job_error::failed(failure).into(),
+        JobError::Sending(error) => riak_json::error(job_error::sending(error)),
+        other => riak_json::error(other.to_string()),
     }
 }
 
-fn failure_of_phase(phase: usize, reason: &str) -> String {
-    serde_json::json!({ "phase": phase, "error": reason }).to_string()
+fn failure_of_phase(phase: usize, reason: &str) -> Vec<u8> {
+    riak_json::object([("phase", &phase.into()), ("error", &reason.into())])
 }
 
 #[cfg(test)]
@@ -368,5 +374,5 @@ fn failures_of_replicas_have_the_words_of_riak() {
     let timed_out = || EngineError::Store(StoreError::Unanswered { wanted: 1, had: 0 });
     assert_eq!(crate::riak::stream_error(&timed_out()), "timeout");
     let failed = JobError::Sending(crate::mapreduce::SendingError::Engine(timed_out()));
-    assert_eq!(job_failure(&failed), r#"{"error":"{error,timeout}"}"#);
+    assert_eq!(job_failure(&failed), br#"{"error":"{error,timeout}"}"#);
 }

@@ -1,15 +1,52 @@
-//! Builds JSON text piece by piece.
+//! Writes JSON as Riak does: in ASCII, and with the members of objects in the order in which they are given.
 
 use serde_json::Value;
 
-use crate::json::text::push_text;
+use crate::json::text::{push_ascii, push_list};
 
-/// Appends a member of an object. If it is not the first one, a comma comes before it.
-pub(super) fn push_member(out: &mut Vec<u8>, name: &str, value: &Value) {
-    if out.last().is_some_and(|last| *last != b'{') {
-        out.push(b',');
+/// Some bytes are not UTF-8, so Riak's JSON has no form for them.
+#[derive(Debug, thiserror::Error)]
+#[error("a name or a value is not UTF-8, so this API cannot show it: read it under /v1, or with Protocol Buffers")]
+pub(in crate::http) struct NotText;
+
+impl From<std::str::Utf8Error> for NotText {
+    fn from(_: std::str::Utf8Error) -> Self {
+        Self
     }
-    push_text(out, name.as_bytes());
-    out.push(b':');
-    let _ = serde_json::to_writer(&mut *out, value);
+}
+
+/// An object with these members.
+pub(super) fn object<'a>(members: impl IntoIterator<Item = (&'a str, &'a Value)>) -> Vec<u8> {
+    let mut out = Vec::new();
+    push_object(&mut out, members);
+    out
+}
+
+/// The object that tells of an error.
+pub(super) fn error(reason: impl Into<String>) -> Vec<u8> {
+    object([("error", &reason.into().into())])
+}
+
+fn push_object<'a>(out: &mut Vec<u8>, members: impl IntoIterator<Item = (&'a str, &'a Value)>) {
+    out.push(b'{');
+    for (index, (name, value)) in members.into_iter().enumerate() {
+        out.extend((index > 0).then_some(b','));
+        push_ascii(out, name);
+        out.push(b':');
+        push_value(out, value);
+    }
+    out.push(b'}');
+}
+
+fn push_value(out: &mut Vec<u8>, value: &Value) {
+    match value {
+        Value::String(text) => push_ascii(out, text),
+        Value::Array(items) => push_list(out, items, push_value),
+        Value::Object(members) => {
+            // They are sorted by name. But the Erlang client matches a function by position, and its module comes first.
+            let (modules, others): (Vec<_>, Vec<_>) = members.iter().partition(|(name, _)| *name == "mod");
+            push_object(out, modules.into_iter().chain(others).map(|(name, value)| (name.as_str(), value)));
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) => out.extend(value.to_string().bytes()),
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
-use crate::engine::{DeleteRequest, ReadOptions, WriteOptions};
+use crate::engine::{DeleteRequest, Guarantees, ReadOptions, WriteOptions};
 use crate::message::Reply;
 use crate::message::generated::RpbDelReq;
 use crate::receipt::Receipt;
@@ -36,6 +36,6 @@ pub(in crate::service) async fn delete(
             timeout: timeout(request.timeout),
         },
     };
-    service.engine.delete(&name, delete, receipt).await?;
+    service.engine.delete_with(&name, delete, &Guarantees::default(), receipt).await?.map_err(|_| Refusal::Stale)?;
     Ok(Reply::Delete)
 }

@@ -3,7 +3,7 @@
 
 use crate::domain::dot::Dot;
 use crate::domain::object::PutCondition;
-use crate::engine::{EngineError, PutRequest, WriteOptions, name_to_write};
+use crate::engine::{EngineError, Guarantees, PutRequest, WriteOptions, name_to_write};
 use crate::message::Reply;
 use crate::message::generated::{RpbPutReq, RpbPutResp};
 use crate::receipt::Receipt;
@@ -48,11 +48,14 @@ pub(in crate::service) async fn put(
     };
     let mut typed_value = ReplyValue::of_object(&service.engine, &name, &service.options)?;
     let sink = (!head).then_some(&mut typed_value as _);
-    let view = service.engine.put(&name, put, sink, receipt).await.map_err(|error| match error {
+    let view = service.engine.put_with(&name, put, &Guarantees::default(), sink, receipt).await;
+    let view = view.map_err(|error| match error {
         EngineError::UpdateLimit(limit) => Refusal::Metadata(limit),
         other => other.into(),
     })?;
-    let Some(view) = view else { return Ok(Reply::Put(RpbPutResp { key: generated, ..RpbPutResp::default() })) };
+    let Some(view) = view.map_err(|_| Refusal::Stale)? else {
+        return Ok(Reply::Put(RpbPutResp { key: generated, ..RpbPutResp::default() }));
+    };
     let written = view.siblings.iter().map(|(dot, _)| *dot).max_by_key(|dot| dot.time);
     let (mut content, vclock) = content::to_messages(&name, view, typed_value, head);
     // The field `deleted` with the value false is not stored. But like Riak, the reply to the put repeats it.

@@ -36,6 +36,8 @@ pub(super) struct Claim {
     holder: u128,
     /// When the server asked for the claim.
     asked: Duration,
+    /// How long it lasts after it is dropped.
+    pub(super) lingers: Duration,
 }
 
 impl Claims {
@@ -48,7 +50,8 @@ impl Claims {
         // Two requests of the same server need different holders, because they must exclude each other too.
         let holder = self.holder.wrapping_add(self.made.fetch_add(1, Ordering::Relaxed).into());
         let begun = self.clock.passed();
-        let mut claim = Claim { claims: self.clone(), claimed: id_of(name), holder, asked: begun };
+        let mut claim =
+            Claim { claims: self.clone(), claimed: id_of(name), holder, asked: begun, lingers: Duration::ZERO };
         let [mut pause, longest] = PAUSES;
         loop {
             match self.database.claim(&claim.claimed, holder).await {
@@ -91,8 +94,11 @@ impl Drop for Claim {
             // The server is shutting down. The database deletes the claim after a while.
             return;
         }
-        let (claims, claimed, holder) = (self.claims.clone(), self.claimed.clone(), self.holder);
+        let (claims, claimed, holder, lingers) = (self.claims.clone(), self.claimed.clone(), self.holder, self.lingers);
         task::spawn("what gives up a claim", async move {
+            if !lingers.is_zero() {
+                sleep(lingers).await;
+            }
             if let Err(error) = claims.database.give_up(&claimed, holder).await {
                 tracing::debug!(%error, "a claim stays until the database forgets it");
             }

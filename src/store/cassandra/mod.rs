@@ -343,11 +343,14 @@ impl CassandraStore {
         found: Found,
         (demand, effort): (Demand, Effort),
     ) -> Result<(), StoreError> {
-        let (flight, claim) = turn;
+        let ((flight, claim), skew) = (turn, self.options.clock_skew_max);
         let writing = self.writer.clone().write(flight, name.clone(), delta, found, effort.consistency);
-        let writing = async {
+        let writing = async move {
             let written = writing.await;
-            drop(claim);
+            if let Some(mut claim) = claim.filter(|_| written.as_ref().is_err_and(|error| !error.is_certain())) {
+                // The write may still arrive. The next one must have a later time on any clock, and so win over it.
+                claim.lingers = skew * 2;
+            }
             written
         };
         if !self.options.precautions.include(Precaution::TurnsAreKept) {
@@ -451,6 +454,7 @@ impl StoreBase for CassandraStore {
             recovery: Some(&self.heartbeat),
             fence: self.fence.as_ref(),
             ages: None,
+            has_local_conditions: !self.options.claims,
         }
     }
 

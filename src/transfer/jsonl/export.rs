@@ -11,6 +11,7 @@ use crate::domain::hll::Sketch;
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, EngineError, Scanned, decode_aside, next_page};
 use crate::spill::Spill;
+use crate::transfer::riak::object_text;
 
 /// Lines are collected until they have this many bytes.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -20,6 +21,8 @@ const BATCH_BYTES: usize = 64 * 1024;
 pub(crate) enum ExportError {
     #[error(transparent)]
     Engine(#[from] EngineError),
+    #[error("{0} has a counter beyond 64 bits, which only a backup can keep: count it back, or delete it")]
+    Inexact(String),
     #[error(transparent)]
     Output(#[from] io::Error),
 }
@@ -69,6 +72,7 @@ impl<S: LineSink> Output<'_, S> {
         let mut lines = ValueLines::new((&name, &siblings), (data_type, updated), self.import_bytes_max, batch);
         drop(view);
         let (mut folder, mut registers) = (Folder::new(data_type, &mut lines), Vec::new());
+        let inexact = |_| ExportError::Inexact(object_text(&name));
         loop {
             // A register is written when the next cell shows that it is complete. It keeps its memory until then.
             if folder.held_bytes() < BATCH_BYTES || folder.sink().out.len() >= BATCH_BYTES {
@@ -81,9 +85,11 @@ impl<S: LineSink> Output<'_, S> {
                     registers.push(of_actor);
                 }
             }
+            folder.check_exact().map_err(inexact)?;
             memory.take(folder.held_bytes()).await.map_err(EngineError::from)?;
         }
-        decode_aside(folder.held_bytes(), || folder.finish()).map_err(|Full| EngineError::ValueTooLarge)?;
+        decode_aside(folder.held_bytes(), || folder.close()).map_err(|Full| EngineError::ValueTooLarge)?;
+        folder.check_exact().map_err(inexact)?;
         lines.finish(Sketch::union(registers.iter()).map(|union| union.pack()).as_ref());
         Ok(self.pass_on(batch, &mut memory).await?)
     }

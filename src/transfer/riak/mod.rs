@@ -40,8 +40,8 @@ use crate::telemetry::task;
 
 pub(crate) use self::job::Target;
 pub(crate) use self::names::{KEY_LINE_BYTES_MAX, object_text, parse_line};
-pub(crate) use self::plan::{Access, Event, Mode, Plan, Tls};
-pub(crate) use self::spool::Spool;
+pub(crate) use self::plan::{Access, Event, LISTINGS_DEFAULT, Mode, Plan, Tls};
+pub(crate) use self::spool::{LISTINGS_MAX, Spool};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// So many events wait for a command that is slow. Then the import waits.
@@ -96,11 +96,16 @@ async fn types(job: &Job, keys: Option<&Sorted>) -> Result<Vec<Bytes>, Stop> {
 
 /// Returns whether the last pass had no problems.
 async fn passes(job: &Arc<Job>, types: &[Bytes], keys: Option<&Sorted>) -> Result<bool, Stop> {
-    let link = Link::new(job.plan.access.clone(), job.target.limits.object_limits.object_size_bytes_max)?;
+    let object_bytes_max = job.target.limits.object_limits.object_size_bytes_max;
+    let link = Link::new(job.plan.access.clone(), job.is_following(), object_bytes_max)?;
     if keys.is_none() {
-        let text = "Riak reads all of its keys to list those of one bucket, which slows a busy cluster. \
-                    --keys-from needs no listing";
-        job.tell(Event::Warning(text.to_owned())).await;
+        let text = format!(
+            "Riak reads all of its keys to list those of one bucket, which slows a busy cluster. --keys-from needs no \
+             listing. A listing asks one replica of each key, and this joins {}. A key can still be missed if some replica \
+             lacks it: have all nodes up, no transfers and finished repairs, or raise --listings",
+            job.plan.listings()
+        );
+        job.tell(Event::Warning(text)).await;
     }
     let Mode::Follow { pause, passes } = job.plan.mode else {
         return Ok(report(job, "", pass(job, &link, types, keys, true).await?).await);
@@ -161,6 +166,14 @@ async fn report(job: &Job, title: &str, tally: Tally) -> bool {
         let (objects, bytes, largest) = (counted(objects, "object"), HumanBytes(bytes), HumanBytes(largest_bytes));
         let text = format!("{objects} of {bytes}, {with_siblings} with siblings; the largest has {largest}");
         job.remark(&type_text(name), &text).await;
+    }
+    if tally.unsteady_keys > 0 {
+        let (keys, listings) = (counted(tally.unsteady_keys, "key"), job.plan.listings());
+        let text = format!(
+            "{title}{keys} missing from some of the {listings} listings. Unless clients are writing, replicas differ, and other \
+             keys may be missing from all: let Riak repair them, and run this again with more --listings"
+        );
+        job.tell(Event::Line(text)).await;
     }
     job.tell(Event::Line(format!("{title}{}", tally.text()))).await;
     tally.problems == 0

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::spool::LISTINGS_MAX;
+
 /// The options of an import.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Plan {
@@ -20,6 +22,17 @@ pub(crate) struct Plan {
     pub(crate) readers: NonZeroUsize,
     /// Gets per second.
     pub(crate) rate: Option<NonZeroU32>,
+    /// How often each listing is made. The command of an earlier release does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) listings: Option<u8>,
+}
+
+pub(crate) const LISTINGS_DEFAULT: u8 = 3;
+
+impl Plan {
+    pub(super) fn listings(&self) -> u8 {
+        self.listings.unwrap_or(LISTINGS_DEFAULT).clamp(1, LISTINGS_MAX)
+    }
 }
 
 /// How the source is reached and read.
@@ -99,6 +112,8 @@ pub(super) struct Tally {
     pub(super) fates: BTreeMap<Fate, u64>,
     /// The lines that have told of something wrong.
     pub(super) problems: u64,
+    /// The keys that some listings have, and others lack.
+    pub(super) unsteady_keys: u64,
     pub(super) sizes: BTreeMap<Bytes, Sizes>,
 }
 

@@ -36,11 +36,15 @@ const OBJECTS_BYTES_MAX: usize = 1024 * 1024;
 const PLAIN_WEIGHT: usize = 4;
 const COLLECTION_WEIGHT: usize = 128;
 
+const WIDE_COUNTER: &str =
+    "it has a counter beyond 64 bits. That is kept exactly, but reads fail until an update brings it back";
+
 /// Reads all keys. The receipt resolves when all that was written is on disk.
 pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &Sorted) -> Result<Receipt, Stop> {
     let (mut names, mut total) = (keys.names()?, 0);
-    while let Some(name) = names.next().await? {
+    while let Some((name, listings)) = names.next_listed().await? {
         let bucket_type = &name.bucket.bucket_type;
+        job.tally().unsteady_keys += u64::from((1..job.plan.listings().into()).contains(&listings));
         if types.contains_key(bucket_type) {
             total += 1;
         } else if !job.plan.types.is_empty() && !job.plan.types.contains(bucket_type) {
@@ -208,8 +212,11 @@ impl Shared {
         let arrival = arrival.filter(|_| !has_expired);
         let damage = arrival.as_ref().and_then(|arrival| arrival.object.damage);
         let damage = damage.map(|damage| format!("a damaged value of its data type is kept as a plain one: {damage}"));
+        let wide = arrival.as_ref().filter(|it| it.object.has_wide_counter()).map(|_| WIDE_COUNTER.to_owned());
+        let damage = damage.or_else(|| wide.clone());
 
         let verdict = match (engine, arrival) {
+            _ if job.plan.mode == Mode::Verify && wide.is_some() => return Ok((Fate::Failed, wide)),
             (Some(engine), arrival) if job.plan.mode == Mode::Verify => {
                 let difference = verify::difference(engine, name, arrival.map(|it| it.object), receipt).await?;
                 return Ok(difference.map_or((Fate::Equal, None), |text| (Fate::Different, Some(text.to_owned()))));
@@ -233,7 +240,7 @@ impl Shared {
             Verdict::Copy => (Fate::Copied, damage),
             Verdict::Replace => (Fate::Replaced, damage),
             Verdict::Remove => (Fate::Removed, None),
-            Verdict::Unchanged => (Fate::Unchanged, None),
+            Verdict::Unchanged => (Fate::Unchanged, wide),
             Verdict::Keep => (Fate::Kept, None),
             Verdict::Conflict(conflict) => (Fate::Conflict, Some(format!("{conflict}, so it stays as it is here"))),
         })

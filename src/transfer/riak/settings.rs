@@ -1,12 +1,11 @@
 //! Copies and compares bucket types and the properties of buckets, and says what Ombak does not serve of them.
 
 use bytes::Bytes;
-use prost::Message;
 
 use crate::domain::key::BucketName;
-use crate::domain::props::{BucketProps, Hook, Property, PropsChange};
+use crate::domain::props::{BucketProps, Property, PropsChange};
 use crate::engine::{CreateError, DeclaredType, Engine, EngineError, Topic, TypeError};
-use crate::message::generated::RpbBucketProps;
+use crate::message::later::Props;
 use crate::receipt::Receipt;
 use crate::riak::{props_message, props_reasons};
 
@@ -17,8 +16,8 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(message: RpbBucketProps) -> Result<Self, String> {
-        let encoded = message.encode_to_vec().into();
+    pub(super) fn new(message: Props) -> Result<Self, String> {
+        let encoded = message.encode();
         let mut change =
             props_message::from_message(message).map_err(|defect| format!("its properties have {defect}"))?;
         // The message lacks this property, and Riak allows no other value here.
@@ -37,20 +36,16 @@ impl Settings {
     /// What Ombak would not do as Riak does.
     pub(super) fn unserved(&self) -> Vec<String> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let name = |hook: &Hook| match hook {
-            Hook::ModFun(hook) => format!("{}:{}", text(&hook.module), text(&hook.function)),
-            Hook::Name(name) => text(name),
-        };
+        let of_hooks = |props: BucketProps| props.hook_warnings().pop();
         let unserved = self.change.properties.iter().filter_map(|property| match property {
-            Property::Precommit(hooks) => {
-                let props = BucketProps { precommit: hooks.clone(), ..BucketProps::default() };
-                let hook = name(props.needed_precommit_hook()?);
-                Some(format!("the precommit hook {hook} cannot run here, so writes are refused until you remove it"))
+            Property::Precommit(hooks) => of_hooks(BucketProps { precommit: hooks.clone(), ..BucketProps::default() }),
+            Property::Postcommit(hooks) => {
+                of_hooks(BucketProps { postcommit: hooks.clone(), ..BucketProps::default() })
             }
-            Property::Postcommit(hooks) if !hooks.is_empty() => {
-                let names: Vec<_> = hooks.iter().map(name).collect();
-                Some(format!("postcommit hooks do not run here: {}", names.join(", ")))
-            }
+            Property::Backend(name) => Some(format!(
+                "it has the backend {}. If objects expire there, set the property expire_after_ms here",
+                text(name)
+            )),
             Property::SearchIndex(index) if !index.is_empty() && index != "_dont_index_" => {
                 Some(format!("the search index {} is not copied, and search is not served", text(index)))
             }
@@ -64,7 +59,7 @@ impl Settings {
     /// property that an operator has changed here stays.
     async fn news(&self, engine: &Engine, topic: Topic<'_>) -> Result<Option<PropsChange>, String> {
         let entry = engine.ledger_entry(topic).await.map_err(|error| error.to_string())?;
-        let copied = entry.and_then(|(_, bytes)| Self::new(RpbBucketProps::decode(bytes).ok()?).ok());
+        let copied = entry.and_then(|(_, bytes)| Self::new(Props::decode(bytes)?).ok());
         Ok(copied.map(|copied| {
             let is_new = |property: &&Property| !copied.change.properties.contains(property);
             PropsChange { properties: self.change.properties.iter().filter(is_new).cloned().collect() }

@@ -1,6 +1,8 @@
 //! Reads from Riak, and tries again when that fails. It sends no request that writes.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,11 +12,12 @@ use zeroize::Zeroizing;
 use super::plan::Access;
 use super::spool::Spool;
 use super::stop::Stop;
-use crate::client::{Client, ClientError, Entry, Listing, Login, Request, RpbGetReq, RpbGetResp};
+use crate::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::message::Reply;
-use crate::message::generated::{RpbBucketProps, RpbGetBucketReq, RpbGetBucketTypeReq};
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::domain::quorum::Quorum;
+use crate::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq};
+use crate::message::later::Props;
+use crate::tls::{TlsClient, TlsClientFiles, TlsError};
 
 /// The pause before the first retry. It doubles with each further one.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
@@ -76,10 +79,36 @@ async fn pause(failures: u32) {
     sleep(PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(PAUSE_MAX)).await;
 }
 
+/// The ways to log in at the source.
+struct Entries {
+    usual: Entry,
+    /// With TLS: the one for Riak 2, which is tried if a handshake fails.
+    old: Option<Entry>,
+    /// Whether only that has worked.
+    is_old: AtomicBool,
+}
+
+impl Entries {
+    async fn connect(&self, address: &str) -> Result<Client, ClientError> {
+        let Some(old) = &self.old else { return Client::connect_with(address, &self.usual).await };
+        if !self.is_old.load(Ordering::Relaxed) {
+            match Client::connect_with(address, &self.usual).await {
+                Err(ClientError::Tls { cause: TlsError::Handshake(_), .. }) => {}
+                connected => return connected,
+            }
+        }
+        let connected = Client::connect_with(address, old).await;
+        self.is_old.store(connected.is_ok(), Ordering::Relaxed);
+        connected
+    }
+}
+
 /// A connection to the source, which is made again when it breaks.
 pub(super) struct Link {
     access: Access,
-    entry: Entry,
+    entries: Arc<Entries>,
+    /// Whether a copy is removed if the source lacks its object.
+    removes: bool,
     reply_bytes_max: usize,
     client: Option<Client>,
     /// Whether the source has left a request unanswered. It may hang as a whole.
@@ -87,23 +116,25 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(access: Access, object_bytes_max: usize) -> Result<Self, Stop> {
+    pub(super) fn new(access: Access, removes: bool, object_bytes_max: usize) -> Result<Self, Stop> {
         let files =
             access.tls.clone().map(|it| TlsClientFiles { authorities: it.authorities, certificate: it.certificate });
-        let tls = files.map(|files| TlsClient::new(&files)).transpose()?;
         let login = access.login.clone().map(|(user, password)| Login { user, password: Zeroizing::new(password) });
         let reply_bytes_max = object_bytes_max.saturating_add(REPLY_SPARE_BYTES);
-        let entry = Entry { tls, asks_for_tls: true, login };
-        Ok(Self { access, entry, reply_bytes_max, client: None, is_suspect: false })
+        let entry = |tls| Entry { tls, asks_for_tls: true, login: login.clone() };
+        let usual = entry(files.as_ref().map(TlsClient::new).transpose()?);
+        let old = files.as_ref().map(TlsClient::for_old_erlang).transpose()?.map(|tls| entry(Some(tls)));
+        let entries = Arc::new(Entries { usual, old, is_old: AtomicBool::new(false) });
+        Ok(Self { access, entries, removes, reply_bytes_max, client: None, is_suspect: false })
     }
 
     /// One more connection to the same source.
     pub(super) fn another(&self) -> Self {
-        Self { access: self.access.clone(), entry: self.entry.clone(), client: None, ..*self }
+        Self { access: self.access.clone(), entries: self.entries.clone(), client: None, ..*self }
     }
 
     async fn connect(&self) -> Result<Client, Fault> {
-        let mut client = within(self.access.timeout, Client::connect_with(&self.access.address, &self.entry)).await?;
+        let mut client = within(self.access.timeout, self.entries.connect(&self.access.address)).await?;
         client.limit_replies(self.reply_bytes_max);
         if self.is_suspect {
             within(self.access.timeout, client.ping()).await?;
@@ -142,21 +173,20 @@ impl Link {
         *failures <= self.access.retries && fault.advice().is_none()
     }
 
-    pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<RpbBucketProps>, Stop> {
+    pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<Props>, Stop> {
         self.props(&Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.clone()) })).await
     }
 
-    pub(super) async fn bucket_props(&mut self, name: &BucketName) -> Result<Answer<RpbBucketProps>, Stop> {
+    pub(super) async fn bucket_props(&mut self, name: &BucketName) -> Result<Answer<Props>, Stop> {
         let request = RpbGetBucketReq { r#type: type_field(name), bucket: Some(name.bucket.clone()) };
         self.props(&Request::GetBucket(request)).await
     }
 
-    async fn props(&mut self, request: &Request) -> Result<Answer<RpbBucketProps>, Stop> {
+    async fn props(&mut self, request: &Request) -> Result<Answer<Props>, Stop> {
         let mut failures = 0;
         loop {
-            let fault = match within(self.access.timeout, self.client().await?.call(request)).await {
-                Ok(Reply::Bucket(reply)) => return Ok(Ok(reply.props)),
-                Ok(reply) => ClientError::UnexpectedReply { reply: Box::new(reply) }.into(),
+            let fault = match within(self.access.timeout, self.client().await?.props(request)).await {
+                Ok(props) => return Ok(Ok(props)),
                 Err(fault) => fault,
             };
             if !self.survives(&fault, &mut failures) {
@@ -198,22 +228,26 @@ impl Link {
         }
     }
 
-    /// Adds the keys of a bucket to a spool, and tells `count` how many they were.
+    /// Adds the keys of a bucket to a spool, as the listing of this number, and tells `count` how many they were.
     pub(super) async fn list_keys(
         &mut self,
-        bucket: &BucketName,
+        (bucket, listing): (&BucketName, u8),
         spool: &mut Spool,
         count: &(dyn Fn(usize) + Sync),
     ) -> Result<Answer<()>, Stop> {
         let mut take = |keys: Vec<Bytes>| {
             count(keys.len());
-            keys.iter().try_for_each(|key| spool.push(bucket, key))
+            keys.iter().try_for_each(|key| spool.push_listed(bucket, key, Some(listing)))
         };
         self.list(Listing::Keys(bucket.clone()), &mut take).await
     }
 
-    fn get_request(&self, name: &ObjectName) -> Request {
-        let quorum = Some(self.access.quorum);
+    fn asks_one(&self) -> bool {
+        [Quorum::ONE.0, 1].contains(&self.access.quorum)
+    }
+
+    fn get_request(&self, Get { name, is_confirming, .. }: &Get) -> Request {
+        let quorum = Some(if *is_confirming { Quorum::QUORUM.0 } else { self.access.quorum });
         Request::Get(RpbGetReq {
             r#type: type_field(&name.bucket),
             bucket: Some(name.bucket.bucket.clone()),
@@ -221,8 +255,8 @@ impl Link {
             r: quorum,
             // A fallback node does not have the object, and would say so.
             pr: quorum,
-            // Otherwise the first replica without the object would decide.
-            notfound_ok: Some(true),
+            // A replica without the object must count towards a greater quorum, but must not decide alone.
+            notfound_ok: Some(*is_confirming || !self.asks_one()),
             basic_quorum: Some(false),
             timeout: Some(u32::try_from(self.access.timeout.as_millis()).unwrap_or(u32::MAX)),
             ..RpbGetReq::default()
@@ -235,17 +269,25 @@ fn type_field(bucket: &BucketName) -> Option<Bytes> {
     (!bucket.is_default_type()).then(|| bucket.bucket_type.clone())
 }
 
-/// Gets that are sent together. Each name comes with the number of its failures.
+struct Get {
+    name: ObjectName,
+    failures: u32,
+    /// Whether one replica has said that there is no object, and a majority is asked now.
+    is_confirming: bool,
+}
+
+/// Gets that are sent together.
 pub(super) struct Gets {
-    waiting: VecDeque<(ObjectName, u32)>,
-    sent: VecDeque<(ObjectName, u32)>,
+    waiting: VecDeque<Get>,
+    sent: VecDeque<Get>,
     /// A broken connection does not show which request broke it. So from then on, they are sent one by one.
     is_careful: bool,
 }
 
 impl Gets {
     pub(super) fn new(names: Vec<ObjectName>) -> Self {
-        Self { waiting: names.into_iter().map(|name| (name, 0)).collect(), sent: VecDeque::new(), is_careful: false }
+        let waiting = names.into_iter().map(|name| Get { name, failures: 0, is_confirming: false }).collect();
+        Self { waiting, sent: VecDeque::new(), is_careful: false }
     }
 
     /// The next answer; `None` after the last one.
@@ -256,18 +298,27 @@ impl Gets {
             if self.sent.is_empty() {
                 let count = self.waiting.len().min(if self.is_careful { 1 } else { usize::MAX });
                 self.sent.extend(self.waiting.drain(..count));
-                requests.extend(self.sent.iter().map(|(name, _)| link.get_request(name)));
-                if let Some(failures @ 1..) = self.sent.iter().map(|(_, failures)| *failures).max() {
+                requests.extend(self.sent.iter().map(|get| link.get_request(get)));
+                if let Some(failures @ 1..) = self.sent.iter().map(|get| get.failures).max() {
                     pause(failures).await;
                 }
             }
-            let Some((name, mut failures)) = self.sent.pop_front() else { return Ok(None) };
+            let Some(Get { name, mut failures, is_confirming }) = self.sent.pop_front() else { return Ok(None) };
             let client = link.client().await?;
             let reply = within(limit, async {
                 client.send_all(&requests).await?;
                 client.receive_get().await
             });
             let fault = match reply.await {
+                Ok(reply)
+                    if link.removes
+                        && link.asks_one()
+                        && !is_confirming
+                        && reply.content.iter().all(RpbContent::deleted) =>
+                {
+                    self.waiting.push_back(Get { name, failures: 0, is_confirming: true });
+                    continue;
+                }
                 Ok(reply) => return Ok(Some((name, Ok(reply)))),
                 Err(fault) => fault,
             };
@@ -279,7 +330,7 @@ impl Gets {
             if !survives {
                 return Ok(Some((name, Err(fault.text()))));
             }
-            self.waiting.push_back((name, failures));
+            self.waiting.push_back(Get { name, failures, is_confirming });
         }
     }
 }

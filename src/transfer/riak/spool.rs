@@ -21,12 +21,18 @@ const RUN_BYTES: usize = 16 * 1024 * 1024;
 /// The memory of a name besides its bytes.
 const NAME_BYTES: usize = 48;
 
+/// The most listings that a spool tells apart.
+pub(crate) const LISTINGS_MAX: u8 = 32;
+
+/// A name, and a bit for each listing that has it.
+type Record = (Vec<u8>, u32);
+
 /// Names in any order.
 pub(crate) struct Spool {
     file: File,
     /// The sorted parts of the file.
     runs: Vec<Range<u64>>,
-    waiting: Vec<Vec<u8>>,
+    waiting: Vec<Record>,
     waiting_bytes: usize,
     run_bytes: usize,
 }
@@ -45,12 +51,17 @@ impl Spool {
     }
 
     pub(crate) fn push(&mut self, bucket: &BucketName, key: &[u8]) -> io::Result<()> {
+        self.push_listed(bucket, key, None)
+    }
+
+    /// Adds a name, which may come from the listing of this number.
+    pub(super) fn push_listed(&mut self, bucket: &BucketName, key: &[u8], listing: Option<u8>) -> io::Result<()> {
         let mut record = Vec::with_capacity(8 + bucket.bucket_type.len() + bucket.bucket.len() + key.len());
         put_bytes(&bucket.bucket_type, &mut record);
         put_bytes(&bucket.bucket, &mut record);
         record.extend_from_slice(key);
         self.waiting_bytes += NAME_BYTES + record.len();
-        self.waiting.push(record);
+        self.waiting.push((record, listing.map_or(0, |number| 1 << number)));
         if self.waiting_bytes >= self.run_bytes { self.write_run() } else { Ok(()) }
     }
 
@@ -58,9 +69,11 @@ impl Spool {
         decode_aside(std::mem::take(&mut self.waiting_bytes), || {
             self.waiting.sort_unstable();
             let (start, mut out) = (self.runs.last().map_or(0, |run| run.end), BufWriter::new(&self.file));
-            for record in self.waiting.drain(..) {
+            for same in std::mem::take(&mut self.waiting).chunk_by(|a, b| a.0 == b.0) {
+                let (record, listings) = (&same[0].0, same.iter().fold(0, |all, (_, listings)| all | listings));
+                out.write_all(&listings.to_be_bytes())?;
                 out.write_all(&(record.len() as u64).to_be_bytes())?;
-                out.write_all(&record)?;
+                out.write_all(record)?;
             }
             self.runs.push(start..out.stream_position()?);
             Ok(())
@@ -101,31 +114,39 @@ impl Read for Run {
 pub(super) struct Names {
     runs: Vec<BufReader<Run>>,
     /// The next record of each run that has one.
-    firsts: BinaryHeap<Reverse<(Vec<u8>, usize)>>,
+    firsts: BinaryHeap<Reverse<(Record, usize)>>,
 }
 
 impl Names {
     fn read_first(&mut self, run: usize) -> io::Result<()> {
-        let (reader, mut length) = (&mut self.runs[run], [0; 8]);
+        let (reader, mut listings, mut length) = (&mut self.runs[run], [0; 4], [0; 8]);
         if !reader.fill_buf()?.is_empty() {
+            reader.read_exact(&mut listings)?;
             reader.read_exact(&mut length)?;
             let mut record = vec![0; u64::from_be_bytes(length) as usize];
             reader.read_exact(&mut record)?;
-            self.firsts.push(Reverse((record, run)));
+            self.firsts.push(Reverse(((record, u32::from_be_bytes(listings)), run)));
         }
         Ok(())
     }
 
     /// The next name. Other tasks get their turn in between.
     pub(super) async fn next(&mut self) -> io::Result<Option<ObjectName>> {
+        Ok(self.next_listed().await?.map(|(name, _)| name))
+    }
+
+    /// The same, with the number of listings that have it.
+    pub(super) async fn next_listed(&mut self) -> io::Result<Option<(ObjectName, u32)>> {
         tokio::task::coop::consume_budget().await;
-        while let Some(Reverse((record, run))) = self.firsts.pop() {
+        let mut all = 0_u32;
+        while let Some(Reverse(((record, listings), run))) = self.firsts.pop() {
             self.read_first(run)?;
-            if self.firsts.peek().is_none_or(|Reverse((next, _))| *next != record) {
+            all |= listings;
+            if self.firsts.peek().is_none_or(|Reverse(((next, _), _))| *next != record) {
                 let mut key = Bytes::from(record);
                 let (bucket_type, bucket) =
                     take_bytes(&mut key).zip(take_bytes(&mut key)).ok_or(io::ErrorKind::InvalidData)?;
-                return Ok(Some(ObjectName { bucket: BucketName { bucket_type, bucket }, key }));
+                return Ok(Some((ObjectName { bucket: BucketName { bucket_type, bucket }, key }, all.count_ones())));
             }
         }
         Ok(None)

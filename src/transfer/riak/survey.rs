@@ -40,22 +40,23 @@ impl Survey<'_> {
     pub(super) async fn list(&mut self, names: &[Bytes]) -> Result<(Types, Sorted), Stop> {
         let (job, mut types) = (self.job, Types::new());
         let mut keys = Spool::new(&job.target.scratch)?;
-        let count = |listed: usize| _ = job.listed.fetch_add(listed as u64, Ordering::Relaxed);
+        let listings = job.plan.listings();
         for name in names {
             let Some(found) = self.visit_type(name).await? else { continue };
             types.insert(name.clone(), self.begin(name, &found).await?);
             let mut buckets = Spool::new(&job.target.scratch)?;
             let named = |bucket| BucketName { bucket_type: name.clone(), bucket };
             let mut take = |part: Vec<Bytes>| part.into_iter().try_for_each(|it| buckets.push(&named(it), &[]));
-            if let Err(reason) = self.link.list(Listing::Buckets(name.clone()), &mut take).await? {
-                job.problem(&type_text(name), &format!("its buckets cannot be listed: {reason}")).await;
+            for _ in 0..listings {
+                if let Err(reason) = self.link.list(Listing::Buckets(name.clone()), &mut take).await? {
+                    job.problem(&type_text(name), &format!("its buckets cannot be listed: {reason}")).await;
+                    break;
+                }
             }
             let mut buckets = buckets.sorted()?.names()?;
             while let Some(listed) = buckets.next().await? {
                 self.visit_bucket(&listed.bucket, &found).await?;
-                if let Err(reason) = self.link.list_keys(&listed.bucket, &mut keys, &count).await? {
-                    job.problem(&bucket_text(&listed.bucket), &format!("its keys cannot be listed: {reason}")).await;
-                }
+                self.list_keys(&listed.bucket, &mut keys).await?;
             }
             if let Some(engine) = &job.target.engine
                 && (job.is_following() || job.plan.mode == Mode::Verify)
@@ -64,6 +65,19 @@ impl Survey<'_> {
             }
         }
         Ok((types, keys.sorted()?))
+    }
+
+    /// Riak takes each key from one replica, which it picks anew for each listing.
+    async fn list_keys(&mut self, bucket: &BucketName, keys: &mut Spool) -> Result<(), Stop> {
+        let job = self.job;
+        let count = |listed: usize| _ = job.listed.fetch_add(listed as u64, Ordering::Relaxed);
+        for listing in 0..job.plan.listings() {
+            if let Err(reason) = self.link.list_keys((bucket, listing), keys, &count).await? {
+                job.problem(&bucket_text(bucket), &format!("its keys cannot be listed: {reason}")).await;
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Goes through the types and buckets of keys that the user has named.
@@ -125,8 +139,8 @@ impl Survey<'_> {
 
     async fn settle_type(&self, name: &Bytes, settings: Settings) -> Result<Found, String> {
         let (job, subject, props) = (self.job, type_text(name), settings.of_type()?);
-        if props.consistent == Some(true) {
-            return Err("strongly consistent types are not served".to_owned());
+        if let Some(engine) = job.target.engine.as_ref().filter(|_| props.is_consistent()) {
+            engine.check_consistency().map_err(|error| error.to_string())?;
         }
         self.tell_unserved(&subject, settings.unserved()).await;
         if let Some(engine) = job.writes_to() {

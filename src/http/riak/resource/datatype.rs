@@ -17,6 +17,7 @@ use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
+use crate::http::riak::json::NotText;
 use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::{Reader, Replicas};
 use crate::http::riak::route::Form;
@@ -59,9 +60,12 @@ impl Typed {
         value: JsonValue,
         name: &ObjectName,
         context: Option<CausalContext>,
-    ) -> Vec<u8> {
+    ) -> Result<Vec<u8>, NotText> {
+        if value.has_gaps() {
+            return Err(NotText);
+        }
         let context = context.and_then(|seen| datatype::context(name, data_type, &seen, self.include_context));
-        value.finish_typed(data_type, context.as_deref())
+        Ok(value.finish_typed(data_type, context.as_deref()))
     }
 }
 
@@ -102,7 +106,7 @@ impl Resource for Typed {
             Fetched::OtherContent => None,
             Fetched::Found(context) => Some(context),
         };
-        self.shown = self.show(data_type, value, &name, context);
+        self.shown = self.show(data_type, value, &name, context)?;
         Ok(Some(Found::default()))
     }
 
@@ -126,7 +130,7 @@ impl Resource for Typed {
         let sink = self.returns_body.then_some(&mut value as _);
         let context = ask.api.engine.update(&name, &bucket, update, sink, ask.receipt).await?;
 
-        let shown = if self.returns_body { self.show(data_type, value, &name, context) } else { Vec::new() };
+        let shown = if self.returns_body { self.show(data_type, value, &name, context)? } else { Vec::new() };
         let mut response = match (self.returns_body, &self.key) {
             (false, Some(_)) => return Ok(response::empty(StatusCode::NO_CONTENT)),
             _ => response::json(StatusCode::OK, shown),

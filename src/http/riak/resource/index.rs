@@ -116,7 +116,7 @@ impl Resource for Index {
         let member = if query.has_terms() { "results" } else { "keys" };
         let items = Items::Postings(Box::new(query.start(&ask.api.engine, &ask.api.service)?));
         if !self.is_stream {
-            return Ok(items.answer(Format::Whole, member, None, ask.receipt).await?);
+            return items.answer(Format::Whole, member, None, ask.receipt).await;
         }
         let parts = Multipart::new()?;
         let content_type = parts.tight_content_type();

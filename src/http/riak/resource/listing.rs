@@ -15,7 +15,7 @@ use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::Chosen;
 use crate::http::riak::parameter::timeout;
 use crate::http::riak::route::Form;
-use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch};
+use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Off, Switch};
 
 use super::pages::{Format, Items};
 use super::props;
@@ -78,6 +78,8 @@ impl Resource for Names {
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         match (&self.listed, &self.format) {
             (_, None) => {}
+            (Listed::Keys(..), Some(Format::Whole)) if !ask.api.lists_keys_whole => return Err(Off::LIST_KEYS.into()),
+            (Listed::Keys(..), Some(Format::Whole)) => {}
             (Listed::Keys(..), _) => ask.api.service.check(Switch::StreamListKeys)?,
             (Listed::Buckets(_), Some(Format::Whole)) => ask.api.service.check(Switch::ListBuckets)?,
             (Listed::Buckets(_), Some(_)) => ask.api.service.check(Switch::StreamListBuckets)?,
@@ -96,11 +98,9 @@ impl Resource for Names {
             return Ok(response::json(StatusCode::OK, nothing));
         };
         let shown = match &self.listed {
-            Listed::Keys(bucket, Form::Old) if !ask.head.says("props", "false") => {
-                Some(props::of_bucket(bucket, &*ask.props(bucket)?, &ask.api.service.node_name))
-            }
+            Listed::Keys(bucket, Form::Old) if !ask.head.says("props", "false") => Some(props::of_bucket(bucket, ask)?),
             _ => None,
         };
-        Ok(Items::Names(Box::new(self.open(ask)?)).answer(format, member, shown, ask.receipt).await?)
+        Items::Names(Box::new(self.open(ask)?)).answer(format, member, shown, ask.receipt).await
     }
 }

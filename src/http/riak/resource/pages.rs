@@ -6,11 +6,13 @@ use bytes::Bytes;
 use hyper::StatusCode;
 
 use crate::domain::index::Posting;
-use crate::engine::{EngineError, Listing};
+use crate::engine::Listing;
 use crate::http::body::{Body, Source};
 use crate::http::response::{self, JSON, Response};
+use crate::http::riak::error::Refusal;
+use crate::http::riak::json::{self, NotText};
 use crate::http::riak::multipart::Multipart;
-use crate::json::text::push_text;
+use crate::json::text::push_ascii;
 use crate::receipt::Receipt;
 use crate::riak::index_query::Results;
 use crate::riak::stream_error;
@@ -32,7 +34,7 @@ pub(super) enum Format {
 }
 
 /// The items of a page with commas between them. `None` at the end.
-type Page = Result<Option<Vec<u8>>, EngineError>;
+type Page = Result<Option<Vec<u8>>, Refusal>;
 
 impl Items {
     /// The answer, whose lists have the name `member`. It begins with the `props` of a bucket, if they are given.
@@ -42,7 +44,7 @@ impl Items {
         member: &str,
         props: Option<String>,
         receipt: &mut Receipt,
-    ) -> Result<Response, EngineError> {
+    ) -> Result<Response, Refusal> {
         // The first page is read now. If this fails, the error still decides the status. A stream always has the status
         // 200, and its errors are in the body: some clients wait for ever if the status is another.
         let first = self.next(receipt).await;
@@ -57,12 +59,13 @@ impl Items {
     }
 
     async fn next(&mut self, receipt: &mut Receipt) -> Page {
-        Ok(match self {
+        let page = match self {
             Self::Names(listing) => {
-                listing.next(receipt).await?.map(|page| joined(&page, |out, name| push_text(out, name)))
+                listing.next(receipt).await?.map(|page| joined(&page, |out, name| push_name(out, name)))
             }
             Self::Postings(results) => results.next(receipt).await?.map(|page| joined(&page, push_posting)),
-        })
+        };
+        Ok(page.transpose()?)
     }
 
     /// The continuation as a member of an object. The token is base64 text.
@@ -72,23 +75,29 @@ impl Items {
     }
 }
 
-fn joined<T>(page: &[T], push: impl Fn(&mut Vec<u8>, &T)) -> Vec<u8> {
+fn joined<T>(page: &[T], push: impl Fn(&mut Vec<u8>, &T) -> Result<(), NotText>) -> Result<Vec<u8>, NotText> {
     let mut out = Vec::new();
     for item in page {
-        push(&mut out, item);
+        push(&mut out, item)?;
         out.push(b',');
     }
     out.pop();
-    out
+    Ok(out)
 }
 
-fn push_posting(out: &mut Vec<u8>, Posting { term, key }: &Posting) {
-    let Some(term) = term else { return push_text(out, key) };
+fn push_name(out: &mut Vec<u8>, name: &[u8]) -> Result<(), NotText> {
+    push_ascii(out, std::str::from_utf8(name)?);
+    Ok(())
+}
+
+fn push_posting(out: &mut Vec<u8>, Posting { term, key }: &Posting) -> Result<(), NotText> {
+    let Some(term) = term else { return push_name(out, key) };
     out.push(b'{');
-    push_text(out, term.as_bytes());
+    push_name(out, term.as_bytes())?;
     out.push(b':');
-    push_text(out, key);
+    push_name(out, key)?;
     out.push(b'}');
+    Ok(())
 }
 
 struct Pages {
@@ -113,7 +122,7 @@ impl Source for Pages {
         let is_last = !matches!(page, Ok(Some(_)));
         let json: Vec<u8> = match (&format, page) {
             // An error must cut the object off, or else the client would take it for complete.
-            (Format::Whole, Err(error)) => return Err(io::Error::other(error)),
+            (Format::Whole, Err(error)) => return Err(io::Error::other(error.to_string())),
             (Format::Whole, Ok(Some(page))) => {
                 [if prefix.is_empty() { b"," } else { prefix.as_bytes() }, &page].concat()
             }
@@ -125,8 +134,9 @@ impl Source for Pages {
             }
             (_, Ok(page)) => [prefix.as_bytes(), self.opening.as_bytes(), &page.unwrap_or_default(), b"]}"].concat(),
             (_, Err(error)) => {
-                *failure = Some(error.to_string());
-                format!("{prefix}{}", serde_json::json!({ "error": stream_error(&error) })).into()
+                let reason = failure.insert(error.to_string().trim_end().to_owned());
+                let told = if let Refusal::Engine(error) = &error { stream_error(error) } else { reason.clone() };
+                [prefix.into(), json::error(told)].concat()
             }
         };
         if let (Format::Parts(parts), false) = (&mut format, json.is_empty()) {

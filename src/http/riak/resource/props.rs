@@ -16,7 +16,7 @@ use crate::http::riak::ask::Ask;
 use crate::http::riak::condition::Found;
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
-use crate::http::riak::json::push_member;
+use crate::http::riak::json::{self, NotText};
 use crate::http::riak::negotiate::Chosen;
 use crate::riak::{known_change, parse_props, property_json};
 
@@ -59,7 +59,7 @@ impl<const CAN_RESET: bool> Resource for Props<CAN_RESET> {
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
         let buckets = ask.api.engine.buckets();
         if ask.head.is_read() {
-            let props = of_bucket(&self.bucket, &*ask.props(&self.bucket)?, &ask.api.service.node_name);
+            let props = of_bucket(&self.bucket, ask)?;
             return Ok(response::json(StatusCode::OK, format!("{{\"props\":{props}}}")));
         }
         if ask.head.method == Method::DELETE {
@@ -117,7 +117,7 @@ impl Resource for TypeProps {
         let buckets = ask.api.engine.buckets();
         let props = buckets.type_props(&self.bucket_type);
         if ask.head.is_read() {
-            let props = props.map(|props| shown(&props, &self.bucket_type, &ask.api.service.node_name, None));
+            let props = props.map(|props| text(&members(&props, &self.bucket_type, &ask.api.service.node_name)));
             return Ok(response::json(StatusCode::OK, format!("{{\"props\":{}}}", props.unwrap_or("{}".into()))));
         }
         let change = known_change(self.change, &props.unwrap_or_default())?;
@@ -142,27 +142,34 @@ async fn read_change(ask: &mut Ask<'_>, what: &str) -> Result<Vec<(String, Term)
     })
 }
 
-/// The properties of a bucket as a JSON object.
-pub(super) fn of_bucket(bucket: &BucketName, props: &BucketProps, node_name: &[u8]) -> String {
-    shown(props, &bucket.bucket_type, node_name, Some(&bucket.bucket))
+/// The properties of a bucket as a JSON object. Its name comes first, except in the default type if it has its own.
+pub(super) fn of_bucket(bucket: &BucketName, ask: &Ask<'_>) -> Result<String, Refusal> {
+    let mut members = members(&*ask.props(bucket)?, &bucket.bucket_type, &ask.api.service.node_name);
+    let has_own = ask.api.engine.buckets().has_own_props(bucket);
+    if has_own {
+        members.sort_by(|a, b| a.0.cmp(&b.0));
+    }
+    let is_sorted_in = bucket.is_default_type() && has_own;
+    let place = if is_sorted_in { members.partition_point(|(name, _)| name.as_str() < "name") } else { 0 };
+    members.insert(place, ("name".to_owned(), std::str::from_utf8(&bucket.bucket).map_err(NotText::from)?.into()));
+    Ok(text(&members))
 }
 
-fn shown(props: &BucketProps, bucket_type: &[u8], node_name: &[u8], bucket: Option<&[u8]>) -> String {
-    let text = |bytes: &[u8]| Value::from(String::from_utf8_lossy(bytes));
-    let mut out = vec![b'{'];
-    if let Some(bucket) = bucket {
-        push_member(&mut out, "name", &text(bucket));
-    }
-    for property in props.properties() {
-        push_member(&mut out, property.name(), &property_json(&property));
-    }
-    // Riak shows neither of these for the default type.
+/// The properties in the order that Riak's checks leave behind (`riak-behaviour.md#bucket-properties`).
+fn members(props: &BucketProps, bucket_type: &[u8], node_name: &[u8]) -> Vec<(String, Value)> {
+    let mut members: Vec<_> = props.properties().iter().map(|it| (it.name().to_owned(), property_json(it))).collect();
+    members.sort_by(|a, b| a.0.cmp(&b.0));
     if bucket_type != DEFAULT_TYPE {
-        push_member(&mut out, "active", &true.into());
-        push_member(&mut out, "claimant", &text(node_name));
+        members.reverse();
+        members.sort_by_key(|(name, _)| ["datatype", "consistent", "write_once"].contains(&name.as_str()));
+        members.push(("active".to_owned(), true.into()));
+        members.push(("claimant".to_owned(), String::from_utf8_lossy(node_name).into()));
     }
-    out.push(b'}');
-    String::from_utf8(out).unwrap_or_default()
+    members
+}
+
+fn text(members: &[(String, Value)]) -> String {
+    String::from_utf8(json::object(members.iter().map(|(name, value)| (name.as_str(), value)))).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -173,7 +180,7 @@ mod tests {
     fn what_is_shown_may_be_set_again() {
         let props = BucketProps { others: [("colour".into(), "\"red\"".into())].into(), ..BucketProps::of_new_type(3) };
         let bucket = BucketName { bucket_type: "t".into(), bucket: "b".into() };
-        let shown = of_bucket(&bucket, &props, b"n");
+        let shown = text(&members(&props, &bucket.bucket_type, b"n"));
         let given = parse_props(&format!("{{\"props\":{shown}}}")).unwrap();
         let given = given.into_iter().filter(|(name, _)| name != "claimant").collect();
         assert_eq!(props.changed(known_change(given, &props).unwrap(), false).unwrap(), props);

@@ -1,0 +1,65 @@
+//! Strongly consistent buckets (`riak-behaviour.md#special-buckets`). Their requests are ordinary ones: a write gets a
+//! condition, and the quorums that a client names give way to a majority.
+
+use std::sync::Arc;
+
+use super::{DeleteRequest, Engine, EngineError, Inner, PutRequest, ReadOptions, WriteOptions};
+use crate::domain::context::CausalContext;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::object::PutCondition;
+use crate::domain::props::BucketProps;
+use crate::domain::riak_clock;
+use crate::receipt::Receipt;
+use crate::telemetry::tally::{self, Event};
+
+impl Inner {
+    /// The properties of a bucket as they hold for plain objects.
+    pub(super) fn object_props(&self, bucket: &BucketName) -> Option<Arc<BucketProps>> {
+        let props = self.buckets.props(bucket)?;
+        Some(if props.is_consistent() { Arc::new(props.as_consistent()) } else { props })
+    }
+}
+
+impl Engine {
+    /// Checks that strongly consistent buckets can be served.
+    pub(crate) fn check_consistency(&self) -> Result<(), EngineError> {
+        if self.inner.store.abilities().has_local_conditions { Err(EngineError::ConsistentUnavailable) } else { Ok(()) }
+    }
+
+    /// Whether a write to a consistent bucket is seen to fail before it claims its object. Among several servers a claim
+    /// costs two transactions, and most writes of a busy key come too late.
+    pub(super) async fn is_late(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        (condition, context): (PutCondition, &CausalContext),
+        receipt: &mut Receipt,
+    ) -> Result<bool, EngineError> {
+        if !self.is_shared() {
+            return Ok(false);
+        }
+        let seen = self.inner.store.inspect(name, self.inner.majority_of(props), receipt).await?.values;
+        Ok(condition.check(context, &self.inner.unexpired(props, seen).cells, props).is_err())
+    }
+}
+
+pub(super) fn read(options: ReadOptions) -> ReadOptions {
+    tally::note(Event::ConsistentGet, 1);
+    ReadOptions { timeout: options.timeout, ..ReadOptions::default() }
+}
+
+/// A put needs the current context, or none if there is no value. Its own conditions do not count.
+pub(super) fn put(request: &mut PutRequest) {
+    tally::note(Event::ConsistentPut, 1);
+    let has_context = request.context.as_deref().is_some_and(|context| !riak_clock::is_empty(context));
+    request.condition = PutCondition { if_none_match: !has_context, if_not_modified: has_context };
+    request.options = WriteOptions { timeout: request.options.timeout, ..WriteOptions::default() };
+}
+
+/// A delete with a context needs the current one. Returns that condition.
+pub(super) fn delete(request: &mut DeleteRequest) -> PutCondition {
+    tally::note(Event::ConsistentPut, 1);
+    (request.rw, request.read) = (None, ReadOptions::default());
+    request.write = WriteOptions { timeout: request.write.timeout, ..WriteOptions::default() };
+    PutCondition { if_none_match: false, if_not_modified: request.context.is_some() }
+}

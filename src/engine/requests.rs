@@ -1,0 +1,56 @@
+//! Writes of plain objects as front ends pass them to the engine, and what a client can demand of any write.
+
+use bytes::Bytes;
+
+use super::{ReadOptions, WriteOptions};
+use crate::domain::content::Content;
+use crate::domain::object::PutCondition;
+use crate::domain::precondition::Preconditions;
+use crate::domain::props::SyncOnWrite;
+use crate::domain::quorum::Quorum;
+
+/// What a client can demand of a put or a delete. The conditions are decided under the object's lock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Guarantees {
+    pub(crate) preconditions: Preconditions,
+    /// The context that the object must have. It fails like [`PutCondition::if_not_modified`].
+    pub(crate) if_context: Option<Bytes>,
+    pub(crate) sync_on_write: Option<SyncOnWrite>,
+}
+
+impl Guarantees {
+    pub(super) fn is_conditional(&self) -> bool {
+        !self.preconditions.is_empty() || self.if_context.is_some()
+    }
+}
+
+/// A put, as a front end passes it to the engine.
+#[derive(Debug)]
+pub struct PutRequest {
+    /// The new value with its metadata. The engine sets the modification time and the index entries.
+    pub content: Content,
+    /// The index entries as the client gave them. An entry may lack its value.
+    pub indexes: Vec<(Bytes, Option<Bytes>)>,
+    /// The context's bytes, if the client sent any.
+    pub context: Option<Bytes>,
+    /// The conditions.
+    pub condition: PutCondition,
+    /// Quorums and timeout.
+    pub options: WriteOptions,
+    /// Whether the client wants to see the object afterwards.
+    pub return_view: bool,
+}
+
+/// A delete, as a front end passes it to the engine.
+#[derive(Debug)]
+pub struct DeleteRequest {
+    /// The context's bytes, if the client sent any. With an empty context all values stay, and the tombstone becomes
+    /// another sibling.
+    pub context: Option<Bytes>,
+    /// The quorum of the read and of the write, where these have none of their own.
+    pub rw: Option<Quorum>,
+    /// The options for the read. A delete without a context reads first.
+    pub read: ReadOptions,
+    /// The options for the write.
+    pub write: WriteOptions,
+}

@@ -1,0 +1,29 @@
+//! `/stats`
+
+use hyper::StatusCode;
+use serde_json::json;
+
+use crate::http::response::{self, JSON, Response, TEXT};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::json::object;
+use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
+use crate::riak::stats::{Node, stats};
+
+/// The statistics.
+pub(super) struct Stats;
+
+impl Resource for Stats {
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer { types: vec![JSON.into(), TEXT.into()], charset: None, encoding: Encoding::Gzip }
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+        let stats = ask.api.stats.get(|| stats(&Node::of(&ask.api.service), &ask.api.report.measures()));
+        Ok(match chosen.media_type == JSON {
+            true => response::json(StatusCode::OK, object(stats.iter().map(|(name, value)| (name.as_str(), value)))),
+            false => response::text(StatusCode::OK, format!("{:#}", json!(*stats))),
+        })
+    }
+}
