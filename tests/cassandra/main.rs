@@ -5,6 +5,8 @@
 mod archives;
 mod backup;
 mod cluster;
+#[path = "../server/consistent.rs"]
+mod consistent;
 mod contract;
 mod disasters;
 #[path = "../support/dumps.rs"]

@@ -5,6 +5,7 @@ mod backup;
 mod checkpoints;
 mod commands;
 mod company;
+mod consistent;
 mod control;
 mod crash;
 mod doors;

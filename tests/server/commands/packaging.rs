@@ -24,6 +24,19 @@ fn systemd_is_told_when_the_server_is_ready_and_when_it_stops() {
     assert!(server.wait().success());
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn systemd_is_told_at_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt;
+
+    let (name, mut told) = (format!("ombak-test-{}", fastrand::u64(..)), [0; 64]);
+    let socket = UnixDatagram::bind_addr(&std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    socket.set_read_timeout(Some(crate::support::PATIENCE)).unwrap();
+    let _server = Server::start_with(&[("NOTIFY_SOCKET", &format!("@{name}"))]);
+    let length = socket.recv(&mut told).unwrap();
+    assert_eq!(text(&told[..length]), "READY=1\n");
+}
+
 #[test]
 fn the_server_serves_although_systemd_cannot_be_told() {
     let mut server = Server::start_with(&[("NOTIFY_SOCKET", "/none/notify")]);

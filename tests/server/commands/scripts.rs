@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use super::{fails, printed, run};
-use crate::support::{Server, ombak, text};
+use crate::support::{Server, http_get, ombak, text};
 
 #[test]
 fn a_script_for_riak_waits_for_the_server_sets_it_up_and_stops_it() {
@@ -91,4 +91,66 @@ fn the_help_groups_commands_by_task() {
         let is_there = |group: &str| group.starts_with(heading) && group.contains(&format!("  {entry} "));
         assert!(help.split("\n\n").any(is_there), "{help}");
     }
+}
+
+/// What a script prints, in which `riak` and `riak-admin` lead to the program.
+fn under_riaks_names(server: &Server, script: &str) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["riak", "riak-admin", "ombak"] {
+        std::os::unix::fs::symlink(ombak().get_program(), dir.path().join(name)).unwrap();
+    }
+    let path = format!("{}:/usr/bin:/bin", dir.path().display());
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-ec", script]).env_clear().env("PATH", path).env("OMBAK_DATA_DIR", &server.data_dir).current_dir("/");
+    let output = shell.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    text(&output.stdout)
+}
+
+#[test]
+fn a_script_that_looks_for_its_types_first_creates_them() {
+    let server = Server::start();
+    let script = r#"
+        riak-admin bucket-type list
+        riak-admin bucket-type status hlls || true
+        for name in maps set; do
+            riak-admin bucket-type list | grep -q $name || {
+                riak-admin bucket-type create $name '{"props":{"datatype":"map","n_val":5}}'
+                riak-admin bucket-type activate $name
+            } >&2
+            riak-admin bucket-type status $name | grep n_val
+        done"#;
+    let expected = "default (active)\nhlls is not an existing bucket type\nn_val: 5\nn_val: 5\n";
+    assert_eq!(under_riaks_names(&server, script), expected);
+
+    printed(&server, r#"update counters/b k {"increment":1}"#);
+    printed(&server, r#"bucket-type update gsets {"props":{"r":1}}"#);
+    printed(&server, r#"props set hlls/b {"props":{"r":1}}"#);
+    let listed = |command| under_riaks_names(&server, command).replace(" (active)\n", " ");
+    assert_eq!(listed("riak admin bucket-type list"), "default counters gsets hlls maps set ");
+    assert_eq!(listed("ombak bucket-type list"), "default counters gsets hlls maps set sets ");
+}
+
+#[test]
+fn tools_for_riak_read_what_riak_prints() {
+    let server = Server::start();
+    let run = |script| under_riaks_names(&server, script);
+    assert_eq!(run("riak ping riak@127.0.0.1 --timeout 9"), "pong\n");
+    assert_eq!(run("riak-admin services"), "[riak_kv,riak_pipe]\n");
+    assert_eq!(run("riak chkconfig"), "config is OK\nThe configuration is valid\n");
+    assert_eq!(run("ombak config check"), "The configuration is valid\n");
+    assert!(run("riak-admin transfers").starts_with("No transfers active\n"));
+
+    http_get(server.http.unwrap(), "/buckets/b/keys/k", &[]);
+    let status = run("riak-admin status");
+    assert!(status.starts_with("1-minute stats for 'riak@127.0.0.1'\n-----"), "{status}");
+    let ownership = r#"ring_ownership : <<"[{'riak@127.0.0.1',64}]">>"#;
+    for line in ["node_gets_total : 1", "ring_members : ['riak@127.0.0.1']", "connected_nodes : []", ownership] {
+        assert!(status.lines().any(|found| found == line), "{line}: {status}");
+    }
+    let (_, stats) = http_get(server.http.unwrap(), "/stats", &[]);
+    let names = serde_json::from_str::<serde_json::Map<_, _>>(&stats).unwrap();
+    assert!(names.keys().all(|name| status.contains(&format!("\n{name} : "))));
+    assert!(status.contains("is running on data directory") && run("ombak status").starts_with("Ombak "));
+    assert!(run("riak-admin status --json").starts_with('{'));
 }

@@ -120,6 +120,28 @@ fn what_cannot_be_converted_is_left_out_with_its_reason() {
 }
 
 #[test]
+fn no_meaning_changes_without_a_warning() {
+    let https =
+        "listener.https.a = 127.0.0.1:1\nssl.certfile = c.pem\nssl.keyfile = k.pem\nlistener.protobuf.a = 127.0.0.1:2";
+    for (riak_conf, setting, warning) in [
+        ("buckets.default.precommit = checks:json", r#"precommit = "checks:json""#, "writes to the type default fail"),
+        ("buckets.default.postcommit = feed:send", r#"postcommit = "feed:send""#, "are skipped"),
+        (https, r#"http_listen = "off""#, ""),
+        ("listener.http.a = 127.0.0.1:1", r#"http_listen = "127.0.0.1:1""#, "no listener.protobuf"),
+        ("object.size.maximum = 1GB", "object_size_bytes_max = 1073741821", "lowered to 1073741821 bytes"),
+        ("delete_mode = keep", r#"delete_mode = "keep""#, ""),
+        ("delete_mode = 500", "delete_mode = 500", ""),
+        ("secondary_index_timeout = 20000", "index_timeout_ms = 20000", ""),
+        ("cluster.job.riak_kv.list_keys = disabled", "list_keys_enabled = false", ""),
+        ("ring_size = 8\nstrong_consistency = on\nconditional_put_mode = prefer_token", "ring_size = 8", ""),
+    ] {
+        let (toml, warnings) = convert(riak_conf).unwrap();
+        assert!(settings(&toml).contains(&setting), "{toml}");
+        assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{riak_conf}: {warnings}");
+    }
+}
+
+#[test]
 fn another_kind_of_file_is_refused() {
     for (file, reason) in [
         ("## nothing\n", "riak.conf: it has no settings"),

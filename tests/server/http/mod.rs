@@ -7,6 +7,7 @@ mod conditions;
 mod durability;
 mod javascript;
 mod job_access;
+mod json;
 mod large;
 mod report;
 mod request_forms;

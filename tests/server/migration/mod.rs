@@ -1,6 +1,7 @@
 //! `ombak import riak`. `tests/long.sh import` runs the tests of `any_store` over Cassandra too.
 
 mod any_store;
+mod old_tls;
 mod second_ombak;
 
 use std::io::{BufRead, BufReader, Write};
@@ -32,7 +33,6 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
     source.add_type("sets", Some("set"));
     source.add_type("counters", Some("map"));
     server.printed(&["update", "counters/b", "k", r#"{"increment":1}"#]);
-    source.data().types.insert("strong".into(), RpbBucketProps { consistent: Some(true), ..Default::default() });
     let sound = raw_set(&[("member", 1)]);
     source.put("sets/b/sound", sound.clone());
     source.put("sets/b/bomb", compressed_set(u32::MAX, 100));
@@ -44,7 +44,7 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
         source.put(key, "v");
         source.data().faults.insert(name(key), vec![fault; 99]);
     }
-    let types = "--type sets --type counters --type strong --type typo --retries 1";
+    let types = "--type sets --type counters --type typo --retries 1";
     let (lines, last) = imported(&server, source.address, types, INCOMPLETE);
     let damaged = "a damaged value of its data type is kept as a plain one";
     let expected = [
@@ -56,14 +56,13 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
         "sets/b/no%20vclock: its vclock is empty",
         r"sets/b/refused: the source answers `\u001b[2J\nno`",
         "sets/b/siblings: the object would have 101 siblings: see siblings_max",
-        "strong: the type and its objects are left out: strongly consistent types are not served",
         "typo: the type and its objects are left out: the source answers `Invalid bucket type",
     ];
     assert!(
         lines.len() == expected.len() && lines.iter().zip(expected).all(|(it, start)| it.starts_with(start)),
         "{lines:#?}"
     );
-    assert_eq!(last, "8 keys, 3 copied, 5 failed; 10 problems");
+    assert_eq!(last, "8 keys, 3 copied, 5 failed; 9 problems");
     for key in ["sets/b/sound", "sets/b/cut\x1b[2J"] {
         assert_eq!(fetch(&mut server.connect(), &name(key)).0[0], "bWVtYmVy");
     }
@@ -76,16 +75,18 @@ fn a_dry_run_needs_no_server_and_says_what_is_not_served() {
     let hooks = vec![RpbCommitHook { modfun, name: None }];
     let hooked = RpbBucketProps { has_precommit: Some(true), precommit: hooks.clone(), ..Default::default() };
     source.data().types.insert("t".into(), hooked.clone());
-    let searched =
-        RpbBucketProps { search_index: Some("i".into()), has_postcommit: Some(true), postcommit: hooks, ..hooked };
+    let (search_index, backend) = (Some("i".into()), Some("cache".into()));
+    let searched = RpbBucketProps { search_index, backend, has_postcommit: Some(true), postcommit: hooks, ..hooked };
     source.data().buckets.insert(["t".into(), "b".into()], searched);
     source.put("t/b/k", vec![b'x'; 3020]);
     source.put_all("t/b/two", vec![content(vec![b'x'; 1000]); 2]);
     let arguments = ["import", "riak", "--from", &source.address.to_string(), "--type", "t", "--dry-run"];
-    let output = embedded(&dir.path().join("data")).args(arguments).output().unwrap();
+    // In the container, the temporary directory is read-only.
+    let output = embedded(&dir.path().join("data")).env("TMPDIR", "/none").args(arguments).output().unwrap();
     assert!(output.status.success() && text(&output.stderr).contains("slows a busy cluster"), "{output:?}");
     let unserved = "t: the precommit hook m:f cannot run here, so writes are refused until you remove it\n\
                     t/b: postcommit hooks do not run here: m:f\n\
+                    t/b: it has the backend cache. If objects expire there, set the property expire_after_ms here\n\
                     t/b: the search index i is not copied, and search is not served\n";
     let sizes = "t: 2 objects of 5.05 KiB, 1 with siblings; the largest has 3.02 KiB\n";
     assert_eq!(text(&output.stdout), format!("{unserved}{sizes}2 keys, 2 can be copied; no problems\n"));

@@ -106,8 +106,29 @@ fn each_default_shows_and_acts_after_a_restart_and_reset_returns_to_it() {
     assert_eq!(found.content.len(), 1);
     drop(server);
 
-    let (_server, mut connection) = start(&data_dir, &[("PRECOMMIT", "m:f")]);
+    let (mut server, mut connection) = start(&data_dir, &[("PRECOMMIT", "m:f")]);
+    server.expect_warning("the precommit hook m:f cannot run here");
     assert_eq!(props(&mut connection, "b").precommit, [hook("f")]);
     let refused = connection.refused(&put("default", "b", "k", "v"));
     assert_eq!(refused, "{precommit_fail,{hook_crashed,{m,f,error,undef}}}");
+}
+
+#[test]
+fn the_properties_of_riak_3_4_are_set_and_shown() {
+    let server = Server::start();
+    let mut connection = server.connect();
+    // The bucket `b`, and node_confirms = 1, sync_on_write = "all", aae_tree_exclude = true.
+    let later = "f00101 fa0103616c6c 800201".replace(' ', "");
+    let shown = |connection: &mut crate::support::Connection| crate::support::hex(&connection.call(19, b"\x0a\x01b").1);
+    assert!(!shown(&mut connection).contains("fa01"));
+    assert_eq!(connection.call(21, &crate::support::unhex(&format!("0a0162120c{later}"))).0, 22);
+    assert!(shown(&mut connection).replace(' ', "").ends_with(&later));
+    let props = server.printed(&["props", "get", "b"]);
+    assert!(
+        [r#""node_confirms": 1"#, r#""sync_on_write": "all""#, r#""aae_tree_exclude": true"#]
+            .iter()
+            .all(|it| props.contains(it))
+    );
+    let refusal = connection.call(21, &crate::support::unhex("0a01621204fa010178"));
+    assert!(refusal.0 == 0 && crate::support::text(&refusal.1).contains("not_valid_sync_param"), "{refusal:?}");
 }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # java.sh : runs JavaAccept.java with the unmodified riak-client 2.1.1 from Maven Central. The script starts a server for the commands, and
-# then one that requires logins. Each part prints 'N passed, N failed'. The exit code is 0 only if nothing failed.
+# then one that requires logins. OldJavaAccept.java has the client 1.4.4 over HTTP.
+# Each part prints 'N passed, N failed'. The exit code is 0 only if nothing failed.
 #   OMBAK   the program (default: target/release/ombak)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
@@ -23,6 +24,10 @@ accept() { timeout -k 5 300 java @examples/java/jvm.options -cp "$work/classes:$
 start_server "$work/commands"
 "$here/setup-types.sh" "$OMBAK" "$work/commands/data"
 accept
+flock examples/java mvn -B -q -f "$here/old-java.xml" dependency:copy-dependencies "-DoutputDirectory=$work/old-jars"
+javac -encoding UTF-8 -cp "$work/old-jars/*" -d "$work/classes" "$here/OldJavaAccept.java"
+# That client encodes keys for URLs in the default charset.
+timeout -k 5 300 java -Dfile.encoding=UTF-8 -cp "$work/classes:$work/old-jars/*" OldJavaAccept "$HTTP_PORT"
 stop_server
 expect_no_warnings "$work/commands"
 

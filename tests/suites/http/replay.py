@@ -252,7 +252,7 @@ def compare_json(wanted, got, known, what="JSON"):
     check(type(wanted) is type(got) or TYPES["number"] == (type(wanted), type(got)), what, wanted, got)
     if isinstance(wanted, dict):
         wanted = {filled(name, known): value for name, value in wanted.items()}
-        check(wanted.keys() == got.keys(), f"{what} members", sorted(wanted), sorted(got))
+        check(list(wanted) == list(got), f"{what} members", list(wanted), list(got))
         for name, value in wanted.items():
             compare_json(value, got[name], known, f"{what}.{name}")
     elif isinstance(wanted, list):
@@ -280,6 +280,8 @@ def compare_json_form(wanted, got, known, what):
         compare_set(value, got, known, what, compare_json)
     elif form == "$open":
         check(isinstance(got, dict) and value.keys() <= got.keys(), what, sorted(value), got)
+        if what.endswith(".props"):
+            check(list(value) == [name for name in got if name in value], f"{what} order", list(value), list(got))
         for name, member in value.items():
             compare_json(member, got[name], known, f"{what}.{name}")
     elif form in ("$contains", "$one_of"):
@@ -353,6 +355,8 @@ def compare_headers(wanted, got, known, what="header"):
 def compare_body(wanted, got, known, what="body"):
     body, media_type = got.body, got.header("content-type")
     text = body.decode("utf-8", "replace")
+    if wanted.keys() & {"json", "json_stream", "index_stream", "phases"}:
+        check(body.isascii(), what, "JSON in ASCII", body)
     if "any" in wanted:
         check(body or wanted["any"] != "nonempty", what, "something", body)
     elif "empty" in wanted:

@@ -3,6 +3,7 @@
 mod contexts;
 mod passes;
 pub mod recorded;
+mod replicas;
 pub mod source;
 
 use std::process::{Child, Output, Stdio};

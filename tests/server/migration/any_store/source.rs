@@ -41,6 +41,12 @@ pub struct Data {
     pub objects: BTreeMap<Name, RpbGetResp>,
     /// Keys that listings leave out.
     pub unlisted: BTreeSet<Name>,
+    /// Keys that one of three replicas lacks. That replica answers a get first.
+    pub lacking: BTreeSet<Name>,
+    /// Keys of which that replica has a tombstone that the others have overwritten.
+    pub outdated: BTreeSet<Name>,
+    /// For the next listings of keys, whether they ask that replica. The last one is first.
+    pub unlucky: Vec<bool>,
     /// The faults of the next gets of a key.
     pub faults: BTreeMap<Name, Vec<Fault>>,
     /// Whether each other request fails once, and listings have each key twice.
@@ -113,7 +119,25 @@ fn actor() -> Term {
 }
 
 pub fn vclock(count: i128) -> Bytes {
-    let entry = Term::Tuple(vec![actor(), Term::Tuple(vec![Term::Integer(count), Term::Integer(63_000_000_000)])]);
+    vclock_of(actor(), count)
+}
+
+/// The vclock of an object in a consistent bucket.
+pub fn epoch_vclock(epoch: i128, sequence: i128) -> Bytes {
+    vclock_of(Term::atom("eseq"), epoch << 64 | sequence)
+}
+
+/// The bytes of a counter with these totals of its actors.
+pub fn raw_counter(totals: &[i128]) -> Bytes {
+    let share = |(actor, total): (u8, &i128)| {
+        Term::Tuple(vec![Term::binary(&[actor]), Term::Integer(*total), Term::Integer(0)])
+    };
+    let state = Term::List((0..).zip(totals).map(share).collect());
+    [&b"\x45\x02\0\0\0\x11riak_dt_pncounter\x47\x02"[..], &encode(&state).unwrap()].concat().into()
+}
+
+fn vclock_of(actor: Term, count: i128) -> Bytes {
+    let entry = Term::Tuple(vec![actor, Term::Tuple(vec![Term::Integer(count), Term::Integer(63_000_000_000)])]);
     encode(&Term::Tuple(vec![Term::atom("encode_raw"), Term::List(vec![entry])])).unwrap().into()
 }
 
@@ -184,6 +208,13 @@ impl Data {
                 let reply = Reply::Get(self.objects.get(&name).cloned().unwrap_or_default());
                 return (vec![reply], self.faults.get_mut(&name).and_then(Vec::pop));
             }
+            Request::Get(get) if get.r == get.pr && [Quorum::ONE.0, Quorum::QUORUM.0].contains(&get.r()) => {
+                let (is_one, counts_absence) = (get.r() == Quorum::ONE.0, get.notfound_ok());
+                let name = [or_default(&get.r#type), get.bucket.unwrap(), get.key.unwrap()];
+                let is_missed =
+                    is_one && (self.outdated.contains(&name) || counts_absence && self.lacking.contains(&name));
+                vec![Reply::Get(self.objects.get(&name).filter(|_| !is_missed).cloned().unwrap_or_default())]
+            }
             Request::GetBucketType(get) => props(self.types.get(&get.r#type.unwrap())),
             Request::GetBucket(get) => {
                 let bucket = [or_default(&get.r#type), get.bucket.unwrap()];
@@ -197,8 +228,9 @@ impl Data {
             }
             Request::ListKeys(list) => {
                 let bucket = [or_default(&list.r#type), list.bucket.unwrap()];
-                let keys: Vec<_> =
-                    listed.filter(|name| name[..2] == bucket).map(|name| name[2].clone()).rev().collect();
+                let is_unlucky = self.unlucky.pop().unwrap_or_default();
+                let listed = listed.filter(|name| name[..2] == bucket && !(is_unlucky && self.lacking.contains(*name)));
+                let keys: Vec<_> = listed.map(|name| name[2].clone()).rev().collect();
                 let part = |keys: &[Bytes], done| Reply::ListKeys(RpbListKeysResp { keys: keys.to_vec(), done });
                 let parts = (0..times).flat_map(|_| keys.chunks(7)).map(|keys| part(keys, None));
                 self.listings += 1;
