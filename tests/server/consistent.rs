@@ -94,7 +94,9 @@ fn a_write_needs_the_current_vclock() {
     let vclock = |vclock: Option<Bytes>| format!("X-Riak-Vclock: {}", BASE64_STANDARD.encode(vclock.unwrap()));
     let (current, stale, failed) = (vclock(get(connection).vclock), vclock(first), (412, String::new()));
     assert_eq!(http(&server, "PUT", &["If-Match: *".into()]), failed);
-    assert_eq!([http(&server, "PUT", &[stale.clone()]), http(&server, "DELETE", &[stale])], [failed.clone(), failed]);
+    for method in ["PUT", "DELETE"] {
+        assert_eq!(http(&server, method, std::slice::from_ref(&stale)), failed);
+    }
     assert_eq!(http(&server, "PUT", &[current.clone(), "If-Match: \"other\"".into()]).0, 412);
     assert_eq!(http(&server, "PUT", &[current]).0, 204);
     assert_eq!(http(&server, "GET", &[]), (200, "h".into()));

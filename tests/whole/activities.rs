@@ -8,7 +8,9 @@ use fastrand::Rng;
 use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
-use crate::jobs::{Job, administration, copies, import, monitors, parts, properties, queries, readers, space, watches};
+use crate::jobs::{
+    Job, administration, consistent, copies, import, monitors, parts, properties, queries, readers, space, watches,
+};
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
 use crate::program::Place;
@@ -119,6 +121,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),
+        entry("consistent", Job(job(2000, consistent::race)), ""),
         entry("administration", Job(job(3000, administration::administer)), "ombak security"),
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::clients::{Failure, Outcome};
+use crate::jobs::consistent;
 use crate::ledger::{EXPIRE_AFTER, TIMED};
 use crate::settings::{SETTINGS, scaled};
 use crate::support::{Server, after_shell, cluster_env, ombak, serve};
@@ -128,7 +129,9 @@ impl Place {
     /// Creates the bucket types that a new server lacks.
     pub fn create_types(&self) {
         let props = format!(r#"{{"props":{{"allow_mult":false,"expire_after_ms":{}}}}}"#, EXPIRE_AFTER.as_millis());
-        self.run(&["bucket-type", "create", TIMED, &props]).unwrap();
-        self.run(&["bucket-type", "activate", TIMED]).unwrap();
+        for (name, props) in [(TIMED, &props[..]), (consistent::TYPE, r#"{"props":{"consistent":true}}"#)] {
+            self.run(&["bucket-type", "create", name, props]).unwrap();
+            self.run(&["bucket-type", "activate", name]).unwrap();
+        }
     }
 }

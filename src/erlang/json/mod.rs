@@ -207,7 +207,7 @@ pub(crate) fn escape(character: char, mut push: impl FnMut(u8)) {
         (None, ' '..='~') => push(character as u8),
         (None, _) => {
             for unit in character.encode_utf16(&mut [0; 2]) {
-                let digit = |shift: u16| b"0123456789abcdef"[usize::from(*unit >> shift & 15)];
+                let digit = |shift: u16| char::from_digit((*unit >> shift & 15).into(), 16).map_or(b'0', |it| it as u8);
                 [b'\\', b'u', digit(12), digit(8), digit(4), digit(0)].into_iter().for_each(&mut push);
             }
         }
