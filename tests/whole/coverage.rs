@@ -31,7 +31,7 @@ const EXCEPTIONS: [(&str, &str); 8] = [
         "RpbPingReq, RpbGetClientIdReq, RpbSetClientIdReq, RpbGetServerInfoReq, RpbGetBucketKeyPreflistReq, route root, \
          route ping, route stats, route livez, route membership, route queue, route fold, GET /v1/openapi.json, \
          GET /v1/status, GET /v1/types, ClusterService/JoinCluster, PartitionService/JoinPartitionGroup, ombak ping, \
-         ombak ringready, ombak wait-for-service, ombak bucket-type status, ombak bucket-type list",
+         ombak ringready, ombak wait-for-service, ombak services, ombak transfers, ombak bucket-type status, ombak bucket-type list",
     ),
     (
         "they are other forms of puts, gets and updates of counters",

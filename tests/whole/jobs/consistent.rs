@@ -8,7 +8,7 @@ use super::at_once;
 use crate::clients::Outcome;
 use crate::clients::pbc::{Pbc, some};
 use crate::program::Place;
-use crate::round::Round;
+use crate::round::{OWN, Round};
 use crate::support::text;
 
 pub const TYPE: &str = "strong";
@@ -17,7 +17,7 @@ const CLIENTS: u64 = 3;
 const INCREMENTS: u64 = 4;
 
 pub fn race(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
-    let (r#type, bucket, key) = (some(TYPE), some("races"), some(random.u64(..)));
+    let (r#type, bucket, key) = (some(TYPE), some(format!("{OWN}races")), some(random.u64(..)));
     let get = RpbGetReq { r#type: r#type.clone(), bucket: bucket.clone(), key: key.clone(), ..Default::default() };
     let put = RpbPutReq { r#type, bucket, key, ..Default::default() };
     let read = |client: &mut Pbc| match client.call(&Request::Get(get.clone()))? {
