@@ -83,7 +83,7 @@ export class Tab {
   }
 
   follow(name) {
-    return this.page.getByRole("link", { name, exact: true }).click();
+    return this.page.getByRole("link", { name, exact: true }).first().click();
   }
 
   sees(text) {
@@ -95,10 +95,10 @@ export class Tab {
     return this.page.getByRole("group", { name: field, exact: true }).locator(".value").textContent();
   }
 
-  /** The names in a list, without what is nested in it. */
+  /** The names in a list or table, without what is nested in it. */
   list(name) {
-    const names = ":scope > li > .bytes, :scope > li > a, :scope > li > .field > .name .bytes";
-    return this.page.getByRole("list", { name, exact: true }).locator(names).allTextContents();
+    const names = ":scope > li > .bytes, :scope > li > a, :scope > li > .field > .name .bytes, th > a";
+    return this.page.getByLabel(name, { exact: true }).locator(names).allTextContents();
   }
 
   /** Sets controls of the dialog, given as pairs of label and value. Of equal labels, the last counts. */
@@ -113,6 +113,24 @@ export class Tab {
     await this.enter(...pairs);
     await this.click(verb, this.dialog);
     await this.dialog.waitFor({ state: "detached" });
+  }
+
+  /** Presses a button of the dialog, which stays open and says why. */
+  async isRefused(verb, reason) {
+    await this.click(verb, this.dialog);
+    await this.dialog.locator("form:not([aria-busy]) > .problem").getByText(reason).waitFor();
+  }
+
+  tick(label) {
+    return this.dialog.getByLabel(label).check();
+  }
+
+  /** Runs `action` when the page has sent a write, before the server gets it. */
+  beforeWrites(times, action) {
+    return this.page.route("**/v1/**/keys/*", (route) => {
+      if (!["GET", "HEAD"].includes(route.request().method()) && times-- > 0) action();
+      return route.fallback();
+    });
   }
 
   async logIn(user, password = PASSWORD) {

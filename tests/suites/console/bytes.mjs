@@ -17,8 +17,9 @@ export default {
     await tab.open("#/types/maps");
     await staysText(1);
     await tab.follow(markup);
-    await staysText(2);
+    await staysText(5);
     await tab.follow(markup);
+    await tab.button("Delete key").waitFor();
     await staysText(5);
     await tab.click(`Edit ${markup}`);
     await staysText(6);
@@ -64,5 +65,25 @@ export default {
     await tab.sees("Hex needs two digits");
     await tab.answer("Add", ["Member", "80 00"]);
     assert.deepEqual(server.fetch("maps/m", "k"), { ...registers, "base64:/w==_set": ["", "hex ff", base64(0x80, 0)] });
+  },
+
+  async "text with CRLF is edited as text, and mixed line endings as hex"(tab, server) {
+    server.update("maps/m", "k", { update: { crlf_register: "a\r\nb", mixed_register: "\r\n\n" } });
+    await tab.openKey("maps/m", "k");
+    for (const [name, shown, typed] of [["crlf", "a\nb", "a\nb\nc"], ["mixed", "0d 0a 0a", "0d 0a 0a 78"]]) {
+      await tab.click(`Edit ${name}`);
+      assert.equal(await tab.dialog.locator("textarea").inputValue(), shown);
+      await tab.answer("Save", ["Value", typed]);
+    }
+    assert.deepEqual(server.fetch("maps/m", "k"), { crlf_register: "a\r\nb\r\nc", mixed_register: "\r\n\nx" });
+  },
+
+  async "joiners inside words and emoji are left alone, and stray ones are shown"(tab, server) {
+    const wales = "🏴\u{e0067}\u{e0062}\u{e0077}\u{e006c}\u{e0073}\u{e007f}";
+    const text = `❤\ufe0f می\u200cخواهم क्\u200dष 👩🏽\u200d💻 🏳\ufe0f\u200d🌈 1\ufe0f\u20e3 葛\u{e0100} ${wales}`;
+    server.put("b", text, `${text} ad\u200dmin \u200c x\ufe0f \u202e`);
+    await tab.openKey("default/b", text);
+    assert.equal(await tab.page.locator("pre").textContent(), `${text} adU+200Dmin U+200C xU+FE0F U+202E`);
+    assert.equal(await tab.page.locator("h1").textContent(), text);
   },
 };

@@ -111,13 +111,22 @@ export default {
     assert.equal(await tab.page.locator("#notice").textContent(), "");
   },
 
-  async "a large map comes in pages"(tab, server) {
+  async "a large map comes in pages, and Find goes to a field"(tab, server) {
     server.update(...ALICE, { update: Object.fromEntries(numbered(0, 60).map((name) => [`${name}_counter`, 1])) });
     await tab.openKey(...ALICE);
     await tab.click("Next");
     await tab.click("Remove counter m00050");
     await tab.answer("Remove");
     await becomes(() => tab.list("Fields of alice"), numbered(51, 60));
+
+    server.update(...ALICE, { update: { m00058_flag: true } });
+    await tab.click("Find");
+    await tab.answer("Find", ["Field name", "m00058"]);
+    await becomes(() => tab.list("Fields of alice"), ["m00058", "m00058", "m00059"]);
+    await tab.click("Find");
+    await tab.answer("Find", ["Field name", "m0004"]);
+    await tab.sees("No field is named m0004. These follow it");
+    assert.equal((await tab.list("Fields of alice"))[0], "m00040");
   },
 
   async "a counter beyond 2^53 keeps each digit"(tab, server) {
@@ -161,5 +170,64 @@ export default {
     await create("default", ["Value", "second"]);
     await tab.sees("This key exists already");
     assert.deepEqual(server.siblings("b", "k").map(({ value }) => value), ["first"]);
+  },
+
+  async "a double click on a flag toggles it twice"(tab, server) {
+    server.update(...ALICE, { update: { on_flag: true } });
+    const written = [];
+    tab.page.on("response", (response) => response.status() === 204 && written.push(response.request().postDataJSON().update.on_flag));
+    await tab.openKey(...ALICE);
+    // Both clicks come before any answer.
+    await tab.page.getByRole("switch").evaluate((flag) => [flag.click(), flag.click()]);
+    await becomes(() => written, [false, true]);
+    assert.deepEqual(server.fetch(...ALICE), { on_flag: true });
+  },
+
+  async "a map is shown and copied as JSON"(tab, server) {
+    server.update(...ALICE, { update: { home_map: { update: { tags_set: { add: ["<i>"] } } }, visits_counter: 2 } });
+    const json = JSON.stringify(server.fetch(...ALICE), null, 2);
+    await tab.openKey(...ALICE);
+    await tab.click("JSON of alice");
+    assert.equal(await tab.dialog.locator("pre").textContent(), json);
+    await tab.click("Copy");
+    await tab.context.grantPermissions(["clipboard-read"], { origin: tab.origin });
+    assert.equal(await tab.page.evaluate(() => navigator.clipboard.readText()), json);
+  },
+
+  async "long registers and members can be read whole"(tab, server) {
+    const text = `${"word ".repeat(1000)}end`;
+    server.update(...ALICE, { update: { bio_register: text, notes_set: { add: [text] } } });
+    await tab.openKey(...ALICE);
+    for (const name of ["bio", "member"]) {
+      await tab.click(`Show all of ${name}`);
+      assert.equal(await tab.dialog.locator("pre").textContent(), text);
+      await tab.answer("Close");
+    }
+  },
+
+  async "a deep map fits a narrow window"(tab, server) {
+    const nested = (depth) => ({ update: depth ? { preferences_map: nested(depth - 1) } : { notifications_counter: 1 } });
+    server.update(...ALICE, nested(11));
+    await tab.page.setViewportSize({ width: 375, height: 700 });
+    await tab.openKey(...ALICE);
+    await tab.sees("notifications");
+    const misfits = await tab.page.locator(".card").evaluate((card) => {
+      const isOutside = (node) => node.getBoundingClientRect().right > card.getBoundingClientRect().right;
+      const isBroken = (node) => node.offsetHeight > 1.8 * parseFloat(getComputedStyle(node).lineHeight);
+      return [...card.querySelectorAll("button, .bytes")].filter((node) => isOutside(node) || isBroken(node)).map((node) => node.textContent);
+    });
+    assert.deepEqual(misfits, []);
+  },
+
+  async "a register without a value is shown as empty"(tab, server) {
+    server.update(...ALICE, { update: { name_register: "unset" } });
+    await tab.page.route(/\/v1\/.*\/(keys|fields)\?/, async (route) => {
+      const body = await (await fetch(route.request().url())).text();
+      await route.fulfill({ body: body.replace('"unset"', "null") });
+    });
+    await tab.open("#/types/maps/buckets/users");
+    await tab.sees("{name: empty}");
+    await tab.follow("alice");
+    await becomes(() => tab.value("register name"), "empty");
   },
 };

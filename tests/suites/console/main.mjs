@@ -4,12 +4,14 @@ import assert from "node:assert/strict";
 import access from "./access.mjs";
 import { Tab, launch } from "./browser.mjs";
 import bytes from "./bytes.mjs";
+import conflicts from "./conflicts.mjs";
 import dataTypes from "./datatypes.mjs";
+import lists from "./lists.mjs";
 import objects from "./objects.mjs";
 import { Server } from "./server.mjs";
 import views from "./views.mjs";
 
-const tests = Object.entries({ ...dataTypes, ...objects, ...bytes, ...views, ...access });
+const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...views, ...access });
 const context = await launch();
 let passed = 0;
 let failed = 0;

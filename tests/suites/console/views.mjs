@@ -45,21 +45,10 @@ export default {
     assert.deepEqual(await between(late, early, 1), {});
   },
 
-  async "lists have a prefix and pages, and Back returns"(tab, server) {
-    const keys = Array.from({ length: 105 }, (_, i) => `k+${100 + i}`);
-    const write = (key) => fetch(`${server.origin}/buckets/b/keys/${encodeURIComponent(key)}`, { method: "PUT", body: "x" });
-    await Promise.all(["a", ...keys, "z"].map(write));
+  async "health has memory, disk and connections"(tab) {
     await tab.open();
-    for (const link of ["Data", "default", "b"]) await tab.follow(link);
-    await tab.page.getByLabel("Keys that begin with", { exact: true }).fill("k+");
-    await tab.page.keyboard.press("Enter");
-    await becomes(() => tab.list("Keys"), keys.slice(0, 100));
-    await tab.follow("Next page");
-    await becomes(() => tab.list("Keys"), keys.slice(100));
-    await tab.page.goBack();
-    await becomes(() => tab.list("Keys"), keys.slice(0, 100));
-    await tab.open("#/types/nothing");
-    await becomes(() => tab.page.locator("main").innerText(), /bucket type.*nothing|no such.*type/i);
+    const resources = () => tab.page.getByLabel("Resources").textContent();
+    await becomes(resources, /^Memory[\d.]+ [MG]iBData on disk[\d.]+ \w+Free on disk[\d.]+ .iB of [\d.]+ .iBConnections[1-9]\d*$/);
   },
 
   async "the keyboard alone reaches a map, edits it and removes from it"(tab, server) {

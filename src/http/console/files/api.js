@@ -7,7 +7,8 @@ import { percentEncode, toArray, toBase64, toSegment } from "./bytes.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /** @typedef {[string, Bytes | number | null | undefined][]} Query */
-/** @typedef {{method?: string, body?: unknown, signal?: AbortSignal, login?: string}} Options */
+/** @typedef {{"If-Match": string} | {"If-None-Match": "*"}} Condition */
+/** @typedef {{method?: string, body?: unknown, condition?: Condition, signal?: AbortSignal, login?: string}} Options */
 
 /** @type {string | undefined} */
 let currentLogin;
@@ -21,6 +22,8 @@ const ADVICE = {
   insecure: "Open the console at the server's HTTPS address.",
   not_present: "It is no longer there.",
 };
+
+export const DELETED = "This key has been deleted, and an edit does not bring it back.";
 
 export class Problem extends Error {
   /** @param {{status: number, code?: string, title?: string, detail?: string}} problem status 0 if there was no answer */
@@ -49,7 +52,7 @@ export function hasCode(error, ...codes) {
 }
 
 export function noAnswer(method = "GET") {
-  const doubt = method === "GET" ? "" : " The change may or may not have been made.";
+  const doubt = method === "GET" || method === "HEAD" ? "" : " The change may or may not have been made.";
   return new Problem({ status: 0, detail: `The server does not answer.${doubt}` });
 }
 
@@ -70,8 +73,8 @@ export function queryOf(query) {
  * @param {string} path below /v1
  * @param {Options} options
  */
-export async function request(path, { method = "GET", body, signal, login = currentLogin } = {}) {
-  const headers = new Headers();
+export async function request(path, { method = "GET", body, condition, signal, login = currentLogin } = {}) {
+  const headers = new Headers(condition);
   if (login) headers.set("Authorization", login);
   if (body !== undefined) headers.set("Content-Type", "application/json");
   /** @type {RequestInit} */

@@ -6,6 +6,9 @@ import { ask } from "./dialog.js";
 import { button, fill, form, h } from "./dom.js";
 import { bytesEditor } from "./editors.js";
 import { loader } from "./live.js";
+import { keepPlace, pageLinks } from "./place.js";
+import { getWithValues, keyTable } from "./previews.js";
+import { propertiesPanel } from "./properties.js";
 import { heading, linkTo } from "./route.js";
 import { showBytes } from "./show.js";
 
@@ -40,27 +43,27 @@ function entry(above, name, kind) {
  * @param {import("./route.js").Route} route
  * @param {AbortSignal} signal
  */
-export function listView({ names, prefix, after }, signal) {
+export function listView(route, signal) {
+  const { names, prefix, after } = route;
   const level = ["types", "buckets", "keys"][names.length];
   const title = ["Bucket types", "Buckets", "Keys"][names.length];
   const results = h("div");
+  const restorePlace = keepPlace(results, signal);
+  const read = level === "keys" ? getWithValues : get;
   const { problem, refresh } = loader(signal, async () => {
-    const page = await get(`${pathOf(names)}/${level}`, [["prefix", prefix], ["after", after]], signal);
+    const page = await read(`${pathOf(names)}/${level}`, [["prefix", prefix], ["after", after]], signal);
     /** @type {any[]} */
     const items = page[level];
-    const entries = items.map((item) => (names.length ? entry(names, item) : entry([], item.name, item.datatype ?? "object")));
+    const entries = () => items.map((item) => (names.length ? entry(names, item) : entry([], item.name, item.datatype ?? "object")));
     const none = names.length ? `No ${level}` : "No bucket types that you may list";
     fill(
       results,
-      items.length === 0 && h("p", { class: "hint" }, `${none}${prefix ? " with this prefix" : ""}.`),
-      h("ul", { class: "names", "aria-label": title }, ...entries),
-      h(
-        "nav",
-        { class: "tools", "aria-label": "Pages" },
-        after !== undefined && h("a", { href: linkTo({ names, prefix }) }, "First page"),
-        page.next !== null && h("a", { href: linkTo({ names, prefix, after: page.next }) }, "Next page"),
-      ),
+      pageLinks(route, page.next, "Pages"),
+      items.length === 0 && page.next === null && h("p", { class: "hint" }, `${none}${prefix ? " with this prefix" : ""}.`),
+      page.objects ? keyTable(names, page) : h("ul", { class: "names", "aria-label": title }, ...entries()),
+      pageLinks(route, page.next, "Pages, below the list"),
     );
+    restorePlace();
   });
   refresh();
 
@@ -77,5 +80,5 @@ export function listView({ names, prefix, after }, signal) {
     button("Open by name", () => openByName(names)),
     names.length > 0 && button("New key", () => createKey(names), { class: "primary" }),
   );
-  return [heading(names, buttons), h("div", { class: "card" }, search, problem, results)];
+  return [heading(names, buttons), level === "keys" && propertiesPanel(names, signal), h("div", { class: "card" }, search, problem, results)];
 }

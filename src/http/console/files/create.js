@@ -1,12 +1,11 @@
 // The dialog that creates a key.
 
-import { get, pathOf, request } from "./api.js";
+import { get, hasCode, pathOf, request } from "./api.js";
 import { ask } from "./dialog.js";
 import { bytesEditor, kindEditor, operationEditor } from "./editors.js";
+import { objectEditor, put } from "./object.js";
 import { linkTo } from "./route.js";
 import { spell } from "./show.js";
-import { objectEditor, put } from "./siblings.js";
-import { exists } from "./watch.js";
 
 /** @import { Bytes } from "./bytes.js" */
 
@@ -30,9 +29,13 @@ export async function createKey(known) {
     const names = [...known, ...rest.map((editor) => editor.read())];
     const path = pathOf(names);
     const { kind, content } = first.read();
-    if (await exists(path)) throw new Error("This key exists already.");
-    if (kind === "object") await put(path, /** @type {import("./siblings.js").Sibling} */ (content));
-    else await request(path, { method: "POST", body: kind === "counter" ? { increment: content } : content });
+    const condition = /** @type {const} */ ({ "If-None-Match": "*" });
+    try {
+      if (kind === "object") await put(path, /** @type {import("./sibling.js").Sibling} */ (content), condition);
+      else await request(path, { method: "POST", body: kind === "counter" ? { increment: content } : content, condition });
+    } catch (error) {
+      throw hasCode(error, "precondition_failed") ? new Error("This key exists already.") : error;
+    }
     location.hash = linkTo({ names });
   }
   const content = [...rest.map((editor) => editor.node), first.node];

@@ -2,11 +2,28 @@
 
 import { button, form, h, messageOf, notice } from "./dom.js";
 
+/** @import { Child } from "./dom.js" */
+
+/**
+ * @param {HTMLDialogElement} dialog
+ * @returns {AbortSignal} ends with the dialog
+ */
+function open(dialog) {
+  const life = new AbortController();
+  dialog.addEventListener("close", () => {
+    dialog.remove();
+    life.abort();
+  });
+  document.body.append(dialog);
+  dialog.showModal();
+  return life.signal;
+}
+
 /**
  * The dialog stays open until `submit` succeeds. If it asks before a loss, the focus starts on Cancel.
  * @param {object} question
  * @param {string} question.title
- * @param {import("./dom.js").Child[]} question.content
+ * @param {Child[]} question.content
  * @param {string} question.verb
  * @param {boolean} [question.loss]
  * @param {() => unknown} question.submit
@@ -28,9 +45,21 @@ export function ask({ title, content, verb, loss = false, submit }) {
       dialog.close();
     }),
   );
-  dialog.addEventListener("close", () => dialog.remove());
-  document.body.append(dialog);
-  dialog.showModal();
+  return open(dialog);
+}
+
+/**
+ * A dialog that only shows something.
+ * @param {string} title
+ * @param {Child} content
+ * @param {Child[]} buttons
+ */
+export function tell(title, content, buttons) {
+  // Content that was slow to come must not cover a dialog that has opened since.
+  if (document.querySelector("dialog[open]")) return;
+  const dialog = h("dialog", { class: "wide", "aria-label": title }, h("h2", {}, title), content);
+  dialog.append(h("div", { class: "buttons" }, ...buttons, button("Close", () => dialog.close(), { class: "primary" })));
+  open(dialog);
 }
 
 export function closeDialogs() {

@@ -1,7 +1,8 @@
 // Controls for bytes, amounts and the first content of a data type. `read` throws if the input is invalid.
 
 import { fromHex, joinField, toArray, toHex } from "./bytes.js";
-import { fill, h, labelled, messageOf, select } from "./dom.js";
+import { button, fill, h, labelled, messageOf, select } from "./dom.js";
+import { indented } from "./json.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /**
@@ -14,7 +15,7 @@ const EDITABLE_BYTES_MAX = 256 * 1024;
 const VERBATIM = { autocomplete: "off", autocapitalize: "off", autocorrect: "off", spellcheck: "false" };
 
 /**
- * Takes text or hex. Bytes that a control would alter or hide, such as a carriage return, can only be edited as hex.
+ * Takes text or hex. Bytes that a control would alter or hide, such as mixed line endings, can only be edited as hex.
  * @param {string} label
  * @param {Bytes} initial
  * @returns {Editor<Bytes>}
@@ -23,18 +24,31 @@ export function bytesEditor(label, initial = "", lines = 1) {
   if (toArray(initial).length > EDITABLE_BYTES_MAX) throw new Error("The console edits values of up to 256 KiB.");
   const input = lines > 1 ? h("textarea", { ...VERBATIM, rows: lines }) : h("input", VERBATIM);
   const format = select(["text", "hex"], { "aria-label": `Format of ${label}` });
-  const unfit = lines > 1 ? /(?![\n\t])\p{Cc}/u : /\p{Cc}/u;
   let hex = false;
-  const read = () => (hex ? fromHex(input.value) : input.value);
+  // A text area turns each line ending into a line feed.
+  let ending = "\n";
+  const read = () => (hex ? fromHex(input.value) : input.value.replaceAll("\n", ending));
+  const indent = button("Indent JSON", () => {
+    input.value = indented(input.value);
+    input.focus();
+    offerIndent();
+  });
+  const offerIndent = () => (indent.hidden = lines === 1 || indented(input.value) === input.value);
+  input.addEventListener("input", offerIndent);
+
+  /** @param {string} text */
+  const fits = (text) => !/\p{Cc}/u.test(lines > 1 ? text.replaceAll(ending, "").replaceAll("\t", "") : text);
 
   /**
    * @param {Bytes} bytes
    * @param {boolean} asHex
    */
   function write(bytes, asHex) {
-    const text = typeof bytes === "string" && !asHex && !unfit.test(bytes) ? bytes : undefined;
+    if (typeof bytes === "string") ending = ["\r\n", "\r"].find((end) => bytes.includes(end)) ?? "\n";
+    const text = typeof bytes === "string" && !asHex && fits(bytes) ? bytes : undefined;
     hex = text === undefined;
     input.value = text ?? toHex(toArray(bytes));
+    offerIndent();
   }
 
   const problem = h("p", { class: "problem", role: "alert" });
@@ -49,7 +63,7 @@ export function bytesEditor(label, initial = "", lines = 1) {
   });
   write(initial, false);
   format.value = hex ? "hex" : "text";
-  return { node: h("div", {}, labelled(label, input, format), problem), read };
+  return { node: h("div", {}, labelled(label, input, format), indent, problem), read };
 }
 
 /** @returns {Editor<string>} digits, as a number would be rounded beyond 2^53 */

@@ -2,7 +2,7 @@
 
 import { chart } from "./chart.js";
 import { h, setText } from "./dom.js";
-import { changing } from "./show.js";
+import { changing, showInteger } from "./show.js";
 import { server } from "./status.js";
 import { welcome } from "./welcome.js";
 
@@ -30,6 +30,28 @@ function noticeItems(notices) {
   );
 }
 
+/** @param {number} bytes */
+function size(bytes) {
+  const units = ["bytes", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+  const power = Math.floor(Math.log2(bytes || 1) / 10);
+  return `${Number((bytes / 1024 ** power).toFixed(1))} ${units[power]}`;
+}
+
+/** @param {import("./status.js").Status["resources"] | null} resources */
+function resourceItems(resources) {
+  if (!resources) return [];
+  const { memory_bytes, data_bytes, disk_free_bytes, disk_size_bytes, connections } = resources;
+  /** @type {(name: string, number: number | null, format: (number: number) => string, rest?: string) => import("./dom.js").Child} */
+  const item = (name, number, format, rest) =>
+    number !== null && h("li", { class: "card" }, h("div", {}, name), h("b", {}, format(number)), rest && " ", rest && h("span", {}, rest));
+  return [
+    item("Memory", memory_bytes, size),
+    item("Data on disk", data_bytes, size),
+    item("Free on disk", disk_free_bytes, size, disk_size_bytes === null ? "" : `of ${size(disk_size_bytes)}`),
+    item("Connections", connections, showInteger),
+  ];
+}
+
 /** @param {AbortSignal} signal */
 export function healthView(signal) {
   document.title = "Health · Ombak";
@@ -39,6 +61,8 @@ export function healthView(signal) {
   const showChecks = changing(checks, checkItems, false);
   const notices = h("ul", { class: "checks", "aria-label": "Archive" });
   const showNotices = changing(notices, noticeItems, false);
+  const resources = h("ul", { class: "resources", "aria-label": "Resources" });
+  const showResources = changing(resources, resourceItems, false);
   const charts = [
     chart({
       title: "Requests per second",
@@ -56,6 +80,7 @@ export function healthView(signal) {
     if (status) setText(identity, `${status.node} · version ${status.version}`);
     showChecks(status?.checks ?? []);
     showNotices(status?.notices ?? []);
+    showResources(status?.resources ?? null);
     for (const { draw } of charts) draw(samples);
   }
   server.events.addEventListener("change", draw, { signal });
@@ -68,6 +93,7 @@ export function healthView(signal) {
     checks,
     notices,
     welcome(signal),
+    resources,
     h("div", { class: "charts" }, ...charts.map(({ node }) => node)),
   ];
 }

@@ -4,14 +4,15 @@ import { get, hasCode, isPassing, pathOf } from "./api.js";
 import { counterButtons } from "./counter.js";
 import { createKey } from "./create.js";
 import { ask } from "./dialog.js";
-import { button, fill, h, messageOf, notice, setText } from "./dom.js";
+import { button, fill, h, messageOf, setText } from "./dom.js";
 import { loader } from "./live.js";
 import { mapPanel } from "./map.js";
+import { askToReplace, deleteKey } from "./object.js";
 import { Part } from "./part.js";
 import { heading } from "./route.js";
 import { addMemberButton, setPanel } from "./set.js";
 import { changing, showBytes, showInteger, spell } from "./show.js";
-import { deleteKey, siblingsPanel } from "./siblings.js";
+import { siblingsPanel } from "./siblings.js";
 import { watch } from "./watch.js";
 
 /** @import { Bytes } from "./bytes.js" */
@@ -50,13 +51,14 @@ function dataTypeBody(type, part, name) {
  * @returns {Body}
  */
 function bodyFor(type, names, part) {
-  if (type === "object") return siblingsPanel(part.path, true);
+  const name = spell(names[2]);
+  if (type === "object") return siblingsPanel(part, name, true);
   if (type === null) {
     const text = h("p", {}, "There is nothing at this key. When a client writes it, it appears here.");
     const create = button("Create it", () => createKey(names), { class: "primary" });
     return { node: h("div", { class: "card" }, text, create), show() {} };
   }
-  const bodies = [dataTypeBody(type, part, spell(names[2])), siblingsPanel(part.path, false)];
+  const bodies = [dataTypeBody(type, part, name), siblingsPanel(part, name, false)];
   return {
     node: h("div", {}, h("div", { class: "card" }, bodies[0].node), bodies[1].node),
     show: (state) => bodies.forEach((body) => body.show(state)),
@@ -64,18 +66,16 @@ function bodyFor(type, names, part) {
 }
 
 /**
- * @param {Bytes[]} names
+ * @param {Part} key
+ * @param {Bytes} name
  * @param {State} shown
  */
-function askToDelete(names, shown) {
-  const context = shown.type === "object" ? shown.context : undefined;
-  const later = "A later write stays only if the bucket allows siblings.";
-  const content = [
-    h("p", {}, showBytes(names[2])),
-    h("p", {}, context ? `This deletes the values that you see. ${later}` : "This deletes all that it holds at that moment."),
-  ];
-  const submit = () => deleteKey(pathOf(names), context).then(() => notice("Deleted."));
-  ask({ title: "Delete this key?", content, verb: "Delete", loss: true, submit });
+function askToDelete(key, name, shown) {
+  const isPlain = shown.type === "object";
+  const extent = isPlain ? "This deletes the values that you see." : "This deletes all that it holds at that moment.";
+  const question = { title: "Delete this key?", content: [h("p", {}, showBytes(name)), h("p", {}, extent)], verb: "Delete", loss: true };
+  if (isPlain) askToReplace(key, shown, question, () => ({ deleted: true }));
+  else ask({ ...question, submit: () => deleteKey(key.path) });
 }
 
 /**
@@ -103,7 +103,7 @@ export function keyView(names, signal) {
   let body;
   const kind = h("span", { class: "kind" });
   const link = h("span", { class: "state", role: "status" });
-  const deletion = button("Delete key", () => askToDelete(names, shown), { class: "loss", hidden: true });
+  const deletion = button("Delete key", () => askToDelete(part, names[2], shown), { class: "loss", hidden: true });
   const ended = h("p", { class: "problem", role: "alert" });
   const slot = h("div", { tabindex: -1 });
 
@@ -118,6 +118,7 @@ export function keyView(names, signal) {
     }
     shown = state;
     body.show(state);
+    part.events.dispatchEvent(new Event("change"));
   });
 
   /**

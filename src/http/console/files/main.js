@@ -32,6 +32,7 @@ function showView() {
   if (!route) fill(main, ...healthView(view.signal));
   else fill(main, ...(route.names.length === 3 ? keyView(route.names, view.signal) : listView(route, view.signal)));
   const start = (searching && main.querySelector("input")) || main.querySelector("h1");
+  scrollTo(0, 0);
   start?.focus();
 }
 
@@ -62,6 +63,7 @@ function start() {
   showView();
 }
 
+history.scrollRestoration = "manual";
 server.events.addEventListener("change", showFrame);
 byId("log-out").addEventListener("click", showLogin);
 start();

@@ -1,14 +1,16 @@
 // A map as a tree. Each open node reads its own page, so the size of the map does not matter.
 
-import { splitField } from "./bytes.js";
-import { counterButtons } from "./counter.js";
+import { hasCode } from "./api.js";
+import { joinField, splitField } from "./bytes.js";
 import { ask } from "./dialog.js";
 import { button, h, keyedRows, notice } from "./dom.js";
 import { bytesEditor, fieldEditor } from "./editors.js";
-import { PAGE_SIZE, countButton, pager } from "./part.js";
+import { leafCells } from "./leaf.js";
+import { PAGE_SIZE, countButton, jsonButton, pager } from "./part.js";
 import { addMemberButton, setPanel } from "./set.js";
-import { changing, showBytes, showInteger, spell } from "./show.js";
+import { changing, showBytes, spell } from "./show.js";
 
+/** @import { Bytes } from "./bytes.js" */
 /** @import { Panel, Part } from "./part.js" */
 /** @typedef {{name: string, value?: any, context: string}} Field with the context of its page */
 /** @typedef {{toOpen: number}} Tree how many more sets and maps open by themselves */
@@ -39,36 +41,6 @@ function addFieldButton(part, name) {
 
 /**
  * @param {Part} part the field
- * @param {Field} current
- * @returns {Cells}
- */
-function leafCells(part, current) {
-  const { name, kind } = splitField(current.name);
-  const title = spell(name);
-  const value = h("span", { class: "value" });
-  const draw = changing(value, (now) => [kind === "counter" ? showInteger(now) : showBytes(now)]);
-
-  function edit() {
-    const { node, read } = bytesEditor("Value", current.value, /\\n|.{60}/.test(JSON.stringify(current.value)) ? 8 : 1);
-    ask({ title: `Edit ${title}`, content: [node], verb: "Save", submit: () => part.update(read()) });
-  }
-  const flip = () => (current.value ? part.update(false, current.context) : part.update(true));
-  const flag = kind === "flag" && button("", flip, { role: "switch", "aria-label": title });
-  if (flag) value.append(flag);
-
-  /** @param {Field} field */
-  function show(field) {
-    current = field;
-    if (flag) flag.setAttribute("aria-checked", field.value);
-    else draw(field.value);
-  }
-  const buttons = kind === "counter" ? counterButtons(title, (amount) => part.update(amount)) : [];
-  if (kind === "register") buttons.push(button("Edit", edit, { "aria-label": `Edit ${title}` }));
-  return { label: h("span", { class: "leaf" }, showBytes(name)), value, buttons, show };
-}
-
-/**
- * @param {Part} part the field
  * @param {Field} field
  * @param {Tree} tree
  * @returns {Cells}
@@ -87,7 +59,8 @@ function branchCells(part, field, tree) {
     label.setAttribute("aria-expanded", String(!below.hidden));
     if (!below.hidden) panel.refresh();
   }
-  return { label, buttons: [(kind === "map" ? addFieldButton : addMemberButton)(part, title)], below, show };
+  const buttons = [jsonButton(part, title), (kind === "map" ? addFieldButton : addMemberButton)(part, title)];
+  return { label, buttons, below, show };
 }
 
 /**
@@ -120,6 +93,28 @@ function fieldRow(map, current, tree) {
 }
 
 /**
+ * A page begins after its position. One that was sought begins with the fields of that name, of which the counter is first.
+ * @param {Part} part
+ * @param {{after?: Bytes, sought?: boolean}} position
+ * @returns {Promise<{fields: Field[], next: string | null, missing: Bytes | null}>}
+ */
+async function readPage(part, { after, sought }) {
+  const name = after ?? "";
+  const counter = joinField(name, "counter");
+  /** @type {{fields: Field[], next: string | null, context: string}} */
+  const page = await part.read("fields", [["after", sought ? counter : after], ["limit", PAGE_SIZE]]);
+  const fields = page.fields.map((field) => ({ ...field, context: page.context }));
+  if (!sought) return { fields, next: page.next, missing: null };
+  try {
+    fields.unshift({ ...(await part.child(counter).read("value")), name: counter });
+  } catch (error) {
+    if (!hasCode(error, "no_such_field")) throw error;
+  }
+  const found = fields.some((field) => field.name === joinField(name, splitField(field.name).kind));
+  return { fields, next: page.next, missing: found ? null : name };
+}
+
+/**
  * @param {Part} part
  * @param {string} name of the part
  * @param {Tree} tree
@@ -128,17 +123,27 @@ function fieldRow(map, current, tree) {
 export function mapPanel(part, name, tree = { toOpen: 12 }) {
   const list = h("ul", { class: "fields", "aria-label": `Fields of ${name}` });
   const showFields = keyedRows(list, (/** @type {Field} */ field) => field.name, (field) => fieldRow(part, field, tree));
-  const empty = h("p", { class: "hint", hidden: true }, "No fields here.");
-  const large = h("span", { hidden: true }, countButton(part, "field"));
-  const pages = pager(
-    part,
-    ({ after }) => part.read("fields", [["after", after], ["limit", PAGE_SIZE]]),
-    (/** @type {{fields: Field[], next: string | null, context: string}} */ { fields, next, context }) => {
-      showFields(fields.map((field) => ({ ...field, context })));
-      empty.hidden = fields.length > 0;
-      large.hidden &&= next === null;
-    },
+  const hint = h("p", { class: "hint", role: "status" });
+  const showHint = changing(
+    hint,
+    (/** @type {{missing: Bytes | null, empty: boolean}} */ { missing, empty }) =>
+      missing === null ? [empty && "No fields here."] : ["No field is named ", showBytes(missing), ".", !empty && " These follow it:"],
+    false,
   );
-  const tools = h("div", { class: "tools" }, part.fields.length === 0 && addFieldButton(part, name), large, pages.node);
-  return { node: h("div", {}, tools, pages.problem, empty, list), refresh: pages.refresh };
+  const large = h("span", { class: "pager", hidden: true }, button("Find", find), countButton(part, "field"));
+  const pages = pager(part, readPage.bind(null, part), ({ fields, missing, next }) => {
+    showFields(fields);
+    showHint({ missing, empty: fields.length === 0 });
+    large.hidden &&= next === null;
+  });
+
+  function find() {
+    const { node, read } = bytesEditor("Field name");
+    const advice = h("p", { class: "hint" }, "The name without its kind, or the beginning of it.");
+    ask({ title: `Find a field of ${name}`, content: [node, advice], verb: "Find", submit: () => pages.seek(read()) });
+  }
+
+  const own = part.fields.length === 0 ? [addFieldButton(part, name), jsonButton(part, name)] : [];
+  const tools = h("div", { class: "tools" }, ...own, large, pages.node);
+  return { node: h("div", {}, tools, pages.problem, hint, list), refresh: pages.refresh };
 }

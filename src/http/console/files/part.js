@@ -1,9 +1,10 @@
 // A key or a field inside its map: how to read and update it, and how to go through it in pages.
 
-import { get, hasCode, request } from "./api.js";
+import { DELETED, Problem, get, hasCode, request } from "./api.js";
 import { button, h, notice } from "./dom.js";
 import { loader } from "./live.js";
 import { plural } from "./show.js";
+import { showWhole } from "./whole.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Query } from "./api.js" */
@@ -16,35 +17,51 @@ export class Part {
    * @param {string} path of the key
    * @param {AbortSignal} signal of the view
    * @param {string[]} fields from the outermost map inwards
+   * @param {EventTarget} events has the event `change` when the key changes
    */
-  constructor(path, signal, fields = []) {
+  constructor(path, signal, fields = [], events = new EventTarget()) {
     this.path = path;
     this.signal = signal;
     this.fields = fields;
+    this.events = events;
   }
 
   /** @param {string} field */
   child(field) {
-    return new Part(this.path, this.signal, [...this.fields, field]);
+    return new Part(this.path, this.signal, [...this.fields, field], this.events);
   }
 
   /**
    * @param {string} what
    * @param {Query} query
    */
-  read(what, query = []) {
+  read(what, query = [], signal = this.signal) {
     /** @type {Query} */
     const fields = this.fields.map((field) => ["field", field]);
-    return get(`${this.path}/${what}`, [...fields, ...query], this.signal);
+    return get(`${this.path}/${what}`, [...fields, ...query], signal);
+  }
+
+  /** The entity tag of the whole key, or `*` if that is gone or too large to read. */
+  async tag() {
+    try {
+      return (await request(this.path, { method: "HEAD" })).headers.get("ETag") ?? "*";
+    } catch (error) {
+      if (error instanceof Problem && [404, 422].includes(error.status)) return "*";
+      throw error;
+    }
   }
 
   /**
    * @param {unknown} operation on this part
    * @param {string} [context]
+   * @param {string} tag that the key must have; by default it must only exist
    */
-  async update(operation, context) {
+  async update(operation, context, tag = "*") {
     const whole = this.fields.reduceRight((inner, field) => ({ update: { [field]: inner } }), operation);
-    await request(this.path, { method: "POST", body: { .../** @type {object} */ (whole), context } });
+    const body = { .../** @type {object} */ (whole), context };
+    await request(this.path, { method: "POST", body, condition: { "If-Match": tag } }).catch((error) => {
+      throw tag === "*" && hasCode(error, "precondition_failed") ? new Error(DELETED) : error;
+    });
   }
 }
 
@@ -55,6 +72,15 @@ export class Part {
  */
 export function countButton(part, noun) {
   return button("Count", async () => notice(plural((await part.read("count")).count, noun)));
+}
+
+/**
+ * @param {Part} part
+ * @param {string} name of the part
+ */
+export function jsonButton(part, name) {
+  const show = async () => showWhole(`${name}.json`, JSON.stringify((await part.read("value")).value, null, 2));
+  return button("JSON", show, { "aria-label": `JSON of ${name}` });
 }
 
 /**

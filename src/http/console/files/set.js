@@ -5,8 +5,9 @@ import { toSegment } from "./bytes.js";
 import { ask } from "./dialog.js";
 import { button, h, keyedRows, notice } from "./dom.js";
 import { bytesEditor, operationEditor } from "./editors.js";
-import { PAGE_SIZE, countButton, pager } from "./part.js";
+import { PAGE_SIZE, countButton, jsonButton, pager } from "./part.js";
 import { changing, showBytes, spell } from "./show.js";
+import { showAllButton } from "./whole.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Panel, Part } from "./part.js" */
@@ -39,7 +40,8 @@ function memberRow(part, current, removable) {
   }
   const label = `Remove ${spell(current.member)}`;
   const cross = removable && button("×", remove, { class: "loss", "aria-label": label, title: "Remove" });
-  return { node: h("li", {}, showBytes(current.member), cross), show: (member) => (current = member) };
+  const node = h("li", {}, showBytes(current.member), showAllButton("member", current.member), cross);
+  return { node, show: (member) => (current = member) };
 }
 
 /**
@@ -98,6 +100,7 @@ export function setPanel(part, name, removable = true) {
     ask({ title: `Find a member of ${name}`, content: [node], verb: "Find", submit: () => pages.seek(read()) });
   }
 
-  const tools = h("div", { class: "tools" }, part.fields.length === 0 && addMemberButton(part, name), large, pages.node);
+  const own = part.fields.length === 0 ? [addMemberButton(part, name), jsonButton(part, name)] : [];
+  const tools = h("div", { class: "tools" }, ...own, large, pages.node);
   return { node: h("div", {}, tools, pages.problem, hint, list), refresh: pages.refresh };
 }

@@ -5,8 +5,22 @@ import { fill, h } from "./dom.js";
 
 /** @import { Bytes } from "./bytes.js" */
 
-const INVISIBLE_IN_LINE = /((?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]|^ | $)/u;
-const INVISIBLE_IN_BLOCK = /((?![ \n\t])[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])/u;
+const LINE_CHARACTERS_MAX = 200;
+const LINE_BYTES_MAX = 50;
+
+/** Invisible characters that shape their neighbours. After an ASCII letter, a joiner would only make two names look alike. */
+const SHAPING = [
+  /(?<=[^\P{L}a-zA-Z])\p{Join_Control}(?=[\p{L}\p{M}])/u,
+  /(?<=[^\P{M}\p{Default_Ignorable_Code_Point}])\p{Join_Control}/u,
+  /(?<=\p{Extended_Pictographic}(?:\ufe0f|\p{Emoji_Modifier})?)\u200d(?=\p{Extended_Pictographic})/u,
+  /(?<=[\p{Extended_Pictographic}\p{Ideographic}\p{Script=Mongolian}])\p{Variation_Selector}/u,
+  // Keycaps, and the flags of regions.
+  /(?<=[\d#*])\ufe0f(?=\u20e3)/u,
+  /(?<=\u{1f3f4}[\u{e0030}-\u{e007a}]{0,6})[\u{e0030}-\u{e007f}]/u,
+].map(({ source }) => source);
+const INVISIBLE = String.raw`(?=[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}])(?!${SHAPING.join("|")})[^]`;
+const INVISIBLE_IN_LINE = new RegExp(`((?! )${INVISIBLE}|^ | $)`, "u");
+const INVISIBLE_IN_BLOCK = new RegExp(`((?![ \\n\\t])${INVISIBLE})`, "u");
 /** @type {Record<string, string>} */
 const ESCAPES = { "\n": "\\n", "\r": "\\r", "\t": "\\t", " ": "space" };
 
@@ -34,29 +48,54 @@ function escaped(character) {
 }
 
 /**
- * @param {Bytes} bytes
- * @param {number} room in characters
+ * @param {string} text
  * @param {RegExp} invisible
  */
-function pieces(bytes, room, invisible) {
-  const cut = () => tag(`… ${plural(toArray(bytes).length, "byte")} in all`);
-  if (bytes === "") return [tag("empty")];
-  if (typeof bytes !== "string") {
-    const array = toArray(bytes);
-    return [tag("hex"), ` ${toHex(array.subarray(0, room / 4))}`, array.length > room / 4 && cut()];
-  }
-  const start = bytes.slice(0, room).replace(/[\ud800-\udbff]$/, "");
-  return [...start.split(invisible).map((piece, i) => (i % 2 ? escaped(piece) : piece)), bytes.length > room && cut()];
+function pieces(text, invisible) {
+  const fragment = new DocumentFragment();
+  text.split(invisible).forEach((piece, i) => piece && fragment.append(i % 2 ? escaped(piece) : piece));
+  return fragment;
+}
+
+/**
+ * A part of a text, without halves of characters.
+ * @param {string} text
+ * @param {number} start
+ * @param {number} [end]
+ */
+export function slice(text, start, end) {
+  return text.slice(start, end).replace(/^[\udc00-\udfff]|[\ud800-\udbff]$/g, "");
+}
+
+/** @param {Bytes} bytes */
+export function cutTag(bytes) {
+  return tag(`… ${plural(toArray(bytes).length, "byte")} in all`);
+}
+
+/** @param {Bytes} bytes */
+export function exceedsLine(bytes) {
+  return typeof bytes === "string" ? bytes.length > LINE_CHARACTERS_MAX : toArray(bytes).length > LINE_BYTES_MAX;
+}
+
+/** @param {Bytes} bytes */
+function lineStart(bytes) {
+  if (typeof bytes !== "string") return [tag("hex"), ` ${toHex(toArray(bytes).subarray(0, LINE_BYTES_MAX))}`];
+  return [bytes === "" ? tag("empty") : pieces(slice(bytes, 0, LINE_CHARACTERS_MAX), INVISIBLE_IN_LINE)];
 }
 
 /** @param {Bytes} bytes */
 export function showBytes(bytes) {
-  return h("bdi", { class: "bytes" }, ...pieces(bytes, 200, INVISIBLE_IN_LINE));
+  return h("bdi", { class: "bytes" }, ...lineStart(bytes), exceedsLine(bytes) && cutTag(bytes));
 }
 
-/** @param {Bytes} bytes */
-export function showBlock(bytes) {
-  return h("pre", { tabindex: 0 }, ...pieces(bytes, 4000, INVISIBLE_IN_BLOCK));
+/** @param {string} text a summary, whose size means nothing */
+export function showSummary(text) {
+  return h("bdi", { class: "bytes" }, ...lineStart(text), exceedsLine(text) && "…");
+}
+
+/** @param {string} text */
+export function showLines(text) {
+  return pieces(text, INVISIBLE_IN_BLOCK);
 }
 
 /**

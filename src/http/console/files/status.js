@@ -11,6 +11,7 @@ import { sleep, whileVisible } from "./live.js";
  * @property {boolean} ready
  * @property {{name: string, problem: string | null}[]} checks
  * @property {{name: string, text: string, problem: string | null}[]} notices
+ * @property {Record<"memory_bytes" | "data_bytes" | "disk_free_bytes" | "disk_size_bytes" | "connections", number | null>} resources
  * @property {{door: string, count: number, errors: number}[]} requests
  * @property {{up_to_seconds: number, count: number}[]} latency
  */

@@ -7,7 +7,7 @@ import { RETRY_MS, sleep, whileVisible } from "./live.js";
  * @typedef {object} State
  * @property {"map" | "set" | "gset" | "counter" | "hll" | "object" | null} type
  * @property {any} [value]
- * @property {import("./siblings.js").Sibling[]} [siblings]
+ * @property {import("./sibling.js").Sibling[]} [siblings]
  * @property {string} [context]
  * @property {boolean} [too_large]
  */
@@ -46,14 +46,6 @@ async function* states(path, signal) {
   } finally {
     stream.abort();
   }
-}
-
-/**
- * Unlike a get, this costs little even if the object is huge.
- * @param {string} path of the key
- */
-export async function exists(path) {
-  for await (const state of states(path, new AbortController().signal)) return state.type !== null;
 }
 
 /**

@@ -1,0 +1,80 @@
+// A page of keys as a table, with the beginning of each value.
+
+import { get, hasCode } from "./api.js";
+import { splitField, toArray } from "./bytes.js";
+import { h } from "./dom.js";
+import { linkTo } from "./route.js";
+import { plural, showBytes, showInteger, showSummary, spell } from "./show.js";
+
+/** @import { Bytes } from "./bytes.js" */
+/** @typedef {import("./watch.js").State & {error?: {title?: string, detail?: string}}} Listed */
+
+const VALUE_BYTES_MAX = 8192;
+
+/**
+ * Leaves the values out if the user may only list.
+ * @param {string} path
+ * @param {import("./api.js").Query} query
+ * @param {AbortSignal} signal
+ */
+export function getWithValues(path, query, signal) {
+  return get(path, [...query, ["values", "true"], ["value_bytes_max", VALUE_BYTES_MAX]], signal).catch((error) =>
+    hasCode(error, "forbidden") ? get(path, query, signal) : Promise.reject(error),
+  );
+}
+
+/**
+ * @param {string} kind of a field, or a data type
+ * @param {any} value
+ * @returns {string}
+ */
+function outline(kind, value) {
+  switch (kind) {
+    case "map": {
+      const fields = Object.keys(value).map((field) => ({ ...splitField(field), inner: value[field] }));
+      return `{${fields.map(({ name, kind, inner }) => `${outline("register", name)}: ${outline(kind, inner)}`).join(", ")}}`;
+    }
+    case "set":
+    case "gset":
+      return `[${value.map((/** @type {Bytes} */ member) => outline("register", member)).join(", ")}]`;
+    case "flag":
+      return value ? "on" : "off";
+    case "counter":
+      return showInteger(value);
+    case "hll":
+      return `about ${plural(value, "member")}`;
+    default:
+      return typeof value === "string" ? value : spell(value ?? "");
+  }
+}
+
+/** @param {Listed} listed */
+function preview({ type, value, siblings = [], too_large, error }) {
+  const hint = (text = "") => h("span", { class: "hint" }, text);
+  const line = (text = "") => showSummary(text.replace(/[\r\n]\s*/g, " ").trim() || text);
+  if (error) return h("span", { class: "problem" }, error.detail ?? error.title);
+  if (type === null) return hint("Deleted");
+  if (too_large) return hint("Too large for a preview");
+  if (type !== "object") return line(outline(type, value));
+  const { value: bytes = "", content_type = "binary" } = siblings.find(({ deleted }) => !deleted) ?? {};
+  return typeof bytes === "string" ? line(bytes) : hint(`${spell(content_type)}, ${plural(toArray(bytes).length, "byte")}`);
+}
+
+/**
+ * @param {Bytes[]} bucket with its type
+ * @param {{keys: Bytes[], objects: Listed[]}} page
+ */
+export function keyTable(bucket, { keys, objects }) {
+  const rows = keys.map((key, i) => {
+    const { type, siblings = [] } = objects[i];
+    return h(
+      "tr",
+      {},
+      h("th", { scope: "row" }, h("a", { href: linkTo({ names: [...bucket, key] }) }, showBytes(key))),
+      h("td", { class: "kind" }, type === "object" && siblings.length > 1 ? plural(siblings.length, "sibling") : type),
+      h("td", {}, h("div", { class: "preview" }, preview(objects[i]))),
+    );
+  });
+  const head = h("tr", {}, ...["Key", "Kind", "Value"].map((title) => h("th", { scope: "col" }, title)));
+  return h("table", { class: "keys", "aria-label": "Keys", hidden: rows.length === 0 }, h("thead", {}, head), h("tbody", {}, ...rows));
+}

@@ -1,0 +1,37 @@
+// The properties of a bucket, and when its keys expire.
+
+import { get, pathOf } from "./api.js";
+import { fill, h, setText } from "./dom.js";
+import { loader } from "./live.js";
+import { plural, showBytes } from "./show.js";
+
+const UNITS_MS = { day: 86400000, hour: 3600000, minute: 60000, second: 1000 };
+
+/** @param {number | null} milliseconds */
+function expiry(milliseconds) {
+  if (!milliseconds) return "Keys do not expire";
+  const [unit, size] = Object.entries(UNITS_MS).find(([, size]) => milliseconds % size === 0) ?? ["millisecond", 1];
+  return `Keys expire ${plural(milliseconds / size, unit)} after their last write`;
+}
+
+/**
+ * @param {import("./bytes.js").Bytes[]} bucket with its type
+ * @param {AbortSignal} signal
+ */
+export function propertiesPanel(bucket, signal) {
+  const hint = h("span", { class: "hint" });
+  const list = h("dl");
+  const { problem, refresh } = loader(signal, async () => {
+    const { props, expire_after_ms } = await get(`${pathOf(bucket)}/props`, [], signal);
+    setText(hint, ` · ${expiry(expire_after_ms)}`);
+    const rows = Object.entries(props).flatMap(([name, value]) => [
+      h("dt", {}, showBytes(name)),
+      h("dd", {}, showBytes(typeof value === "string" ? value : JSON.stringify(value))),
+    ]);
+    fill(list, ...rows);
+  });
+  refresh();
+  const node = h("details", { class: "properties" }, h("summary", {}, "Properties", hint), problem, list);
+  node.addEventListener("toggle", () => node.open && refresh());
+  return node;
+}
