@@ -1,5 +1,6 @@
 //! A base: a dump that is cut into parts, and a manifest that is written last.
 
+use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -99,6 +100,21 @@ impl Manifest {
         }
     }
 
+    /// Does the same, and checks that a listing has each part with its size.
+    pub(super) async fn get_with_parts(history: &History, base: Point) -> Result<Self, ArchiveError> {
+        let manifest = Self::get(history, base).await?;
+        let listed = history.list(&base.parts_folder(), None, |key, bytes| Some((key.to_owned(), bytes))).await?;
+        let (sizes, mut bytes_left): (HashMap<_, _>, _) = (listed.into_iter().collect(), manifest.size_bytes);
+        for key in (0..manifest.parts.len()).map(|number| base.part_key(number)) {
+            match sizes.get(&key) {
+                Some(&bytes) if bytes == bytes_left.min(PART_BYTES as u64) => bytes_left -= bytes,
+                Some(_) => return Err(history.fault(&key, "is damaged")),
+                None => return Err(history.fault(&key, "is missing")),
+            }
+        }
+        Ok(manifest)
+    }
+
     /// The dump, for a thread that may block. The runtime must run meanwhile.
     pub(super) fn open(&self, history: &History, base: Point) -> BaseReader {
         let (history, checksums, (sender, parts)) = (history.clone(), self.parts.clone(), mpsc::channel(1));
@@ -112,7 +128,7 @@ impl Manifest {
         let download = task::spawn("the download of a base", async move {
             let mut downloads = stream::iter(checksums.into_iter().enumerate()).map(get).buffered(PARTS_AHEAD);
             while let Some(Ok(part)) = downloads.next().await
-                && sender.send(part).await.is_ok()
+                && sender.send(part.map_err(|error| with_remedy(error, base))).await.is_ok()
             {}
         });
         BaseReader {
@@ -122,6 +138,13 @@ impl Manifest {
             _download: AbortOnDropHandle::new(download),
         }
     }
+}
+
+fn with_remedy(mut error: ArchiveError, base: Point) -> ArchiveError {
+    if let ArchiveError::Piece { fault, .. } = &mut error {
+        *fault += &format!(" (if you delete {}, a restore begins with the base before it)", base.manifest_key());
+    }
+    error
 }
 
 /// Why a history with these bases does not go on after a chain, if it has later writes.

@@ -42,8 +42,12 @@ impl Point {
         format!("{BASES}/{}", self.name())
     }
 
+    pub(super) fn parts_folder(self) -> String {
+        format!("{PARTS}/{}", self.name())
+    }
+
     pub(super) fn part_key(self, number: usize) -> String {
-        format!("{PARTS}/{}/{number:08}", self.name())
+        format!("{}/{number:08}", self.parts_folder())
     }
 }
 

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use tokio::sync::SetOnce;
+
 use super::error::ArchiveError;
 use super::shipper::Shipper;
 use super::standby::{Promoted, Standby};
@@ -15,6 +17,8 @@ pub(crate) struct Roles {
     pub(crate) standby: Option<Arc<Standby>>,
     /// Whether the store was a standby before this start.
     pub(crate) was_promoted: bool,
+    /// It is set once a promoted standby has made its declared bucket types, and has the reason if it cannot.
+    pub(crate) types_made: Arc<SetOnce<Option<String>>>,
 }
 
 impl fmt::Debug for Roles {
@@ -56,7 +60,11 @@ impl Roles {
                 let warning = "it lacks the writes of the standby that had taken over, and does not stop that one";
                 Ok(Promoted { text: "This server takes writes again".to_owned(), warning: Some(warning.to_owned()) })
             }
-            (None, Some(standby)) => standby.promote(is_forced).await,
+            (None, Some(standby)) => {
+                let Promoted { text, warning } = standby.promote(is_forced).await?;
+                let warnings = warning.into_iter().chain(self.types_made.wait().await.clone());
+                Ok(Promoted { text, warning: warnings.reduce(|first, second| format!("{first}; {second}")) })
+            }
             (None, None) if self.was_promoted => Ok(Promoted::already()),
             (None, None) => refused("this server is no standby: see standby_of_archive"),
         }

@@ -66,7 +66,7 @@ impl Survey {
         };
         let bases = history.bases().await?;
         for &base in &bases {
-            let manifest = noted(Manifest::get(history, base).await, &mut survey.faults)?;
+            let manifest = noted(Manifest::get_with_parts(history, base).await, &mut survey.faults)?;
             survey.bases.extend(manifest.map(|manifest| (base, manifest)));
         }
         survey.origin = survey.bases.last().map(|(_, manifest)| printable::line(&manifest.origin)).unwrap_or_default();
@@ -74,7 +74,8 @@ impl Survey {
         survey.promoted_at = promotion.flatten().map(|promotion| promotion.time);
         let listed = history.sized_segments(0).await?;
         survey.log_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
-        let mut next = bases.first().copied();
+        // No restore begins with a base that lacks a piece.
+        let mut next = survey.bases.first().map(|(base, _)| *base);
         while let Some(base) = next {
             let chain =
                 Chain::follow(base, listed.iter().map(|(segment, _)| *segment).collect(), &mut Clones::default());
@@ -105,6 +106,10 @@ impl Survey {
         self.bases.len() + self.segments.len()
     }
 
+    fn write_faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.faults.iter().try_for_each(|fault| writeln!(f, "  FAULT: {fault}"))
+    }
+
     fn size_bytes(&self) -> u64 {
         self.log_bytes + self.bases.iter().map(|(_, manifest)| manifest.size_bytes).sum::<u64>()
     }
@@ -128,7 +133,8 @@ impl Survey {
 impl fmt::Display for Survey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((_, last)) = self.spans.last() else {
-            return writeln!(f, "history {}: its first base is not complete", self.history.name());
+            writeln!(f, "history {}: it has no complete base", self.history.name())?;
+            return self.write_faults(f);
         };
         writeln!(f, "history {}, of {}", self.history.name(), self.origin)?;
         for (from, until) in &self.spans {
@@ -142,7 +148,7 @@ impl fmt::Display for Survey {
         if let Some(time) = self.promoted_at {
             writeln!(f, "  a standby was promoted at {time}")?;
         }
-        self.faults.iter().try_for_each(|fault| writeln!(f, "  FAULT: {fault}"))
+        self.write_faults(f)
     }
 }
 

@@ -19,6 +19,7 @@ use crate::config::{ArchiveUrl, Config, Settings, StoreKind, parse_history};
 use crate::dump::Target;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
+use crate::receipt::Cause;
 use crate::security::Security;
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::offline::Staging;
@@ -104,17 +105,22 @@ impl Archives {
                 store => store.close().await,
             }
         }
-        Self::fill_standby(storage, settings).await?;
+        Self::fill_standby(storage, settings, may_be_filled).await?;
         Ok(open().await?)
     }
 
     /// Restores all that the archive has: its base may lack the users who protect later writes.
-    async fn fill_standby(storage: &Storage, settings: &Settings) -> Result<(), StartError> {
+    async fn fill_standby(storage: &Storage, settings: &Settings, has_store: bool) -> Result<(), StartError> {
         let failed = |reason| StartError::Archive(format!("cannot become a standby of {}: {reason}", storage.url()));
         let wanted = parse_history(&settings.extra.standby_of_history).ok();
+        let how = if has_store {
+            "standby_of_history, or remove standby_of_archive if this store is to stay as it is"
+        } else {
+            "standby_of_history"
+        };
         let (deadline, mut has_waited) = (Instant::now() + FIRST_BASE_TIME, false);
         let plan = loop {
-            match async { Plan::of(choose_history(storage, wanted, "standby_of_history").await?, None).await }.await {
+            match async { Plan::of(choose_history(storage, wanted, how).await?, None).await }.await {
                 Ok(plan) => break plan,
                 Err(error @ (ArchiveError::Storage(_) | ArchiveError::Empty(_))) if Instant::now() < deadline => {
                     if !std::mem::replace(&mut has_waited, true) {
@@ -194,20 +200,24 @@ impl Running {
     }
 }
 
-/// Refuses a standby that does not fit the configuration.
+/// Refuses a standby or a former primary that does not fit the configuration.
 async fn checked(settings: &Settings, store: OpenStore) -> Result<OpenStore, StartError> {
     let (config, extra) = (&settings.config, &settings.extra);
-    let Some(history) = store.following.as_ref().filter(|it| !it.is_promoted).map(|it| it.history) else {
-        return Ok(store);
-    };
-    let reason = if extra.standby_of_archive.is_empty() {
-        "this store is a standby: start it with standby_of_archive, and then run `ombak promote`".to_owned()
-    } else if parse_history(&extra.standby_of_history).is_ok_and(|wanted| wanted != history) {
-        format!("this standby follows the history {history:016x}: another one needs an empty store")
-    } else if config.store == StoreKind::Cassandra && !is_alone(config).await {
-        "another server follows the archive in this keyspace: start further ones after `ombak promote`".to_owned()
-    } else {
-        return Ok(store);
+    let reason = match store.following.as_ref().filter(|it| !it.is_promoted).map(|it| it.history) {
+        None if store.fence.cause() == Some(Cause::Replaced) && extra.archive_url.is_empty() => {
+            "a standby has taken over from this store: start it with archive_url, and see `ombak promote --force`"
+                .to_owned()
+        }
+        Some(_) if extra.standby_of_archive.is_empty() => {
+            "this store is a standby: start it with standby_of_archive, and then run `ombak promote`".to_owned()
+        }
+        Some(history) if parse_history(&extra.standby_of_history).is_ok_and(|wanted| wanted != history) => {
+            format!("this standby follows the history {history:016x}: another one needs an empty store")
+        }
+        Some(_) if config.store == StoreKind::Cassandra && !is_alone(config).await => {
+            "another server follows the archive in this keyspace: start further ones after `ombak promote`".to_owned()
+        }
+        _ => return Ok(store),
     };
     store.close().await;
     Err(StartError::Archive(reason))

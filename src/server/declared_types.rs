@@ -2,6 +2,8 @@
 
 use std::convert::Infallible;
 
+use tokio::sync::SetOnce;
+
 use super::error::{ServerError, StartError};
 use crate::config::{Config, Declaration, Settings, declarations};
 use crate::control::{creation_refusal, declared_type};
@@ -42,12 +44,18 @@ impl DeclaredTypes {
         Ok(())
     }
 
-    /// Does the same once a standby is promoted.
-    pub(super) async fn create_once_open(&self, fence: &Fence, buckets: &Buckets, config: &Config) -> Infallible {
+    /// Does the same once a standby is promoted. `made` gets the reason of a failure.
+    pub(super) async fn create_once_open(
+        &self,
+        fence: &Fence,
+        buckets: &Buckets,
+        config: &Config,
+        made: &SetOnce<Option<String>>,
+    ) -> Infallible {
+        const FAILED: &str = "the bucket types of the configuration cannot be created, and the next start fails";
         fence.opened().await;
-        if let Err(error) = self.create(buckets, config).await {
-            tracing::error!(%error, "the bucket types of the configuration cannot be created, and the next start fails");
-        }
+        let failure = self.create(buckets, config).await.err().inspect(|error| tracing::error!(%error, "{FAILED}"));
+        drop(made.set(failure.map(|error| format!("{FAILED}: {error}"))));
         std::future::pending().await
     }
 }

@@ -141,7 +141,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let ended = tokio::select! {
         () = host.stop() => Ok(()),
         error = group::failed(effective, member.as_mut()) => Err(error),
-        never = types.create_once_open(&store.fence, engine.buckets(), config), if is_fenced => match never {},
+        never = types.create_once_open(&store.fence, engine.buckets(), config, &archiving.roles.types_made), if is_fenced => match never {},
     };
     health.stop();
     host.tell_systemd(NotifyState::Stopping);

@@ -37,8 +37,8 @@ impl OpenStore {
     /// `serves` tells a server from a command.
     pub(super) async fn open(settings: &Settings, idleness: Arc<Idleness>, serves: bool) -> Result<Self, ServerError> {
         let (config, extra, fence) = (&settings.config, &settings.extra, Arc::<Fence>::default());
-        let backlog = Backlog::new(&config.data_dir, extra.archive_backlog_bytes_max);
-        let backlog = (!extra.archive_url.is_empty()).then(|| Arc::new(backlog));
+        let of_directory = Arc::new(Backlog::new(&config.data_dir, extra.archive_backlog_bytes_max));
+        let backlog = (!extra.archive_url.is_empty()).then(|| of_directory.clone());
         // Writes pay for a fence only if it can ever be closed.
         let needed =
             Some(fence.clone()).filter(|_| !serves || backlog.is_some() || !extra.standby_of_archive.is_empty());
@@ -57,7 +57,7 @@ impl OpenStore {
         store.following.take_if(|following| !following.holds_for(objects.identity()));
         if store.following.as_ref().is_some_and(|following| !following.is_promoted) {
             store.fence.close(Cause::Standby);
-        } else if store.backlog.as_ref().is_some_and(|(backlog, _)| is_replaced(backlog, objects.identity())) {
+        } else if is_replaced(&of_directory, objects.identity()) {
             store.fence.close(Cause::Replaced);
         }
         Ok(store)

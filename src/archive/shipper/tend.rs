@@ -118,16 +118,12 @@ impl Shipper {
             self.progress().note_lack(own.map(|tip| tip.time.max(base.time)));
             return Ok(Found::Lacking(bases));
         };
-        let known = self.progress().whole(before.losses).filter(|whole| whole.base == base);
-        let base_bytes = match known {
-            Some(whole) => whole.base_bytes,
-            None => match Manifest::get(history, base).await {
-                Err(ArchiveError::Piece { .. }) => {
-                    self.progress().note_lack(None);
-                    return Ok(Found::Lacking(bases));
-                }
-                manifest => manifest?.size_bytes,
-            },
+        let base_bytes = match Manifest::get_with_parts(history, base).await {
+            Err(ArchiveError::Piece { .. }) => {
+                self.progress().note_lack(None);
+                return Ok(Found::Lacking(bases));
+            }
+            manifest => manifest?.size_bytes,
         };
         self.progress()
             .note_whole(Whole { base, base_bytes, log_bytes, losses: before.losses }, tip.time.max(base.time));

@@ -62,6 +62,24 @@ fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
 }
 
 #[test]
+fn a_base_that_has_lost_a_part_is_told_and_replaced() {
+    let site = Site::in_directory();
+    let server = site.primary("data", &[]);
+    make(&server, 0..10);
+    wait_until_shipped(&server);
+    let part = files(&site.pieces.join(history_of(&server)).join("parts")).remove(0);
+    stop(server);
+    fs::write(part, "cut").unwrap();
+    assert_eq!(site.archive(&["status"]).status.code(), Some(3));
+    assert_eq!(site.histories()[0]["restorable"], serde_json::json!([]));
+    expect_refusal(site.restore("restored", &[]), "if you delete bases/");
+    let mut server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    server.expect_warning("has a gap");
+    assert_eq!(site.restored(&[]), State::after(10));
+}
+
+#[test]
 fn a_backlog_that_a_power_failure_has_torn_is_mended_from_the_log_or_is_a_gap() {
     for has_flushed in [false, true] {
         let site = Site::in_directory();

@@ -79,7 +79,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     assert_eq!(members(&standby, "small").0, ["a"]);
     let put: serde_json::Value = serde_json::from_str(&standby.printed(&["map", "put", "m", "k", "w"])).unwrap();
     assert!(put["version"].as_u64() > Some(1 << 50), "{put}");
-    until("the declared type exists", || standby.printed(&["bucket-type", "list"]).contains("later"));
+    assert!(standby.printed(&["bucket-type", "list"]).contains("later"));
     standby.kill();
     let standby = site.standby("standby", &both);
     make(&standby, count..count + 20);
@@ -97,6 +97,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
         (503, Some(3))
     );
     primary.kill();
+    assert!(refusal_to_start(&site, "primary", &[]).contains("a standby has taken over"));
     site.s3.set(Fault::Refuses);
     let mut primary = site.primary("primary", &[]);
     primary.warnings();
@@ -274,4 +275,15 @@ fn a_new_standby_has_the_users_that_came_after_the_base() {
     let standby = site.standby("standby", &env);
     assert!(standby.logged("security is off").is_empty());
     assert_eq!(standby.printed(&["security", "print-users"]), primary.printed(&["security", "print-users"]));
+}
+
+#[test]
+fn a_promotion_warns_of_declared_types_that_cannot_be_made() {
+    let site = Site::in_directory();
+    let mut primary = site.primary("primary", &[]);
+    primary.create_type("plain", "{}");
+    let mut standby = site.standby("standby", &[("OMBAK_BUCKET_TYPES", "plain=set")]);
+    assert!(succeeded(standby.ombak(&["promote"])).contains("the next start fails"));
+    primary.warnings();
+    standby.warnings();
 }
