@@ -37,6 +37,11 @@ pub(super) fn explained(error: &ClientError) -> String {
     if let Some(missing) = not_present(&text) {
         return format!("{missing}, and a remove without --context needs it ({text})");
     }
+    if text == "failed" {
+        return format!(
+            "{text} (the type is strongly consistent: give the --vclock that `ombak get` prints now, or none for a new key)"
+        );
+    }
     match ADVICE.iter().find(|(parts, _)| parts.iter().any(|part| text.contains(part))) {
         Some((_, advice)) => format!("{text} ({advice})"),
         None => text,

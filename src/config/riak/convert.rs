@@ -126,6 +126,7 @@ fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -
         Rule::Job if word == "enabled" || word == "disabled" => (word == "enabled").to_string(),
         Rule::Job => value,
         Rule::Age if ["off", "unlimited", "0"].contains(&word.as_str()) => return Err(by_default()),
+        Rule::Age if matches!(parse_duration_in(&word, "ms"), Ok(0)) => return Err(by_default()),
         Rule::Age if is_multi => return Err(Left::ToDo(PER_BUCKET.to_owned())),
         Rule::Age if key.starts_with("leveldb.") && !is_on(file, "leveldb.expiration")? => {
             return Err(Left::Needless("leveldb.expiration is not on".to_owned()));
@@ -206,7 +207,7 @@ impl<'a> Conversion<'a> {
     /// Riak has only the listeners that its file names, but Ombak has two by default. A file without any is a fragment.
     fn settle_listeners(&mut self, file: &RiakConf) {
         let is_named = |kind: &str| file.0.iter().any(|(key, _)| key.starts_with(kind));
-        if !["pbc_listen", "http_listen", "https_listen"].iter().any(|key| self.values.contains_key(*key)) {
+        if !is_named("listener.") {
             return;
         }
         if !is_named("listener.http.") {
