@@ -11,7 +11,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, 
 const RIAK: [&str; 5] = ["riak.proto", "riak_kv.proto", "riak_dt.proto", "riak_search.proto", "riak_yokozuna.proto"];
 
 /// The last field of messages that have more than their released types. `src/message/later.rs` reads the others.
-const LAST_RELEASED_FIELDS: [(&str, i32); 1] = [("RpbBucketProps", 29)];
+const LAST_RELEASED_FIELDS: [(&str, i32); 2] = [("RpbBucketProps", 29), ("DtUpdateReq", 14)];
 
 const GRPC: [&str; 5] = [
     "atomix/pb/map/map.proto",

@@ -111,10 +111,13 @@ impl Replay {
     }
 
     async fn make(&mut self, writes: Vec<Write>) -> Result<(), ArchiveError> {
-        let mut deltas = Vec::new();
+        let (mut deltas, mut used_keys) = (Vec::new(), Vec::new());
         for (_, _, entry) in writes {
+            if let LogEntry::Keyed(key, ..) = entry {
+                used_keys.push(key);
+            }
             match entry {
-                LogEntry::Delta(name, delta) => {
+                LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta) => {
                     self.target.settle(&name).await?;
                     self.latest = self.latest.max(Moment(delta.dot.time.0));
                     deltas.push((name, delta));
@@ -128,10 +131,12 @@ impl Replay {
                     self.make_deltas(std::mem::take(&mut deltas)).await?;
                     self.make_map(delta).await?;
                 }
-                LogEntry::Record(..) | LogEntry::ClockBound(_) => {}
+                LogEntry::UsedKeys(keys) => used_keys.extend(keys),
+                LogEntry::Record(..) | LogEntry::ClockBound(_) | LogEntry::ForgottenKeys(_) => {}
             }
         }
-        self.make_deltas(deltas).await
+        self.make_deltas(deltas).await?;
+        Ok(self.target.loader.load_used_keys(&used_keys).await?)
     }
 
     fn takes_record(&self, name: &[u8]) -> bool {

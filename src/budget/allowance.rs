@@ -26,24 +26,31 @@ pub(crate) struct Allowance {
     taken_bytes: usize,
     pub(crate) patience: Duration,
     waited: Duration,
+    /// Whether it allows only what needs no memory from a pool.
+    is_small: bool,
 }
 
 impl Allowance {
     /// An allowance that waits for up to `patience` in all, until it gives its memory away.
     pub(crate) fn new(pool: &Pool, patience: Duration) -> Self {
-        Self { reservation: pool.reservation(), taken_bytes: 0, patience, waited: Duration::ZERO }
+        Self { reservation: pool.reservation(), patience, ..Self::default() }
+    }
+
+    /// An allowance for a small read, which never waits and holds nothing.
+    pub(crate) fn small() -> Self {
+        Self { is_small: true, ..Self::default() }
     }
 
     /// Gives it a pool and a patience, unless it has them.
     pub(crate) fn draw_on(&mut self, pool: &Pool, patience: Duration) {
-        if !self.reservation.has_pool() {
+        if !self.reservation.has_pool() && !self.is_small {
             *self = Self::new(pool, patience);
         }
     }
 
     /// The bytes that can be taken without more memory.
     pub(crate) fn room(&self) -> usize {
-        if !self.reservation.has_pool() {
+        if !self.reservation.has_pool() && !self.is_small {
             return usize::MAX;
         }
         (self.reservation.bytes() / COPIES).max(SMALL_BYTES_MAX).saturating_sub(self.taken_bytes)
@@ -54,7 +61,7 @@ impl Allowance {
     }
 
     fn try_make_room(&mut self, bytes: usize) -> bool {
-        bytes <= self.room() || self.reservation.try_resize(self.needed_with(bytes))
+        bytes <= self.room() || (!self.is_small && self.reservation.try_resize(self.needed_with(bytes)))
     }
 
     /// Waits until so many bytes can be taken.
@@ -97,6 +104,11 @@ impl Allowance {
         self.make_room(bytes).await?;
         self.try_take(bytes);
         Ok(())
+    }
+
+    /// Counts from zero again, but keeps its memory for what is taken next.
+    pub(crate) fn recount(&mut self) {
+        self.taken_bytes = 0;
     }
 
     /// Gives everything back, since what was read is gone.

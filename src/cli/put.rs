@@ -6,10 +6,13 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::get::{Values, object};
+use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
 use super::{CliError, Outcome};
-use crate::client::{RpbContent, RpbLink, RpbPair, RpbPutReq};
+use crate::client::{Request, RpbContent, RpbLink, RpbPair, RpbPutReq};
 use crate::config::Config;
+use crate::domain::key::DEFAULT_TYPE;
+use crate::message::generated::RpbGetBucketTypeReq;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -54,7 +57,15 @@ pub(crate) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliE
     let name = args.target.object()?;
     let value = read_value(&args.value)?;
     let mut client = args.target.connect(config).await?;
+    let of_type = Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.bucket_type.clone()) });
+    let may_have_data_type = name.bucket_type != DEFAULT_TYPE;
     let reply = client.put(request(args, name, value)).await?;
+    // The user may lack the permission to ask, and the put is made.
+    if may_have_data_type && client.props(&of_type).await.is_ok_and(|props| props.0.datatype.is_some()) {
+        warn(
+            "this bucket type has a data type, so `ombak fetch` does not show this value: did you mean `ombak update`?",
+        );
+    }
     if !args.return_body {
         return Ok(Outcome::default());
     }

@@ -49,6 +49,9 @@ pub struct UpdateArgs {
     /// Data type of the operation; without it, the server is asked first
     #[arg(long = "as", value_name = "DATATYPE", value_parser = data_type_names())]
     datatype: Option<DataType>,
+    /// Name of this update: Ombak applies it once, however often it is sent. Riak, and Ombak before 0.3.0, ignore it
+    #[arg(long, value_name = "TEXT")]
+    idempotency_key: Option<String>,
     /// Replicas that must confirm: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     w: Option<u32>,
@@ -92,7 +95,8 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
         return_body: Some(args.return_body),
         ..DtUpdateReq::default()
     };
-    let updated = client.update_data_type(request, &operation).await?;
+    let idempotency_key = args.idempotency_key.clone().map(Bytes::from);
+    let updated = client.update_data_type(request, &operation, idempotency_key.as_ref()).await?;
     if args.return_body { print(updated) } else { Ok(Outcome::default()) }
 }
 

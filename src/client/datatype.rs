@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 
-use super::{Client, ClientError, unexpected};
+use super::{Client, ClientError, encode_frame, unexpected};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{
     DataType, FieldOperation, FieldUpdate, FieldValue, MapOperation, Operation, SetOperation, Value,
 };
+use crate::frame::Frame;
 use crate::message::generated::dt_fetch_resp::DataType as WireType;
 use crate::message::generated::map_field::MapFieldType;
 use crate::message::generated::map_update::FlagOp;
@@ -14,6 +15,7 @@ use crate::message::generated::{
     CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField,
     MapUpdate, SetOp,
 };
+use crate::message::later::with_idempotency_key;
 use crate::message::map_op::MapOp;
 use crate::message::{Reply, Request};
 
@@ -50,9 +52,13 @@ impl Client {
         &mut self,
         request: DtUpdateReq,
         operation: &Operation,
+        idempotency_key: Option<&Bytes>,
     ) -> Result<DataTypeReply, ClientError> {
         let return_body = request.return_body();
-        let reply = match self.call(&data_type_update(request, operation)).await? {
+        let request = data_type_update(request, operation);
+        let payload = with_idempotency_key(request.encode(), idempotency_key);
+        self.send_frames(&encode_frame(Frame { code: request.code().number(), payload })?).await?;
+        let reply = match self.receive().await? {
             Reply::DtUpdate(reply) => reply,
             reply => return Err(unexpected(reply)),
         };

@@ -312,7 +312,10 @@ impl Client {
 /// # Errors
 /// When the request is too long for a frame.
 pub fn encode_request(request: &Request) -> Result<BytesMut, ClientError> {
-    let frame = Frame { code: request.code().number(), payload: request.encode() };
+    encode_frame(Frame { code: request.code().number(), payload: request.encode() })
+}
+
+fn encode_frame(frame: Frame) -> Result<BytesMut, ClientError> {
     let mut bytes = BytesMut::new();
     FrameCodec::new(FRAME_SIZE_BYTES_MAX).encode(frame, &mut bytes).map_err(ClientError::Frame)?;
     Ok(bytes)

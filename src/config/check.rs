@@ -18,6 +18,7 @@ pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, Stri
     if preview != OFF && !extra.serves_riak() {
         return Err(("pbc_preview_listen", "needs group_local_objects in a member of a group".to_owned()));
     }
+    in_range("idempotency_retention_ms", extra.idempotency_retention_ms, 1, 48 * 3_600_000)?;
     if extra.watch_interval_ms < 50 {
         return Err(("watch_interval_ms", "must be at least 50".to_owned()));
     }

@@ -331,6 +331,10 @@ config_keys! {
         "Whether the keys of a bucket may be listed in one answer, with keys=true in Riak's HTTP API.";
     expire_after_ms_default: u64 = 0,
         "Objects expire this long after their last write, in every bucket of every type that does not set the property expire_after_ms. 0 means never.";
+    idempotency_retention_ms: u64 = 3_600_000,
+        "How long the idempotency key of a write is kept, up to two days. A retry within this time has no further effect.";
+    idempotency_keys_max: usize = 20_000_000,
+        "Idempotency keys that a server may have stored. Beyond this, writes with new keys are refused.";
     watchers_max: usize = 8000,
         "Watches over HTTP at once; further ones are refused. Over HTTP/1.1, each takes one of connections_max.";
     watch_interval_ms: u32 = 1000,

@@ -14,6 +14,7 @@ pub mod dot;
 pub(crate) mod expiry;
 pub mod floor;
 pub mod hll;
+pub(crate) mod idempotency;
 pub(crate) mod imported;
 pub mod index;
 pub mod key;

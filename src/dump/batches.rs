@@ -9,6 +9,7 @@ use super::error::DumpError;
 use super::reader::{Item, Reader, Setting};
 use super::summary::Summary;
 use crate::domain::cell::Cell;
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::receipt::StoreError;
 use crate::store::maps::PartitionEntry;
@@ -25,6 +26,7 @@ pub(super) struct Batch {
     pub(super) settings: Vec<Setting>,
     /// A large object goes on in the next batches.
     pub(super) objects: Vec<(ObjectName, Vec<Cell>)>,
+    pub(super) used_keys: Vec<UsedKey>,
     /// The last batch of a sound dump has this.
     pub(super) summary: Option<Summary>,
 }
@@ -58,6 +60,7 @@ fn read(mut reader: Reader<impl Read>, send: impl Fn(Batch) -> Result<(), DumpEr
         match item {
             Item::MapEntry(partition, key, entry) => batch.map_entries.push((partition, key, entry)),
             Item::Setting(setting) => batch.settings.push(setting),
+            Item::UsedKey(key) => batch.used_keys.push(key),
             Item::Object(name) => batch.objects.push((name, Vec::with_capacity(1))),
             Item::Cell(cell) => batch.objects.last_mut().ok_or(DumpError::Ended)?.1.push(cell),
         }
@@ -73,5 +76,6 @@ fn size_bytes(item: &Item) -> usize {
         Item::Setting(setting) => setting.name.len() + setting.value.len(),
         Item::Object(name) => name.bucket.bucket_type.len() + name.bucket.bucket.len() + name.key.len(),
         Item::Cell(cell) => cell.size_bytes(),
+        Item::UsedKey(key) => size_of_val(key),
     }
 }

@@ -12,6 +12,7 @@ use crate::domain::cell::{Cell, CellKey, CounterShare, Element, FieldKind, Field
 use crate::domain::content::{Content, Link};
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::hll::{Form, Registers};
+use crate::domain::idempotency::UsedKey;
 use crate::store::maps::PartitionState;
 
 /// No configuration allows maps to be nested this deeply.
@@ -166,4 +167,12 @@ fn decode_content(sibling: pb::Sibling) -> Option<Content> {
         deleted: sibling.deleted,
         unread_bytes: 0,
     })
+}
+
+pub(super) fn encode_used_key(key: &UsedKey) -> pb::UsedKey {
+    pb::UsedKey { id: key.id.to_vec().into(), fingerprint: key.fingerprint, time: key.time.0 }
+}
+
+pub(super) fn decode_used_key(pb::UsedKey { id, fingerprint, time }: pb::UsedKey) -> Option<UsedKey> {
+    (time < 1 << 62).then_some(UsedKey { id: id[..].try_into().ok()?, fingerprint, time: Time(time) })
 }

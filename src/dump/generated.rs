@@ -14,6 +14,7 @@ impl Manifest {
             record::Kind::Setting(_) => self.settings += 1,
             record::Kind::Object(_) => self.objects += 1,
             record::Kind::Cell(_) => self.cells += 1,
+            record::Kind::UsedKey(_) => self.used_keys += 1,
             record::Kind::Header(_) | record::Kind::Path(_) | record::Kind::Manifest(_) => {}
         }
     }

@@ -7,13 +7,14 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 
 use super::blocks::BlockReader;
-use super::convert::{decode_cell, decode_map_entry, decode_partition, decode_path};
+use super::convert::{decode_cell, decode_map_entry, decode_partition, decode_path, decode_used_key};
 use super::error::{DumpError, shown};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
 use super::summary::Summary;
 use crate::domain::atomix::{MapEntry, MapKey, Partition, PartitionSet, Partitions};
 use crate::domain::cell::{Cell, Path};
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::decode_bucket_record;
 use crate::security::users_in_record;
@@ -40,6 +41,7 @@ pub(super) enum Item {
     /// The following cells belong to this object.
     Object(ObjectName),
     Cell(Cell),
+    UsedKey(UsedKey),
 }
 
 /// A record of the store.
@@ -53,6 +55,7 @@ enum Section {
     Maps,
     Settings,
     Objects,
+    UsedKeys,
     End,
 }
 
@@ -145,6 +148,10 @@ impl<R: Read> Reader<R> {
                     let cell = decode_cell(cell, &self.path).ok_or_else(|| self.invalid())?;
                     self.summary.count_cell(&cell);
                     return Ok(Some(Item::Cell(cell)));
+                }
+                (Kind::UsedKey(key), _) => {
+                    self.section = Section::UsedKeys;
+                    return Ok(Some(Item::UsedKey(decode_used_key(key).ok_or_else(|| self.invalid())?)));
                 }
                 (Kind::Manifest(manifest), _) if self.block.is_empty() => {
                     if manifest != self.summary.records {

@@ -63,7 +63,8 @@ pub(crate) fn load(reader: Reader<impl Read + Send + 'static>, into: &mut dyn Bu
     partitions.values().try_for_each(|state| into.put_map(&map_delta(state, &[])))?;
     let mut batches = read_ahead(reader)?;
     loop {
-        let Batch { map_entries, settings, objects, summary } = batches.blocking_recv().ok_or(DumpError::Ended)??;
+        let Batch { map_entries, settings, objects, used_keys, summary } =
+            batches.blocking_recv().ok_or(DumpError::Ended)??;
         for entries in map_entries.chunk_by(|a, b| a.0 == b.0) {
             into.put_map(&map_delta(advance(&mut partitions, entries).ok_or(DumpError::Ended)?, entries))?;
         }
@@ -71,6 +72,7 @@ pub(crate) fn load(reader: Reader<impl Read + Send + 'static>, into: &mut dyn Bu
         for (name, cells) in objects.into_iter().filter(|(_, cells)| !cells.is_empty()) {
             into.put_cells(name, cells)?;
         }
+        used_keys.iter().try_for_each(|key| into.put_used_key(key))?;
         if let Some(summary) = summary {
             return Ok(Loaded { summary, settings: all_settings, lacking });
         }
@@ -126,7 +128,8 @@ impl Target {
         }
         let mut batches = read_ahead(reader)?;
         loop {
-            let Batch { settings, objects, summary, .. } = batches.recv().await.ok_or(DumpError::Ended)??;
+            let Batch { settings, objects, used_keys, summary, .. } =
+                batches.recv().await.ok_or(DumpError::Ended)??;
             self.put_settings(settings).await?;
             for (name, _) in &objects {
                 self.settle(name).await?;
@@ -137,6 +140,7 @@ impl Target {
                 this.check(&name, &cells, this.loader.load(&name, &cells).await).await
             };
             objects.try_for_each_concurrent(self.writes_max, put).await?;
+            self.loader.load_used_keys(&used_keys).await?;
             if let Some(summary) = summary {
                 return Ok(summary);
             }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::convert::{encode_cell, encode_map_entry, encode_partition, encode_path};
+use super::convert::{encode_cell, encode_map_entry, encode_partition, encode_path, encode_used_key};
 use super::error::{DumpError, shown_object};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
@@ -114,6 +114,10 @@ impl Encoder {
         {
             self.push_object(&name, object).await?;
             last = Some(name);
+        }
+        while let keys @ [_, ..] = &self.snapshot.next_used_keys().await?[..] {
+            keys.iter().try_for_each(|key| self.push(Kind::UsedKey(encode_used_key(key))))?;
+            self.send().await?;
         }
         self.push(Kind::Manifest(self.manifest))?;
         self.send().await

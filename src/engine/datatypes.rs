@@ -9,16 +9,18 @@ use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
 use super::riak_contexts::Use;
-use super::{Engine, EngineError, ReadOptions, WriteOptions, check_hooks};
+use super::{Engine, EngineError, Guarantees, ReadOptions, WriteOptions, check_hooks};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::update::{self, Request};
-use crate::domain::datatype::value::ValueSink;
+use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
-use crate::domain::props::{BucketProps, SyncOnWrite};
+use crate::domain::precondition::Unmet;
+use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
+use crate::store::Demand;
 use crate::telemetry::operation::Operation as Timed;
 use crate::telemetry::tally;
 
@@ -27,8 +29,6 @@ use crate::telemetry::tally;
 pub struct DataTypeBucket {
     props: Arc<BucketProps>,
     data_type: Option<DataType>,
-    /// What the request asks for, besides the property of this name.
-    pub(crate) sync_on_write: Option<SyncOnWrite>,
 }
 
 impl DataTypeBucket {
@@ -86,7 +86,7 @@ impl Engine {
     pub fn data_type_bucket(&self, bucket: &BucketName) -> Result<DataTypeBucket, EngineError> {
         let props = self.inner.buckets.props(bucket).ok_or(EngineError::NoSuchType)?;
         let data_type = props.data_type_in(bucket);
-        Ok(DataTypeBucket { props, data_type, sync_on_write: None })
+        Ok(DataTypeBucket { props, data_type })
     }
 
     /// The data type that an object's content has, for requests that show it beside plain values.
@@ -141,6 +141,19 @@ impl Engine {
         sink: Option<&mut (dyn ValueSink + Send)>,
         receipt: &mut Receipt,
     ) -> Result<Option<CausalContext>, EngineError> {
+        Ok(self.update_with(name, bucket, update, &Guarantees::default(), sink, receipt).await?.unwrap_or_default())
+    }
+
+    /// [`update`](Self::update) with guarantees. If a precondition is unmet, nothing is written.
+    pub(crate) async fn update_with(
+        &self,
+        name: &ObjectName,
+        bucket: &DataTypeBucket,
+        update: Update,
+        guarantees: &Guarantees,
+        sink: Option<&mut (dyn ValueSink + Send)>,
+        receipt: &mut Receipt,
+    ) -> Result<Result<Option<CausalContext>, Unmet>, EngineError> {
         let inner = &self.inner;
         let Update { operation, context, options } = update;
         let (data_type, given) = (bucket.data_type()?, operation.data_type());
@@ -162,41 +175,65 @@ impl Engine {
         let (elements, names_bytes) = inner.options.update_limits.measure(&operation)?;
         // A context means nothing to data types without removes.
         let mut context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
+        // What is written depends on what was read, so both must meet.
+        let level = options.level(&bucket.props).at_least_majority();
+        let demand =
+            Demand { is_conditional: guarantees.is_conditional(), ..inner.demand(level, nonzero(options.timeout)) };
+        let keyed = guarantees.keyed(name, |hash| hash.update(&operation).optional(&context));
+        let mut once = inner.once(keyed, (&bucket.props, guarantees), options.timeout, receipt).await?;
+        if once.is_repeated() {
+            let Some(sink) = sink else { return Ok(Ok(None)) };
+            let content = inner.open_whole(name, demand, receipt).await?;
+            if inner.has_expired(&bucket.props, &content.values) {
+                Folder::new(data_type, sink).finish().map_err(|Full| EngineError::ValueTooLarge)?;
+                return Ok(Ok(None));
+            }
+            return Ok(Ok(Some(send_value(data_type, content.pages, sink, &mut receipt.memory).await?)));
+        }
         inner.adopt(name, &mut context, Use::DataType, receipt).await?;
         let context = match context {
             Some(bytes) => Some(inner.context(name, &bytes)?),
             None => None,
         };
-        // What is written depends on what was read, so both must meet.
-        let level = options.level(&bucket.props).at_least_majority();
-        let demand = inner.demand(level, nonzero(options.timeout));
         let patience = demand.timeout;
 
         let is_large = elements > LARGE_ELEMENTS_MIN || names_bytes > LARGE_BYTES_MIN;
         let large = inner.large.permit(is_large, names_bytes, patience).await?;
         let permit =
             inner.permit(name, &bucket.props, operation.size_bytes().saturating_add(names_bytes), demand).await?;
-        let _sync = inner.sync_on_write(&bucket.props, bucket.sync_on_write, receipt);
+        let _sync = inner.sync_on_write(&bucket.props, guarantees.sync_on_write, receipt);
+        let mut unmet = None;
         let written = async {
             let mut selections = operation.plan(context.is_some());
-            if !inner.store.has_eager_tombstones() {
+            if demand.is_conditional {
+                selections.extend(Selection::values());
+                selections.sort();
+                selections.dedup();
+            } else if !inner.store.has_eager_tombstones() {
                 selections.retain(|selection| *selection != Selection::Siblings);
             }
-            let context = context.as_ref();
+            let (context, unmet) = (context.as_ref(), &mut unmet);
             // The closure owns the operation, so that its memory is free once it is resolved.
             let resolve = move |seen: LiveCells| {
+                if demand.is_conditional {
+                    *unmet = self.unmet(name, &bucket.props, &seen, guarantees, false)?;
+                    if unmet.is_some() {
+                        return Ok(None);
+                    }
+                }
                 let dot = inner.clock.draw()?;
                 let hll_precision = bucket.props.hll_precision();
                 // The last value may come from a server whose clock is ahead. It is replaced all the same.
                 let assigned = dot.time.max(seen.after_assignments());
                 let request = Request { dot, assigned, context, hll_precision };
-                Ok(Some(update::resolve(operation, request, seen)?))
+                Ok(Some(update::resolve_with(operation, request, seen, guarantees.ignores_absent)?))
             };
-            inner.update(name, selections, demand, receipt, resolve).await
+            inner.update_once(name, selections, demand, once.attempt(), receipt, resolve).await
         };
         // The future is large. Pinned here, it is not moved any more.
         large.run(pin!(written)).await.map_err(|error| options.failure(&bucket.props, error))?;
-        let Some(sink) = sink else { return Ok(None) };
+        drop(once);
+        let (Some(sink), None) = (sink, &unmet) else { return Ok(unmet.map_or(Ok(None), Err)) };
         inner.hurry(receipt);
         let content = inner.open_whole(name, demand, receipt).await;
         // The pages show the state of this moment, even if they are read slowly. So the next update need not wait.
@@ -205,7 +242,7 @@ impl Engine {
             Some(content) => content,
             None => inner.open_whole(name, demand, receipt).await?,
         };
-        send_value(data_type, content.pages, sink, &mut receipt.memory).await.map(Some)
+        Ok(Ok(Some(send_value(data_type, content.pages, sink, &mut receipt.memory).await?)))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::clock::{WallClock, wall_clock};
-use super::{EngineError, Inner, ObjectPermit};
+use super::{Engine, EngineError, Inner, ObjectPermit};
 use crate::domain::delta::Delta;
 use crate::domain::expiry;
 use crate::domain::key::{BucketName, ObjectName};
@@ -29,6 +29,13 @@ pub struct ExpiryOptions {
 impl Default for ExpiryOptions {
     fn default() -> Self {
         Self { after_default: Duration::ZERO, sweeps: true, wall_clock: Arc::new(wall_clock) }
+    }
+}
+
+impl Engine {
+    /// The age after which the objects of a bucket expire, by its property or by the default.
+    pub(crate) fn age_max(&self, props: &BucketProps) -> Option<Duration> {
+        self.inner.age_max(props)
     }
 }
 

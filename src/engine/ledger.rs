@@ -15,6 +15,7 @@ use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::Demand;
+use crate::store::used_keys::Attempt;
 
 /// The subject of an entry.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +77,7 @@ impl Inner {
         &self,
         name: &ObjectName,
         demand: Demand,
+        attempt: Option<&mut (dyn Attempt + '_)>,
         receipt: &mut Receipt,
         resolve: impl FnOnce(LiveCells) -> Result<Option<Delta>, EngineError> + Send,
     ) -> Result<bool, EngineError> {
@@ -84,7 +86,7 @@ impl Inner {
             copy = generation_of(&seen);
             resolve(seen)
         };
-        let is_written = self.update(name, Selection::values(), demand, receipt, resolve).await?;
+        let is_written = self.update_once(name, Selection::values(), demand, attempt, receipt, resolve).await?;
         if let Some(copy) = copy.filter(|_| is_written) {
             self.note_written(name, copy, receipt).await?;
         }

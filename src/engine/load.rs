@@ -12,6 +12,7 @@ use super::{Engine, Inner, decode_bucket_record};
 use crate::domain::cell::Cell;
 use crate::domain::delta::Delta;
 use crate::domain::floor::Floor;
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
 use crate::domain::quorum::Level;
@@ -84,6 +85,11 @@ impl Loader {
         Ok(())
     }
 
+    /// Adds idempotency keys, after their writes.
+    pub(crate) async fn load_used_keys(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
+        self.repeated(|| async { self.store.abilities().used_keys()?.load(keys).await }).await
+    }
+
     /// Whether the object shows all of these cells, or later ones of their actors.
     pub(crate) async fn are_live(&self, name: &ObjectName, cells: &[Cell]) -> Result<bool, StoreError> {
         let keys: Vec<_> = cells.iter().map(|cell| Selection::Key(cell.key.clone())).collect();
@@ -115,13 +121,22 @@ impl Loader {
             return Ok(());
         }
         let _permit = self.permit(cells.iter().map(Cell::size_bytes).sum()).await;
-        let commit = async || {
+        let commit = || async {
             // Of two puts at one key, the later one counts. A merge keeps the first.
             let mut all: Vec<_> = cells.iter().rev().cloned().collect();
             all.extend(is_part.then(|| presence_of(cells)).into_iter().flatten());
             let delta = Delta::merging(self.clock.draw()?, all, floors.to_vec());
             self.store.commit(name.clone(), delta, demand(), &mut Receipt::default()).await
         };
+        let written = self.repeated(commit).await;
+        self.note_write(name);
+        written
+    }
+
+    async fn repeated<F: Future<Output = Result<(), StoreError>>>(
+        &self,
+        commit: impl Fn() -> F,
+    ) -> Result<(), StoreError> {
         let mut written = commit().await;
         for attempt in 1..ATTEMPTS_MAX {
             match written {
@@ -132,7 +147,6 @@ impl Loader {
             sleep(PAUSE * attempt).await;
             written = commit().await;
         }
-        self.note_write(name);
         written
     }
 

@@ -8,11 +8,13 @@ pub mod atomix;
 #[doc(hidden)]
 pub mod buckets;
 mod clock;
+mod conditions;
 mod consistent;
 mod datatypes;
 mod error;
 mod expirer;
 mod expiry;
+mod idempotency;
 mod imported;
 mod indexes;
 mod inspect;
@@ -62,6 +64,7 @@ use crate::domain::quorum::Level;
 use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::receipt::Receipt;
+use crate::store::used_keys::{Attempt, KeyLimits};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, Snapshot, Store};
 use crate::telemetry::measure::Measure;
@@ -119,6 +122,8 @@ pub struct Engine {
     _expirer: Option<Arc<AbortOnDropHandle<()>>>,
     /// The same for the task that cleans up after crashed servers.
     _recovery: Option<Arc<AbortOnDropHandle<()>>>,
+    /// And for the one that deletes old idempotency keys.
+    _forgetting: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 /// The state that all operations share.
@@ -131,6 +136,7 @@ struct Inner {
     buckets: Buckets,
     options: EngineOptions,
     expire_after_default: Duration,
+    key_limits: KeyLimits,
     /// The number of expired objects that were removed.
     objects_expired: AtomicU64,
     removers: Arc<Removers>,
@@ -189,6 +195,9 @@ impl Engine {
             Measure::new(&metrics::TOMBSTONES_WAITING, self.reaper.as_ref().map_or(0, Reaper::waiting)),
             Measure::new(&metrics::OBJECTS_EXPIRED, self.inner.objects_expired.load(Ordering::Relaxed)),
         ]);
+        measures.extend(
+            self.inner.store.abilities().used_keys.map(|keys| Measure::new(&metrics::IDEMPOTENCY_KEYS, keys.count())),
+        );
         measures
     }
 
@@ -307,6 +316,19 @@ impl Inner {
         receipt: &mut Receipt,
         resolve: impl FnOnce(LiveCells) -> Result<Option<Delta>, EngineError> + Send,
     ) -> Result<bool, EngineError> {
+        self.update_once(name, selections, demand, None, receipt, resolve).await
+    }
+
+    /// Does the same, and commits the idempotency key of an attempt with the delta.
+    async fn update_once(
+        &self,
+        name: &ObjectName,
+        selections: Vec<Selection>,
+        demand: Demand,
+        attempt: Option<&mut (dyn Attempt + '_)>,
+        receipt: &mut Receipt,
+        resolve: impl FnOnce(LiveCells) -> Result<Option<Delta>, EngineError> + Send,
+    ) -> Result<bool, EngineError> {
         let _entered = self.store.abilities().enter()?;
         let mut resolve = Some(resolve);
         let mut outcome = Ok(false);
@@ -320,7 +342,11 @@ impl Inner {
                 None
             }
         };
-        let updated = self.store.update(name, selections, demand, receipt, &mut resolve).await;
+        let updating = match attempt {
+            Some(attempt) => attempt.update(selections, demand, receipt, &mut resolve),
+            None => self.store.update(name, selections, demand, receipt, &mut resolve),
+        };
+        let updated = updating.await;
         if let Err(StoreError::NotGranted) = updated {
             self.clock.give_up();
         }

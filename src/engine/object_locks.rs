@@ -2,6 +2,7 @@
 //! may be large.
 
 use std::collections::VecDeque;
+use std::hash::Hash;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::error::EngineError;
-use crate::domain::key::ObjectName;
 use crate::telemetry::tally;
 
 /// The number of lists. With more of them, threads rarely wait for each other. With fewer, all lists stay in the
@@ -55,11 +55,11 @@ impl ObjectLocks {
         Self { lists: (0..LISTS).map(|_| CachePadded::default()).collect(), hasher: RandomState::new() }
     }
 
-    /// Waits for the lock of an object.
+    /// Waits for the lock of an object, or of an idempotency key.
     ///
     /// # Errors
     /// [`EngineError::Timeout`] when that takes longer than `patience`.
-    pub(super) async fn lock(&self, name: &ObjectName, patience: Duration) -> Result<ObjectLock<'_>, EngineError> {
+    pub(super) async fn lock(&self, name: &impl Hash, patience: Duration) -> Result<ObjectLock<'_>, EngineError> {
         let object = self.hasher.hash_one(name);
         if let Some(turn) = self.take(object) {
             let began = Instant::now();
@@ -133,6 +133,7 @@ mod tests {
 
     use super::*;
     use crate::domain::key::BucketName;
+    use crate::domain::key::ObjectName;
 
     const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -1,11 +1,11 @@
 //! Plain objects: get, put, delete.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
@@ -18,7 +18,7 @@ use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
-use crate::domain::dot::Dot;
+use crate::domain::dot::{ActorId, Dot};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
@@ -46,7 +46,7 @@ pub struct ObjectView {
 /// Data type content as plain requests see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TypedContent {
-    /// Its last update.
+    /// Its last update. If several actors have written, the actor is a hash of all their last updates.
     pub dot: Dot,
     /// The data type.
     pub data_type: DataType,
@@ -191,6 +191,12 @@ impl Engine {
             consistent::put(&mut request);
         }
         let PutRequest { mut content, indexes, mut context, condition, options, return_view } = request;
+        let keyed = guarantees.keyed(name, |hash| hash.put(&content, &indexes).optional(&context));
+        let mut once = inner.once(keyed, (&props, guarantees), options.timeout, receipt).await?;
+        if once.is_repeated() {
+            let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };
+            return Ok(Ok(view.filter(|view| !view.is_deleted())));
+        }
         inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
         let guarantees = &*self.adopted(name, guarantees, receipt).await?;
         // Riak first checks the condition, with a separate read (`riak-behaviour.md#put`). So if this read fails, the
@@ -248,7 +254,8 @@ impl Engine {
             Ok(Some(written.delta))
         };
         let race = self.race(name, &props);
-        let written = large.run(inner.overwrite(name, demand, receipt, resolve)).await;
+        let written = large.run(inner.overwrite(name, demand, once.attempt(), receipt, resolve)).await;
+        drop(once);
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
         }
@@ -350,6 +357,11 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         let condition = props.is_consistent().then(|| consistent::delete(&mut request));
         let DeleteRequest { mut context, rw, mut read, mut write } = request;
+        let keyed = guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&context));
+        let mut once = inner.once(keyed, (&props, guarantees), write.timeout, receipt).await?;
+        if once.is_repeated() {
+            return Ok(Ok(()));
+        }
         inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
         let guarantees = &*self.adopted(name, guarantees, receipt).await?;
         let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
@@ -402,53 +414,19 @@ impl Engine {
             Ok(Some(written.delta))
         };
         let race = self.race(name, &props);
-        let written = inner.overwrite(name, demand, receipt, resolve).await;
+        let written = inner.overwrite(name, demand, once.attempt(), receipt, resolve).await;
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
         }
         if !written.map_err(|error| write.failure(&props, error))? {
+            if matches!(unmet, None | Some(Unmet::Missing(_))) {
+                inner.use_key(once, receipt).await?;
+            }
             return Ok(unmet.map_or(Ok(()), Err));
         }
         let seen = inner.store.inspect(name, demand, receipt).await?.values;
         self.notice_tombstones(name, &seen.cells);
         Ok(Ok(()))
-    }
-
-    /// The same guarantees, with a context of this server for a vclock of Riak.
-    async fn adopted<'a>(
-        &self,
-        name: &ObjectName,
-        guarantees: &'a Guarantees,
-        receipt: &mut Receipt,
-    ) -> Result<Cow<'a, Guarantees>, EngineError> {
-        let mut guarantees = Cow::Borrowed(guarantees);
-        if guarantees.if_context.is_some() {
-            self.inner.adopt(name, &mut guarantees.to_mut().if_context, Use::Vclock, receipt).await?;
-        }
-        Ok(guarantees)
-    }
-
-    /// The precondition of a write that does not hold for these cells, if any.
-    fn unmet(
-        &self,
-        name: &ObjectName,
-        props: &BucketProps,
-        seen: &LiveCells,
-        guarantees: &Guarantees,
-        must_exist: bool,
-    ) -> Result<Option<Unmet>, EngineError> {
-        if !guarantees.is_conditional() {
-            return Ok(None);
-        }
-        let view = self.view_of(name, props, seen, object::context_of(seen));
-        let version = (!view.is_deleted()).then(|| view.version(name));
-        let missing = (must_exist && version.is_none()).then(|| Unmet::Missing(view.tombstone_context(name)));
-        let unmet = guarantees.preconditions.check(version.as_ref()).err().or(missing);
-        if let (None, Some(context)) = (&unmet, &guarantees.if_context) {
-            let condition = PutCondition { if_none_match: false, if_not_modified: true };
-            condition.check(&self.inner.context(name, context)?, seen, props)?;
-        }
-        Ok(unmet)
     }
 
     /// The properties of a bucket, for requests of plain objects.
@@ -510,9 +488,7 @@ impl Engine {
         cells: &LiveCells,
         context: CausalContext,
     ) -> ObjectView {
-        let clock = cells.data_type_clock();
-        let last_update = clock.entries().iter().map(|&(actor, time)| Dot { actor, time }).max_by_key(|dot| dot.time);
-        let typed = last_update
+        let typed = last_update(&cells.data_type_clock())
             .map(|dot| TypedContent { dot, data_type: props.data_type_in(&name.bucket).unwrap_or(DataType::Counter) });
         let mut shown = object::shown(cells, props);
         if props.is_consistent() || (typed.is_some() && !self.inner.store.has_eager_tombstones()) {
@@ -531,6 +507,15 @@ impl Engine {
             reaper.notice(name, object::context_of(seen));
         }
     }
+}
+
+/// A dot that changes with each update of a data type, even with one whose server's clock is behind.
+fn last_update(clock: &CausalContext) -> Option<Dot> {
+    let &(actor, time) = clock.entries().iter().max_by_key(|(_, time)| time)?;
+    let others = clock.entries().iter().filter(|(other, _)| *other != actor);
+    let hash = others
+        .fold(actor.0, |hash, (actor, time)| xxh3_64([hash, actor.0, time.0].map(u64::to_be_bytes).as_flattened()));
+    Some(Dot { actor: ActorId(hash), time })
 }
 
 /// Makes a key that nobody has: 160 random bits in base 62 (`riak-behaviour.md#put`).
@@ -562,7 +547,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::domain::dot::{ActorId, Time};
+    use crate::domain::dot::Time;
     use crate::domain::key::BucketName;
     use crate::domain::props::{Property, PropsChange};
     use crate::domain::quorum::QuorumError;
@@ -577,6 +562,14 @@ mod tests {
             assert!((20..=27).contains(&key.len()), "{key}");
             assert!(key.bytes().all(|byte| byte.is_ascii_alphanumeric()), "{key}");
         }
+    }
+
+    #[test]
+    fn the_tag_of_a_data_type_changes_with_an_update_whose_clock_is_behind() {
+        let ahead = Dot { actor: ActorId(1), time: Time(9) };
+        let behind = |time| last_update(&[ahead, Dot { actor: ActorId(2), time: Time(time) }].into_iter().collect());
+        assert_eq!(last_update(&[ahead].into_iter().collect()), Some(ahead));
+        assert!(behind(1) != behind(2) && behind(1) != Some(ahead));
     }
 
     async fn engine() -> Engine {

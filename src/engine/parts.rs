@@ -5,12 +5,13 @@ use bytes::Bytes;
 use super::datatypes::timed_fetch;
 use super::reads::{next_page, send_value};
 use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView};
+use crate::budget::Allowance;
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
 use crate::domain::datatype::{DataType, FieldValue, Value};
 use crate::domain::key::ObjectName;
 use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is_collection, name_after};
-use crate::receipt::Receipt;
+use crate::receipt::{Cause, Receipt};
 use crate::store::OpenObject;
 use crate::telemetry::operation::Operation;
 use crate::telemetry::tally;
@@ -53,6 +54,28 @@ impl Engine {
     ) -> Result<ObjectView, EngineError> {
         let _counted = tally::begin(self.declared_data_type(name)?.map_or(Operation::Get, timed_fetch));
         self.look_whole(name, sink, receipt).await
+    }
+
+    /// Does the same for one of many objects of a request. `None` if it is so large that it needs memory from the budget.
+    pub(crate) async fn get_small(
+        &self,
+        name: &ObjectName,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<Option<ObjectView>, EngineError> {
+        receipt.memory = Allowance::small();
+        match self.get_whole(name, sink, receipt).await {
+            Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => Ok(None),
+            view => view.map(Some),
+        }
+    }
+
+    /// Reads an object without its data type. Of large plain values, the view has only the sizes.
+    pub(crate) async fn get_head(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<ObjectView, EngineError> {
+        let props = self.plain_props(&name.bucket)?;
+        let state = self.inner.store.inspect(name, self.inner.majority_of(&props), receipt).await?;
+        let seen = self.inner.unexpired(&props, state.values);
+        Ok(self.view_of(name, &props, &seen.cells, seen.context))
     }
 
     /// Does the same, but does not count as a request.

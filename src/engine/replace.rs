@@ -127,7 +127,7 @@ impl Engine {
             let resolve = |seen| self.resolve_write(write, is_first, &props, seen).map(Some);
             match plan {
                 Some(plan) => large.run(inner.update(&name, plan, demand, receipt, resolve)).await?,
-                None => large.run(inner.overwrite(&name, demand, receipt, resolve)).await?,
+                None => large.run(inner.overwrite(&name, demand, None, receipt, resolve)).await?,
             };
             drop(permit);
             tokio::task::yield_now().await;

@@ -4,18 +4,22 @@ use bytes::Bytes;
 
 use super::{ReadOptions, WriteOptions};
 use crate::domain::content::Content;
+use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::object::PutCondition;
 use crate::domain::precondition::Preconditions;
 use crate::domain::props::SyncOnWrite;
 use crate::domain::quorum::Quorum;
 
-/// What a client can demand of a put or a delete. The conditions are decided under the object's lock.
+/// What a client can demand of a write. The conditions are decided under the object's lock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Guarantees {
     pub(crate) preconditions: Preconditions,
     /// The context that the object must have. It fails like [`PutCondition::if_not_modified`].
     pub(crate) if_context: Option<Bytes>,
     pub(crate) sync_on_write: Option<SyncOnWrite>,
+    pub(crate) idempotency_key: Option<IdempotencyKey>,
+    /// Whether an update without a context may remove what is not there.
+    pub(crate) ignores_absent: bool,
 }
 
 impl Guarantees {

@@ -8,9 +8,10 @@ use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;
-use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer};
+use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer, idempotency};
 use crate::budget::MemoryBudget;
 use crate::store::Store;
+use crate::store::used_keys::KeyLimits;
 
 impl Engine {
     /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones and expired objects are
@@ -31,15 +32,16 @@ impl Engine {
         options: EngineOptions,
         expiry: ExpiryOptions,
     ) -> Result<Self, EngineError> {
-        Self::start_within(store, options, expiry, MemoryBudget::default()).await
+        Self::start_within(store, options, expiry, MemoryBudget::default(), KeyLimits::default()).await
     }
 
-    /// Does the same, with the budget of a server.
+    /// Does the same, with the budget and the limits of a server.
     pub(crate) async fn start_within(
         store: Arc<dyn Store>,
         options: EngineOptions,
         expiry: ExpiryOptions,
         budget: MemoryBudget,
+        key_limits: KeyLimits,
     ) -> Result<Self, EngineError> {
         let clock = Arc::new(HybridClock::with_wall(store.clone(), expiry.wall_clock)?);
         let default_props = options.default_props()?;
@@ -58,6 +60,7 @@ impl Engine {
             buckets,
             options,
             expire_after_default: expiry.after_default,
+            key_limits,
             objects_expired: AtomicU64::new(0),
             watched: Default::default(),
         });
@@ -71,6 +74,7 @@ impl Engine {
         };
         let _recovery = inner.start_recovery().await?.map(Arc::new);
         let _expirer = expiry.sweeps.then(|| Arc::new(expirer::start(&inner)));
-        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _expirer, _recovery })
+        let _forgetting = expiry.sweeps.then(|| Arc::new(idempotency::start_forgetting(&inner.store, key_limits)));
+        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _expirer, _recovery, _forgetting })
     }
 }

@@ -14,6 +14,7 @@ mod cross_origin;
 mod error;
 mod exchange;
 mod framing;
+mod guarantees;
 mod login;
 mod options;
 mod oversize;

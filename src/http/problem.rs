@@ -10,13 +10,16 @@ use super::error::HttpError;
 use super::login::{CHALLENGE, NoLogin};
 use super::response::{self, Response, set};
 use crate::domain::datatype::UpdateError;
+use crate::domain::idempotency::KeyError;
 use crate::domain::index::IndexFailure;
 use crate::domain::key::quoted;
 use crate::domain::object::ObjectError;
 use crate::domain::part::PartError;
+use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, InspectError, WatchError};
 use crate::json::error::{Fault, OperationError};
-use crate::receipt::StoreError;
+use crate::json::shape::Mismatch;
+use crate::receipt::{Cause, StoreError};
 use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
@@ -54,10 +57,12 @@ codes! {
     NOT_PRESENT "not_present" CONFLICT;
     OUT_OF_SCOPE "out_of_scope" CONFLICT;
     CONFLICT "conflict" CONFLICT;
+    PRECONDITION_FAILED "precondition_failed" PRECONDITION_FAILED;
     OVER_LIMIT "over_limit" PAYLOAD_TOO_LARGE;
     NOT_JSON "not_json" UNSUPPORTED_MEDIA_TYPE;
     MISDIRECTED "misdirected" MISDIRECTED_REQUEST;
     INVALID "invalid" UNPROCESSABLE_ENTITY;
+    KEY_REUSED "idempotency_key_reused" UNPROCESSABLE_ENTITY;
     TOO_LARGE "too_large" UNPROCESSABLE_ENTITY;
     INSECURE "insecure" UPGRADE_REQUIRED;
     APPLIED "applied" INTERNAL_SERVER_ERROR;
@@ -92,6 +97,15 @@ impl Problem {
         Self { allowed: Some(allowed), ..problem }
     }
 
+    /// The same problem, for a request whose write was applied.
+    pub(super) fn after_write(&self) -> Self {
+        Self::new(Code::APPLIED, applied_but(&self.detail))
+    }
+
+    pub(super) fn status(&self) -> StatusCode {
+        self.code.1
+    }
+
     /// The JSON text, in one line.
     pub(super) fn json(&self) -> String {
         let Code(code, status) = self.code;
@@ -118,6 +132,7 @@ impl Problem {
             | EngineError::KeyTooLarge { .. }
             | EngineError::BucketTooLarge { .. }
             | EngineError::Object(ObjectError::TooLarge(_)) => Code::OVER_LIMIT,
+            EngineError::Store(error) if Cause::of(error) == Some(Cause::KeyReused) => Code::KEY_REUSED,
             EngineError::Store(error) if error.is_over_limit() => Code::OVER_LIMIT,
             EngineError::Update(UpdateError::CounterOverflow)
             | EngineError::Object(_)
@@ -146,7 +161,7 @@ impl ApiError for Problem {
 
     fn response(&self, is_applied: bool) -> Response {
         if is_applied {
-            return Self::new(Code::APPLIED, applied_but(&self.detail)).response(false);
+            return self.after_write().response(false);
         }
         let mut response = response::with_body(self.code.1, PROBLEM, bytes::Bytes::from(self.json() + "\n"));
         if let Some(allowed) = &self.allowed {
@@ -162,6 +177,35 @@ impl ApiError for Problem {
 impl From<EngineError> for Problem {
     fn from(error: EngineError) -> Self {
         Self::of_engine(&error)
+    }
+}
+
+impl From<Unmet> for Problem {
+    fn from(unmet: Unmet) -> Self {
+        let detail = match unmet {
+            Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
+            Unmet::Changed | Unmet::Missing(_) => "it has changed, or does not exist",
+            Unmet::Matches(_) | Unmet::Unchanged(_) => "it exists, and matches If-None-Match",
+        };
+        Self::new(Code::PRECONDITION_FAILED, format_args!("the condition on the object does not hold: {detail}"))
+    }
+}
+
+impl From<KeyError> for Problem {
+    fn from(error: KeyError) -> Self {
+        Self::new(Code::MALFORMED, error)
+    }
+}
+
+impl From<IndexFailure> for Problem {
+    fn from(failure: IndexFailure) -> Self {
+        Self::new(Code::INVALID, index_reason(&failure))
+    }
+}
+
+impl From<Mismatch> for Problem {
+    fn from(error: Mismatch) -> Self {
+        Self::new(Code::INVALID, format_args!("the body: {error}"))
     }
 }
 

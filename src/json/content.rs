@@ -6,16 +6,41 @@ use bytes::Bytes;
 
 use super::error::{Fault, OperationError};
 use super::operation::Parser;
+use super::raw::Raw;
 use super::shape::{self, Mismatch};
-use super::text::{push_bytes, push_list};
+use super::text::{SPARE_BYTES, push_bytes, push_list};
 use crate::domain::content::{Content, Link};
 use crate::erlang::Term;
 
+const MEDIA_TYPE: &str = "application/json";
 const NAMES: &str =
     "value, content_type, charset, content_encoding, meta, indexes, links, last_modified_us and deleted";
 
 /// Appends a sibling. Members without content are left out.
 pub(crate) fn push(out: &mut Vec<u8>, content: &Content) {
+    push_metadata(out, content);
+    out.extend(b"\"value\":");
+    push_bytes(out, &content.value);
+    out.push(b'}');
+}
+
+/// Does the same, but a value that is JSON, and says so, is the member `json` instead.
+pub(crate) fn push_with_document(out: &mut Vec<u8>, content: &Content) {
+    let Some(document) = document_of(content) else { return push(out, content) };
+    push_metadata(out, content);
+    out.reserve(document.text().len() + SPARE_BYTES);
+    ["\"json\":", document.text(), "}"].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+}
+
+fn document_of(content: &Content) -> Option<Raw<'_>> {
+    let media_type =
+        content.content_type.as_ref()?.split(|byte| *byte == b';').next()?.trim_ascii().to_ascii_lowercase();
+    let is_json = media_type == MEDIA_TYPE.as_bytes() || media_type.ends_with(b"+json");
+    is_json.then(|| Raw::new(str::from_utf8(&content.value).ok()?).ok()).flatten()
+}
+
+/// Begins a sibling, up to its value.
+fn push_metadata(out: &mut Vec<u8>, content: &Content) {
     out.push(b'{');
     let texts = [
         ("charset", &content.charset),
@@ -38,9 +63,6 @@ pub(crate) fn push(out: &mut Vec<u8>, content: &Content) {
         push_member(out, "links", |out| push_list(out, &content.links, push_link));
     }
     push_pairs(out, "meta", &content.user_metadata);
-    out.extend(b"\"value\":");
-    push_bytes(out, &content.value);
-    out.push(b'}');
 }
 
 /// Appends a member that is not the last.
@@ -64,17 +86,49 @@ fn push_pairs(out: &mut Vec<u8>, name: &str, pairs: &[(Bytes, Bytes)]) {
     }
 }
 
-/// Reads a sibling to put, and the context among its members if there is one.
+/// Reads a sibling to put, and the context among its members if there is one. Its value may be a JSON document.
 pub(crate) fn parse(parser: &Parser, text: &str) -> Result<(Content, Option<Bytes>), OperationError> {
-    let (term, context) = parser.term_and_context(text)?;
     let invalid =
         |error: Mismatch| Fault::Invalid { kind: "object", excerpt: String::new(), reason: error.to_string() };
-    Ok((read(&term).map_err(invalid)?, context))
+    let sibling = Raw::new(text)?;
+    let Some(document) = document_in(sibling).map_err(invalid)? else {
+        let (term, context) = parser.term_and_context(text, false)?;
+        return Ok((read(&term).map_err(invalid)?, context));
+    };
+    let rest = sibling.without(|name, _| name.is("json") || name.is("value"));
+    let (term, context) = parser.term_and_context(&rest, false)?;
+    let content = read_with(&term, Some(Bytes::copy_from_slice(document.text().as_bytes()))).map_err(invalid)?;
+    Ok((Content { content_type: content.content_type.or(Some(MEDIA_TYPE.into())), ..content }, context))
+}
+
+/// The member `json`, or a `value` that stands for no bytes.
+fn document_in(sibling: Raw<'_>) -> Result<Option<Raw<'_>>, Mismatch> {
+    let (mut value, mut json) = (None, None);
+    for (name, member) in sibling.members().into_iter().flatten() {
+        for (word, found) in [("value", &mut value), ("json", &mut json)] {
+            if name.is(word) && found.replace(member).is_some() {
+                return Err(Mismatch::from("is there twice").within(word.as_bytes()));
+            }
+        }
+    }
+    let is_bytes = |value: &Raw<'_>| match value.members() {
+        Some(members) => members.map(|(name, _)| name.is("base64")).eq([true]),
+        None => value.text().starts_with('"'),
+    };
+    match (value.filter(|value| !value.is_null()), json) {
+        (Some(_), Some(json)) if !json.is_null() => Err("has both `value` and `json`".into()),
+        (Some(value), _) => Ok(Some(value).filter(|value| !is_bytes(value))),
+        (None, json) => Ok(json),
+    }
 }
 
 /// Reads a sibling. Its index entries are unchecked. Without a time, `modified` is zero.
 pub(crate) fn read(term: &Term) -> Result<Content, Mismatch> {
-    let (mut content, mut value) = (Content::default(), None);
+    read_with(term, None)
+}
+
+fn read_with(term: &Term, mut value: Option<Bytes>) -> Result<Content, Mismatch> {
+    let mut content = Content::default();
     shape::members(term, |name, term| {
         match name {
             _ if term.is_atom("null") => {}

@@ -1,55 +1,35 @@
 //! Indents JSON without a tree of it, which would take some hundred bytes for each member of a set.
-//!
-//! This does without serde_json's feature `raw_value`, which gives one key a special meaning in all JSON that is parsed.
 
 use std::collections::BTreeMap;
 
-use serde::de::IgnoredAny;
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
-use serde_json::{Deserializer, Error, Value as Json};
+use serde_json::{Error, Value as Json};
 
-/// JSON without white space.
-struct Indented<'a>(&'a str);
+use super::raw::Raw;
 
-impl<'a> Indented<'a> {
-    /// The items of a list, or the names and values of an object in turn.
-    fn items(&self) -> Result<Vec<&'a str>, Error> {
-        let (mut items, mut rest) = (Vec::new(), self.0.get(1..).unwrap_or_default());
-        while rest.len() > 1 {
-            let mut values = Deserializer::from_str(rest).into_iter::<IgnoredAny>();
-            values.next().transpose()?;
-            let (item, after) = rest.split_at(values.byte_offset());
-            items.push(item);
-            rest = after.get(1..).unwrap_or_default();
-        }
-        Ok(items)
-    }
-
-    fn members(&self) -> Result<BTreeMap<String, Self>, Error> {
-        let items = self.items()?;
-        items.as_chunks().0.iter().map(|[name, value]| Ok((serde_json::from_str(name)?, Self(value)))).collect()
-    }
-}
+struct Indented<'a>(Raw<'a>);
 
 impl Serialize for Indented<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self.0.bytes().next() {
-            Some(b'{') => serializer.collect_map(self.members().map_err(S::Error::custom)?),
-            Some(b'[') => serializer.collect_seq(self.items().map_err(S::Error::custom)?.into_iter().map(Indented)),
-            _ => serde_json::from_str::<Json>(self.0).map_err(S::Error::custom)?.serialize(serializer),
+        if let Some(members) = self.0.members() {
+            let members = members.map(|(name, value)| Ok((serde_json::from_str(name.text())?, Self(value))));
+            serializer.collect_map(members.collect::<Result<BTreeMap<String, _>, Error>>().map_err(S::Error::custom)?)
+        } else if let Some(items) = self.0.items() {
+            serializer.collect_seq(items.map(Self))
+        } else {
+            serde_json::from_str::<Json>(self.0.text()).map_err(S::Error::custom)?.serialize(serializer)
         }
     }
 }
 
-/// The same JSON with a line for each item, and the members of objects in the order of their names. It must have no white
-/// space between its tokens.
+/// The same JSON with a line for each item, and the members of objects in the order of their names.
 ///
 /// # Errors
-/// When a value in it is not JSON.
+/// When it is not JSON.
 pub(crate) fn indented(json: &[u8]) -> Result<String, Error> {
-    let text = str::from_utf8(json).map_err(<Error as serde::de::Error>::custom)?;
-    serde_json::to_string_pretty(&Indented(text))
+    let text = str::from_utf8(json).map_err(Error::custom)?;
+    serde_json::to_string_pretty(&Indented(Raw::new(text).map_err(Error::custom)?))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod field;
 pub(crate) mod indent;
 pub(crate) mod operation;
+pub(crate) mod raw;
 pub(crate) mod shape;
 pub(crate) mod text;
 pub(crate) mod url_name;
@@ -17,8 +18,8 @@ pub(crate) mod value;
 pub(crate) enum Dialect {
     /// Those of Riak's HTTP API. It has none for bytes that are not UTF-8.
     Riak,
-    /// Those of Riak, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, and a member
-    /// or a list after each verb of a set.
+    /// Those of Riak, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, a member
+    /// or a list after each verb of a set, and numbers and booleans as the texts of members and registers.
     Extended,
     /// Those of `Extended`, for clients whose numbers are floats: an integer may be a text of digits, and is written
     /// so beyond 2^53 - 1.

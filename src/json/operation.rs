@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use serde::de::IgnoredAny;
 
 use super::error::{Fault, OperationError};
+use super::raw::Raw;
 use super::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::limits::LimitError;
@@ -44,7 +44,11 @@ impl Parser {
 
     /// Reads an operation, and its context if there is one.
     pub(crate) fn parse(&self, data_type: DataType, text: &str) -> Result<(Operation, Option<Bytes>)> {
-        let (term, context) = self.term_and_context(text)?;
+        if self.is_extended() {
+            // Riak's reader overlooks some mistakes, such as unknown escapes.
+            Raw::new(text)?;
+        }
+        let (term, context) = self.term_and_context(text, self.is_extended())?;
         let operation = match data_type {
             DataType::Counter => Operation::Counter(counter(&term, self.dialect)?),
             DataType::Set => Operation::Set(self.set(data_type, &term)?),
@@ -56,12 +60,9 @@ impl Parser {
     }
 
     /// Parses JSON, and takes its member `context` out.
-    pub(super) fn term_and_context(&self, text: &str) -> Result<(Term, Option<Bytes>)> {
-        if self.is_extended() {
-            // Riak's reader overlooks some mistakes, such as unknown escapes.
-            serde_json::from_str::<IgnoredAny>(text).map_err(|error| Fault::Syntax(error.to_string()))?;
-        }
-        let mut term = json::parse(text.as_bytes(), self.terms_max).map_err(|error| match error {
+    pub(crate) fn term_and_context(&self, text: &str, keeps_floats: bool) -> Result<(Term, Option<Bytes>)> {
+        let parse = if keeps_floats { json::parse_keeping_floats } else { json::parse };
+        let mut term = parse(text.as_bytes(), self.terms_max).map_err(|error| match error {
             json::ParseError::TooMany { .. } if self.is_extended() => Fault::TooMany(self.terms_max),
             error => Fault::Syntax(error.to_string()),
         })?;
@@ -114,7 +115,7 @@ impl Parser {
                 return Err(refuse("a verb takes a list exactly if it ends in `_all`".to_owned()));
             }
             each(verb, value, |member| {
-                changes.push((is_added, self.bytes(member).map_err(refuse)?));
+                changes.push((is_added, self.scalar(member).map_err(refuse)?));
                 Ok(())
             })?;
         }
@@ -158,11 +159,11 @@ impl Parser {
             FieldKind::Map => FieldOperation::Map(self.map(operation, depth_left)?),
             FieldKind::Flag => FieldOperation::Flag(match operation {
                 Term::Binary(word) if word == "enable" || word == "disable" => word == "enable",
-                Term::Atom(_) if self.is_extended() && !operation.is_atom("null") => operation.is_atom("true"),
+                Term::Atom(word) if self.is_extended() && (word == "true" || word == "false") => word == "true",
                 _ => return Err(invalid("flag", operation, "a flag takes true or false")),
             }),
             FieldKind::Register => {
-                let bytes = |value| self.bytes(value).map_err(|reason| invalid("register", operation, reason));
+                let bytes = |value| self.scalar(value).map_err(|reason| invalid("register", operation, reason));
                 FieldOperation::Register(Some(match Object::of(operation).and_then(Object::only) {
                     Some((verb @ b"assign", value)) => bytes(value).map_err(|error| error.within(verb))?,
                     _ => bytes(operation)?,
@@ -170,6 +171,15 @@ impl Parser {
             }
         };
         Ok(FieldUpdate { name, operation })
+    }
+
+    /// A member, or the value of a register.
+    fn scalar(&self, term: &Term) -> Result<Bytes, String> {
+        match term {
+            Term::Integer(number) if self.is_extended() => Ok(number.to_string().into()),
+            Term::Atom(text) if self.is_extended() && text != "null" => Ok(text.clone()),
+            _ => self.bytes(term),
+        }
     }
 
     pub(super) fn bytes(&self, term: &Term) -> Result<Bytes, String> {

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use bytes::Bytes;
 
 use super::operation::Parser;
-use crate::erlang::json::Object;
+use super::raw::Raw;
+use crate::erlang::json::{self, Object};
 use crate::erlang::{Term, print};
 
 /// JSON of the wrong shape. `place` is the path to it, as names and positions.
@@ -49,6 +50,12 @@ pub(crate) fn list<T>(term: &Term, read: impl Fn(&Term) -> Result<T, Mismatch>) 
 
 pub(crate) fn bytes(term: &Term) -> Result<Bytes, Mismatch> {
     Ok(Parser::CLIENT.bytes(term)?)
+}
+
+/// The same for JSON that is not parsed yet.
+pub(crate) fn raw_bytes(raw: Raw<'_>) -> Result<Bytes, Mismatch> {
+    // The form with base64 has three terms.
+    bytes(&json::parse(raw.text().as_bytes(), 3).unwrap_or(Term::atom("null")))
 }
 
 pub(crate) fn bytes_or_null(term: &Term) -> Result<Option<Bytes>, Mismatch> {

@@ -9,7 +9,7 @@ use crate::erlang::json::{escape, escaped_bytes};
 /// Beyond so many bytes of JSON, a text whose escapes would make it much longer is written in base64.
 const COMPACT_FROM_BYTES: usize = 1024 * 1024;
 /// Room for what follows a large value, so that its buffer need not double.
-const SPARE_BYTES: usize = 4096;
+pub(super) const SPARE_BYTES: usize = 4096;
 const BASE64_START: &[u8] = br#"{"base64":""#;
 const BASE64_END: &[u8] = br#""}"#;
 

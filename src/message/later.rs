@@ -9,7 +9,30 @@ use super::code::Code;
 use super::generated::{RpbBucketProps, RpbGetBucketResp};
 use super::payload::decode_any;
 use super::value::EncodedReply;
-use super::{MessageError, Reply};
+use super::{MessageError, Reply, fields};
+
+/// The field `idempotency_key` of `DtUpdateReq`.
+const IDEMPOTENCY_KEY: u32 = 1000;
+
+/// The idempotency key in the payload of a `DtUpdateReq`.
+pub(crate) fn idempotency_key(payload: &Bytes) -> Result<Option<Bytes>, MessageError> {
+    let mut key = None;
+    let read = fields::for_each(payload, |field| {
+        if field.number == IDEMPOTENCY_KEY {
+            key = Some(field.bytes()?);
+        }
+        Ok(())
+    });
+    read.map_err(|error| MessageError::Malformed { code: Code::DtUpdateReq.number(), reason: error.into() })?;
+    Ok(key.map(|key| payload.slice_ref(key)))
+}
+
+/// Appends an idempotency key to the payload of a `DtUpdateReq`.
+pub(crate) fn with_idempotency_key(payload: Bytes, key: Option<&Bytes>) -> Bytes {
+    let mut payload = Vec::from(payload);
+    key.inspect(|key| encode(IDEMPOTENCY_KEY, *key, &mut payload));
+    payload.into()
+}
 
 /// The rest of `RpbBucketProps`.
 #[derive(Clone, PartialEq, Message)]

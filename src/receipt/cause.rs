@@ -18,6 +18,10 @@ pub(crate) enum Cause {
     Standby,
     /// A standby of the server's archive was promoted.
     Replaced,
+    /// The idempotency key of a write was used for another one.
+    KeyReused,
+    /// The store has as many idempotency keys as it may.
+    TooManyKeys,
 }
 
 /// The quorums of Riak's requests.
@@ -53,6 +57,9 @@ const NO_MEMORY: &str =
     "other large answers hold all memory for answers: read it again later, or raise buffered_bytes_max";
 const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
 const REPLACED: &str = "this server takes no writes, because its standby was promoted";
+const KEY_REUSED: &str = "this idempotency key was used for another request to this object";
+const TOO_MANY_KEYS: &str =
+    "nothing was written, because there are too many idempotency keys: try again later, or raise idempotency_keys_max";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
@@ -60,6 +67,8 @@ impl Cause {
             NO_MEMORY => return Some(Self::NoMemory),
             STANDBY => return Some(Self::Standby),
             REPLACED => return Some(Self::Replaced),
+            KEY_REUSED => return Some(Self::KeyReused),
+            TOO_MANY_KEYS => return Some(Self::TooManyKeys),
             _ => {}
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
@@ -80,6 +89,8 @@ impl Cause {
             Self::NoMemory => NO_MEMORY.to_owned(),
             Self::Standby => STANDBY.to_owned(),
             Self::Replaced => REPLACED.to_owned(),
+            Self::KeyReused => KEY_REUSED.to_owned(),
+            Self::TooManyKeys => TOO_MANY_KEYS.to_owned(),
         }
     }
 
@@ -91,7 +102,8 @@ impl Cause {
     pub(super) fn severity(self) -> Severity {
         match self {
             Self::Shortfall { .. } | Self::Standby | Self::Replaced => Severity::Known,
-            Self::LongNames { .. } | Self::NoMemory => Severity::Limit,
+            Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys => Severity::Limit,
+            Self::KeyReused => Severity::None,
         }
     }
 }

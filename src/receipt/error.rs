@@ -175,7 +175,14 @@ mod tests {
     #[test]
     fn every_cause_comes_back_and_no_failure_passes_for_one() {
         let shortfalls = QuorumName::ALL.map(|quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 });
-        let others = [Cause::LongNames { bytes_max: 1024 }, Cause::NoMemory, Cause::Standby, Cause::Replaced];
+        let others = [
+            Cause::LongNames { bytes_max: 1024 },
+            Cause::NoMemory,
+            Cause::Standby,
+            Cause::Replaced,
+            Cause::KeyReused,
+            Cause::TooManyKeys,
+        ];
         for cause in shortfalls.into_iter().chain(others) {
             let error = cause.error();
             assert_eq!(Cause::of(&error), Some(cause));

@@ -6,7 +6,7 @@ use super::Sum;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{DataTypeBucket, Engine, EngineError, Fetched, ReadOptions, Update, WriteOptions};
+use crate::engine::{DataTypeBucket, Engine, EngineError, Fetched, Guarantees, ReadOptions, Update, WriteOptions};
 use crate::receipt::Receipt;
 
 /// Finds the bucket of a request. It must keep siblings, but a counter of the default type can be read without them.
@@ -38,13 +38,14 @@ pub(crate) async fn increment(
     name: &ObjectName,
     bucket: &DataTypeBucket,
     amount: i64,
-    options: WriteOptions,
+    (options, guarantees): (WriteOptions, &Guarantees),
     return_value: bool,
     receipt: &mut Receipt,
 ) -> Result<Option<i64>, EngineError> {
     bucket.check_siblings()?;
     let update = Update { operation: Operation::Counter(amount), context: None, options };
     let mut sum = Sum::default();
-    engine.update(name, bucket, update, return_value.then_some(&mut sum as _), receipt).await?;
-    Ok(return_value.then_some(sum.0))
+    let updated =
+        engine.update_with(name, bucket, update, guarantees, return_value.then_some(&mut sum as _), receipt).await?;
+    Ok((return_value && updated.is_ok()).then_some(sum.0))
 }

@@ -76,6 +76,7 @@ fn behaviour(settings: &Settings) -> Behaviour {
             ("bucket_defaults_allow_mult", config.bucket_defaults_allow_mult.to_string()),
             ("bucket_defaults_last_write_wins", config.bucket_defaults_last_write_wins.to_string()),
             ("expire_after_ms_default", settings.extra.expire_after_ms_default.to_string()),
+            ("idempotency_retention_ms", settings.extra.idempotency_retention_ms.to_string()),
         ],
     }
 }

@@ -113,8 +113,8 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     };
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };
-    let engine =
-        Engine::start_within(store.objects(), options, options::expiry_options(effective), options::budget(config));
+    let (expiry, key_limits) = (options::expiry_options(effective), options::key_limits(effective));
+    let engine = Engine::start_within(store.objects(), options, expiry, options::budget(config), key_limits);
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
     let is_fenced = store.fence.cause().is_some();
     if !is_fenced && let Err(error) = types.create(engine.buckets(), config).await {

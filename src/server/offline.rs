@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::error::ServerError;
-use super::options::{budget, engine_options, expiry_options};
+use super::options::{budget, engine_options, expiry_options, key_limits};
 use super::stores::OpenStore;
 use crate::config::Settings;
 use crate::engine::{DeleteMode, Engine, EngineOptions, ExpiryOptions};
@@ -23,7 +23,8 @@ pub(crate) async fn with_engine<T>(
     let options =
         EngineOptions { delete_mode: DeleteMode::Keep, create_default_types: false, ..engine_options(config) };
     let expiry = ExpiryOptions { sweeps: false, ..expiry_options(settings) };
-    let done = match Engine::start_within(store.objects(), options, expiry, budget(config)).await {
+    let done = match Engine::start_within(store.objects(), options, expiry, budget(config), key_limits(settings)).await
+    {
         Ok(engine) => Ok(work(&engine).await),
         Err(cause) => Err(ServerError::Engine { data_dir: config.data_dir.clone(), cause }),
     };

@@ -26,6 +26,7 @@ use crate::service::ServiceOptions;
 use crate::session::SessionOptions;
 use crate::store::cassandra::CassandraOptions;
 use crate::store::embedded::{self, EmbeddedOptions, Idleness, MemoryShares};
+use crate::store::used_keys::KeyLimits;
 
 const OFFLINE_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
@@ -130,6 +131,14 @@ pub(super) fn expiry_options(settings: &Settings) -> ExpiryOptions {
     ExpiryOptions {
         after_default: Duration::from_millis(settings.extra.expire_after_ms_default),
         ..ExpiryOptions::default()
+    }
+}
+
+/// The limits on idempotency keys.
+pub(super) fn key_limits(settings: &Settings) -> KeyLimits {
+    KeyLimits {
+        retention: Duration::from_millis(settings.extra.idempotency_retention_ms),
+        keys_max: settings.extra.idempotency_keys_max,
     }
 }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::domain::datatype::limits::LimitError;
+use crate::domain::idempotency::KeyError;
 use crate::domain::index::IndexFailure;
 use crate::domain::pattern::PatternError;
 use crate::engine::{EngineError, TypeError};
@@ -87,6 +88,9 @@ pub(super) enum Refusal {
     /// The request needs a data type, but the default type has only counters.
     #[error("the default type has counters only")]
     CountersOnly,
+    /// An update cannot have its idempotency key.
+    #[error(transparent)]
+    IdempotencyKey(#[from] KeyError),
     /// A write to a strongly consistent bucket lacks the current vclock.
     #[error("the vclock is not the current one")]
     Stale,

@@ -9,7 +9,9 @@ use tokio::time::Instant;
 use super::StoreFuture;
 use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
+use super::used_keys::UsedKeys;
 use crate::domain::cell::Cell;
+use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::{Receipt, StoreError};
@@ -20,6 +22,7 @@ pub(crate) struct Abilities<'a> {
     pub(crate) ages: Option<&'a dyn Ages>,
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
     pub(crate) recovery: Option<&'a dyn Recovery>,
+    pub(crate) used_keys: Option<&'a dyn UsedKeys>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
     /// Whether other servers write too, and the condition of a write does not exclude theirs.
@@ -33,6 +36,12 @@ impl<'a> Abilities<'a> {
     /// While it is closed.
     pub(crate) fn enter(self) -> Result<Option<Entered<'a>>, StoreError> {
         self.fence.map(|fence| fence.enter()).transpose()
+    }
+
+    /// # Errors
+    /// When the store cannot keep them.
+    pub(crate) fn used_keys(self) -> Result<&'a dyn UsedKeys, StoreError> {
+        self.used_keys.ok_or_else(|| StoreError::failed("it cannot keep idempotency keys"))
     }
 
     /// Waits until the fence is open, if there is one.
@@ -56,6 +65,10 @@ pub(crate) trait BulkLoad {
     /// # Errors
     /// When they cannot be written.
     fn put_cells(&mut self, name: ObjectName, cells: Vec<Cell>) -> Result<(), StoreError>;
+
+    /// # Errors
+    /// When it cannot be written.
+    fn put_used_key(&mut self, key: &UsedKey) -> Result<(), StoreError>;
 }
 
 /// Removes the values of an object that have lost a race between two servers.

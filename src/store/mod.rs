@@ -62,6 +62,7 @@ pub mod memory;
 pub(crate) mod pacing;
 mod partition;
 pub(crate) mod records;
+pub(crate) mod used_keys;
 pub mod write_budget;
 
 use std::future::Future;
@@ -77,6 +78,7 @@ use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
+use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Level;
@@ -459,6 +461,16 @@ pub trait Snapshot: Send {
     /// When it cannot be read.
     fn next_map_entry(&mut self) -> StoreFuture<'_, Option<PartitionEntry>> {
         Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// The next idempotency keys; none at the end. Call this after the last object, so that no write lacks its key.
+    ///
+    /// # Errors
+    /// When they cannot be read.
+    #[doc(hidden)]
+    #[expect(private_interfaces, reason = "it is no part of the public interface")]
+    fn next_used_keys(&mut self) -> StoreFuture<'_, Vec<UsedKey>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// An estimate of how much was read, if the store knows its size.

@@ -172,6 +172,7 @@ metrics! { pub static {
 // New ones go here.
 pub(crate) static {
     MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "updates of maps without a context that were read as removes, but are adds in the preview layout";
+    IDEMPOTENCY_KEYS: Gauge, "ombak_idempotency_keys", [], "idempotency keys that count towards `idempotency_keys_max`";
     ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds for which there have been writes that the archive cannot restore";
     ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the last write that the archive can restore";
     ARCHIVE_FAILING: Gauge, "ombak_archive_failing", [], "1 while shipping, a base, the retention or following fails";

@@ -54,10 +54,20 @@ pub fn resolve(
     request: Request<'_>,
     seen: impl Borrow<LiveCells>,
 ) -> Result<Delta, UpdateError> {
+    resolve_with(operation, request, seen, false)
+}
+
+/// Does the same. With `ignores_absent`, it is no error to remove what is not there.
+pub(crate) fn resolve_with(
+    operation: impl Borrow<Operation>,
+    request: Request<'_>,
+    seen: impl Borrow<LiveCells>,
+    ignores_absent: bool,
+) -> Result<Delta, UpdateError> {
     // Most fields get their presence and one more cell.
     let expected = if let Operation::Map(map) = operation.borrow() { 2 * map.updates.len() } else { 1 };
     let puts = Puts::new(request.dot, expected);
-    let mut update = Update { request, seen: seen.borrow(), puts, floors: Floors::default() };
+    let mut update = Update { request, ignores_absent, seen: seen.borrow(), puts, floors: Floors::default() };
     let root = Path::root();
     match operation.borrow() {
         Operation::Counter(amount) => update.increment(&root, *amount)?,
@@ -75,6 +85,7 @@ pub fn resolve(
 /// The writes of the request so far. Its later operations build on them.
 struct Update<'a> {
     request: Request<'a>,
+    ignores_absent: bool,
     seen: &'a LiveCells,
     puts: Puts,
     floors: Floors,
@@ -107,7 +118,7 @@ impl Update<'_> {
         self.add(path, &operation.adds);
         for member in &operation.removes {
             let key = CellKey { path: path.clone(), element: Element::Member(member.clone()) };
-            if !self.remove_element(key) {
+            if !self.remove_element(key) && !self.ignores_absent {
                 return Err(UpdateError::MemberNotPresent(member.clone()));
             }
         }
@@ -205,7 +216,7 @@ impl Update<'_> {
         let presence = CellKey { path: path.clone(), element: Element::Presence };
         let there: CausalContext = self.live(&presence).map(|cell| cell.dot).collect();
         if there.is_empty() && self.puts.get(&presence).is_none() {
-            return Err(UpdateError::FieldNotPresent(field.clone()));
+            return if self.ignores_absent { Ok(()) } else { Err(UpdateError::FieldNotPresent(field.clone())) };
         }
         // The floor removes everything from before the request. The request's own earlier writes are dropped here,
         // because a floor that covers its dot would also remove its later writes.

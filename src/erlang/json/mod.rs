@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 pub use self::read::{ParseError, parse};
-pub(crate) use self::read::{has_more_commas, parse_counting_all};
+pub(crate) use self::read::{has_more_commas, parse_counting_all, parse_keeping_floats};
 use super::{Term, print};
 
 /// A term has no JSON form.

@@ -42,12 +42,17 @@ pub enum ParseError {
 /// # Errors
 /// When the text is malformed or exceeds a limit.
 pub fn parse(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
-    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: false })
+    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: false, keeps_floats: false })
 }
 
 /// Like [`parse`], but counts all terms that are made: three for an object, and three for a name with its value.
 pub(crate) fn parse_counting_all(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
-    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: true })
+    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: true, keeps_floats: false })
+}
+
+/// Like [`parse`], but a number that is no integer of 128 bits becomes an atom with its text. So no digit is lost.
+pub(crate) fn parse_keeping_floats(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
+    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: false, keeps_floats: true })
 }
 
 fn read(mut reader: Reader<'_>) -> Result<Term, ParseError> {
@@ -75,6 +80,7 @@ struct Reader<'a> {
     terms_left: usize,
     /// Whether the terms count that only give an object its form.
     counts_wrappers: bool,
+    keeps_floats: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -259,6 +265,9 @@ impl<'a> Reader<'a> {
             && let Ok(integer) = text.parse()
         {
             return Ok(Term::Integer(integer));
+        }
+        if self.keeps_floats {
+            return Ok(Term::Atom(text.to_owned().into()));
         }
         // An integer beyond 128 bits becomes the nearest float.
         let float = text.parse().ok().filter(|float: &f64| float.is_finite());

@@ -1,31 +1,30 @@
-//! Reads the conditions of a request from `If-Match` and similar headers, and words their failure.
+//! Checks the conditions of a request, and words their failure.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-use bytes::Bytes;
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::error::Refusal;
-use crate::domain::precondition::{Preconditions, Tags, Unmet, Version};
+use super::parameter::Replicas;
+use crate::domain::precondition::{Unmet, Version};
+use crate::engine::Guarantees;
+use crate::http::guarantees::{conditions, idempotency_key};
 use crate::http::request::Head;
 
 /// The current state of a resource.
 pub(super) type Found = Version;
 
-pub(super) fn of(head: &Head) -> Preconditions {
-    Preconditions {
-        if_match: tags(head, "if-match"),
-        if_unmodified_since: date(head, "if-unmodified-since"),
-        if_none_match: tags(head, "if-none-match"),
-        if_modified_since: date(head, "if-modified-since").filter(|since| UNIX_EPOCH + *since <= SystemTime::now()),
-    }
-}
-
 /// Checks the conditions. `found` is `None` if the resource does not exist.
 pub(super) fn check(head: &Head, found: Option<&Found>) -> Result<(), Refusal> {
-    of(head).check(found).map_err(|unmet| match unmet {
+    conditions(head).check(found).map_err(|unmet| match unmet {
         Unmet::Matches(version) if head.is_read() => Refusal::NotModified(version.tag),
         other => other.into(),
     })
+}
+
+/// What any write can ask for, besides conditions.
+pub(super) fn of_write(head: &Head, replicas: Replicas, names_object: bool) -> Result<Guarantees, Refusal> {
+    let idempotency_key =
+        idempotency_key(head, names_object).map_err(|error| Refusal::malformed(format!("{error}\n")))?;
+    Ok(Guarantees { idempotency_key, sync_on_write: replicas.sync_on_write, ..Guarantees::default() })
 }
 
 /// The refusal of a write.
@@ -38,20 +37,6 @@ impl From<Unmet> for Refusal {
             Unmet::Missing(vclock) => Self::NotFound(vclock),
         }
     }
-}
-
-/// The quoted tags in a header. Everything between them is ignored.
-fn tags(head: &Head, name: &str) -> Option<Tags> {
-    let value = head.header(name)?;
-    let quoted = value.split(|byte| *byte == b'"').skip(1).step_by(2).map(Bytes::copy_from_slice);
-    Some(if *value == *b"*" { Tags::Any } else { Tags::OneOf(quoted.collect()) })
-}
-
-/// The date in a header. Invalid dates are ignored. The time zone may be missing.
-fn date(head: &Head, name: &str) -> Option<Duration> {
-    let text = head.text(name)?;
-    let date = httpdate::parse_http_date(&text).or_else(|_| httpdate::parse_http_date(&format!("{text} GMT")));
-    date.ok()?.duration_since(UNIX_EPOCH).ok()
 }
 
 /// A time since 1970 in the format of a header.

@@ -21,6 +21,7 @@ use super::ask::Ask;
 use super::condition::{self, Found};
 use super::error::Refusal;
 use super::negotiate::{Chosen, Encoding, Offer};
+use crate::http::request::Head;
 use crate::http::response::{JSON, Response};
 
 /// The methods that webmachine knows.
@@ -61,6 +62,11 @@ pub(super) trait Resource: Sized + Send {
         Offer::of(JSON)
     }
 
+    /// Whether the request may repeat a write that has taken effect. Then only the engine can decide its conditions.
+    fn may_be_retry(&self, _head: &Head) -> bool {
+        false
+    }
+
     /// Carries out the request.
     fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> impl Future<Output = Result<Response, Refusal>> + Send;
 }
@@ -93,7 +99,9 @@ pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> R
     }
     let offer = resource.offer(ask);
     let chosen = offer.choose(head)?;
-    condition::check(head, found.as_ref())?;
+    if !resource.may_be_retry(head) {
+        condition::check(head, found.as_ref())?;
+    }
 
     let mut response = resource.answer(ask, &chosen).await?;
     if response.status() != StatusCode::NO_CONTENT {

@@ -10,13 +10,14 @@ use tokio_util::sync::CancellationToken;
 use super::endpoints::Need;
 use super::parameters::Parameters;
 use crate::domain::key::ObjectName;
-use crate::engine::{Engine, WatchOptions};
+use crate::engine::{Engine, Guarantees, WatchOptions};
+use crate::http::bom::without_bom;
 use crate::http::exchange::Exchange;
-use crate::http::problem::Problem;
-use crate::http::response::{self, Response};
+use crate::http::problem::{Code, Problem};
+use crate::http::response::{self, JSON, Response};
 use crate::receipt::Receipt;
 use crate::riak::ServiceOptions;
-use crate::security::{Access, Place};
+use crate::security::{Access, Permission, Place};
 use crate::telemetry::report::Report;
 
 /// What all requests share.
@@ -39,20 +40,39 @@ pub(super) struct Call<'a, 'b> {
     pub(super) engine: &'a Engine,
     /// The parts that the path lacks are empty.
     pub(super) name: &'a ObjectName,
+    /// The member or the index in the path.
     pub(super) member: &'a Bytes,
     pub(super) parameters: Parameters,
+    pub(super) guarantees: &'a Guarantees,
     pub(super) access: Access,
     pub(super) exchange: &'a mut Exchange<'b>,
     pub(super) receipt: &'a mut Receipt,
 }
 
+impl Call<'_, '_> {
+    pub(super) async fn json_body(&mut self) -> Result<Bytes, Problem> {
+        if !self.exchange.head.media_type().is_some_and(|media_type| media_type.eq_ignore_ascii_case(JSON)) {
+            return Err(Problem::new(Code::NOT_JSON, "the request needs the header Content-Type: application/json"));
+        }
+        Ok(without_bom(self.exchange.body().await?)?)
+    }
+}
+
+pub(super) fn text(body: &[u8]) -> Result<&str, Problem> {
+    std::str::from_utf8(body).map_err(|_| Problem::new(Code::MALFORMED, "the body is not UTF-8"))
+}
+
 /// Checks that a client has the rights for a place.
 pub(super) fn require(access: &Access, need: Need, name: &ObjectName) -> Result<(), Problem> {
     let (bucket_type, bucket) = (&name.bucket.bucket_type, &name.bucket.bucket);
+    let on_bucket = |permission| access.require(permission, Place::Bucket(bucket_type, bucket));
     Ok(match need {
         Need::Nothing | Need::Login => Ok(()),
         Need::OnType(permission) => access.require(permission, Place::Type(bucket_type)),
-        Need::OnBucket(permission) => access.require(permission, Place::Bucket(bucket_type, bucket)),
+        Need::OnBucket(permission) => on_bucket(permission),
+        Need::AnyWrite => {
+            on_bucket(Permission::PUT).or_else(|denied| on_bucket(Permission::DELETE).map_err(|_| denied))
+        }
     }?)
 }
 

@@ -2,7 +2,10 @@
 
 use hyper::Method;
 
-use super::parameters::Parameter::{self, After, AfterField, Context, Events, Field, Limit, Prefix, ReturnBody};
+use super::parameters::Parameter::{
+    self, After, AfterField, Context, Documents, Etags, Events, Field, From, IgnoreAbsent, Limit, Prefix, ReturnBody,
+    Term, To, ValueBytesMax, Values,
+};
 use crate::security::Permission;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +15,10 @@ pub(super) enum Action {
     Types,
     Buckets,
     Keys,
+    Index,
+    Props,
+    GetMany,
+    WriteMany,
     Get,
     Put,
     Update,
@@ -31,6 +38,8 @@ pub(super) enum Need {
     Login,
     OnType(Permission),
     OnBucket(Permission),
+    /// To put or to delete in the bucket. Each item then needs its own.
+    AnyWrite,
 }
 
 pub(super) const READ: Need = Need::OnBucket(Permission::GET);
@@ -51,6 +60,15 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
+    pub(super) fn writes(&self) -> bool {
+        matches!(self.action, Action::Put | Action::Update | Action::Delete | Action::WriteMany)
+    }
+
+    /// Whether its conditions are about one object.
+    pub(super) fn is_of_object(&self) -> bool {
+        self.path.contains("{key}")
+    }
+
     /// Whether it is answered even if the server has no room for more requests of clients.
     pub(super) fn is_of_server(&self) -> bool {
         matches!(self.action, Action::Document | Action::Status)
@@ -63,7 +81,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 15] = [
+pub(super) static ENDPOINTS: [Endpoint; 19] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -114,10 +132,54 @@ pub(super) static ENDPOINTS: [Endpoint; 15] = [
         method: Method::GET,
         path: "/v1/types/{type}/buckets/{bucket}/keys",
         need: Need::OnBucket(Permission::LIST_KEYS),
-        parameters: &[Prefix, After, Limit],
+        parameters: &[Prefix, After, Limit, Values, ValueBytesMax, Etags, Documents],
         body: None,
         answer: Some("Keys"),
         summary: "List keys, in the order of their bytes",
+    },
+    Endpoint {
+        action: Action::Index,
+        name: "v1_index",
+        method: Method::GET,
+        path: "/v1/types/{type}/buckets/{bucket}/indexes/{index}",
+        need: Need::OnBucket(Permission::INDEX),
+        parameters: &[Term, From, To, After, Limit, Values, ValueBytesMax, Etags, Documents],
+        body: None,
+        answer: Some("Hits"),
+        summary: "Query a secondary index, in the order of terms and then of keys",
+    },
+    Endpoint {
+        action: Action::Props,
+        name: "v1_props",
+        method: Method::GET,
+        path: "/v1/types/{type}/buckets/{bucket}/props",
+        need: Need::OnBucket(Permission::GET_BUCKET),
+        parameters: &[],
+        body: None,
+        answer: Some("Props"),
+        summary: "Read the properties of a bucket",
+    },
+    Endpoint {
+        action: Action::GetMany,
+        name: "v1_get_many",
+        method: Method::POST,
+        path: "/v1/types/{type}/buckets/{bucket}/get",
+        need: READ,
+        parameters: &[ValueBytesMax, Etags, Documents],
+        body: Some("GetMany"),
+        answer: Some("Objects"),
+        summary: "Read many objects, each at a moment of its own",
+    },
+    Endpoint {
+        action: Action::WriteMany,
+        name: "v1_write_many",
+        method: Method::POST,
+        path: "/v1/types/{type}/buckets/{bucket}/write",
+        need: Need::AnyWrite,
+        parameters: &[IgnoreAbsent],
+        body: Some("WriteMany"),
+        answer: Some("Results"),
+        summary: "Make many writes, each with a result of its own. They are not atomic together",
     },
     Endpoint {
         action: Action::Get,
@@ -125,7 +187,7 @@ pub(super) static ENDPOINTS: [Endpoint; 15] = [
         method: Method::GET,
         path: of_key!(""),
         need: READ,
-        parameters: &[],
+        parameters: &[Documents],
         body: None,
         answer: Some("Object"),
         summary: "Read a whole object",
@@ -136,7 +198,7 @@ pub(super) static ENDPOINTS: [Endpoint; 15] = [
         method: Method::PUT,
         path: of_key!(""),
         need: Need::OnBucket(Permission::PUT),
-        parameters: &[ReturnBody],
+        parameters: &[ReturnBody, Documents],
         body: Some("Put"),
         answer: Some("Object"),
         summary: "Store a plain value, which replaces the siblings that the context covers",
@@ -147,7 +209,7 @@ pub(super) static ENDPOINTS: [Endpoint; 15] = [
         method: Method::POST,
         path: of_key!(""),
         need: Need::OnBucket(Permission::PUT),
-        parameters: &[ReturnBody],
+        parameters: &[ReturnBody, IgnoreAbsent],
         body: Some("Update"),
         answer: Some("Object"),
         summary: "Change a counter, set, gset, hll or map",
@@ -159,7 +221,7 @@ pub(super) static ENDPOINTS: [Endpoint; 15] = [
         path: of_key!(""),
         need: Need::OnBucket(Permission::DELETE),
         parameters: &[Context],
-        body: None,
+        body: Some("Delete"),
         answer: None,
         summary: "Delete an object",
     },

@@ -1,22 +1,30 @@
-//! Pages of bucket types, buckets and keys.
+//! Pages of bucket types, buckets, keys and index entries.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::StatusCode;
 use serde_json::{Value as Json, json};
 
-use super::call::{Call, answer};
+use super::call::{Call, answer, require};
+use super::endpoints::READ;
+use super::parameters::with_pluses;
+use super::values::Values;
 use crate::domain::datatype::DataType;
+use crate::domain::index::{IndexFailure, IndexRange, Posting, TermKind, lower_case};
 use crate::domain::key::DEFAULT_TYPE;
-use crate::engine::NamesRequest;
-use crate::http::problem::Problem;
-use crate::http::response::Response;
+use crate::engine::{IndexQuery, NamesRequest};
+use crate::http::problem::{Code, Problem};
+use crate::http::response::{self, Response};
 use crate::json::value::bytes;
-use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch};
+use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch, continuation};
 use crate::security::{NoAccess, Permission, Place};
 
 /// A longer name is shortened in `next`, so that it fits into a URL.
 const NEXT_BYTES: usize = 512;
+/// A page ends with the objects or index entries that reach this size.
+const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const POSTINGS_TOGETHER: usize = 128;
 
 pub(super) fn types(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let (buckets, parameters) = (call.engine.buckets(), &call.parameters);
@@ -46,12 +54,71 @@ pub(super) async fn buckets(call: Call<'_, '_>) -> Result<Response, Problem> {
     Ok(answer(&json!({ "buckets": list(&buckets), "next": next })))
 }
 
-pub(super) async fn keys(call: Call<'_, '_>) -> Result<Response, Problem> {
+pub(super) async fn keys(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     call.api.shared.service.check(Switch::StreamListKeys)?;
     let request = request(&call, LIST_KEYS_TIMEOUT_DEFAULT);
-    let mut keys = call.engine.key_page(call.name.bucket.clone(), request, call.receipt).await?;
-    let following = keys.split_off(keys.len().min(call.parameters.limit));
-    Ok(answer(&json!({ "keys": list(&keys), "next": next(&keys, following.first()) })))
+    let keys = call.engine.key_page(call.name.bucket.clone(), request, call.receipt).await?;
+    page(
+        &mut call,
+        &keys,
+        |count| json!({ "keys": list(&keys[..count]), "next": next(&keys[..count], keys.get(count)) }),
+    )
+    .await
+}
+
+pub(super) async fn index(mut call: Call<'_, '_>) -> Result<Response, Problem> {
+    let (service, asked) = (&call.api.shared.service, &call.parameters);
+    service.check(Switch::Index)?;
+    let range = match (&asked.term, &asked.from, &asked.to) {
+        // The indexes of keys are listings, which have a route and a permission of their own.
+        _ if TermKind::of(&lower_case(call.member)).is_none() => {
+            Err(IndexFailure::UnknownType { name: call.member.clone() })
+        }
+        (Some(term), None, None) => IndexRange::exact(call.member, term.clone()),
+        (None, Some(from), Some(to)) => IndexRange::between(call.member, from.clone(), to.clone()),
+        _ => return Err(Problem::new(Code::INVALID, "a query needs `term`, or else `from` and `to`")),
+    }?;
+    let position = |token: &Bytes| {
+        let position = continuation::position(&with_pluses(token), &range, false).filter(|last| range.contains(last));
+        position.ok_or_else(|| Problem::new(Code::INVALID, "`after` is no `next` of this query"))
+    };
+    let after = asked.after.as_ref().map(position).transpose()?;
+    let (results_max, patience) = (Some(asked.limit + 1), service.index_queries.timeout(None));
+    let query = IndexQuery { after, results_max, patience, ..IndexQuery::new(call.name.bucket.clone(), range) };
+    let (mut results, mut found, mut found_bytes) = (call.engine.query_index(query, POSTINGS_TOGETHER)?, Vec::new(), 0);
+    while let Some(postings) = results.next(call.receipt).await? {
+        let bytes = postings.iter().map(|posting| posting.key.len() + term_of(posting).len()).sum();
+        call.engine.afford(bytes, call.receipt).await?;
+        found.extend(postings);
+        found_bytes += bytes;
+        if found_bytes > PAGE_BYTES_MAX && found.len() > 1 {
+            call.parameters.limit = found.len() - 1;
+            break;
+        }
+    }
+    let keys: Vec<_> = found.iter().map(|posting| posting.key.clone()).collect();
+    let names = |count: usize| {
+        let terms: Json = found[..count].iter().map(|posting| bytes(term_of(posting))).collect();
+        let next = found.get(count).and(found[..count].last()).map(|last| bytes(&continuation::encode(last)));
+        json!({ "keys": list(&keys[..count]), "terms": terms, "next": next })
+    };
+    page(&mut call, &keys, names).await
+}
+
+fn term_of(posting: &Posting) -> &[u8] {
+    posting.term.as_ref().map_or(&[], |term| term.as_bytes())
+}
+
+/// A page of the first keys, with their objects if the client asks for them. `names` makes its other members for so many keys.
+async fn page(call: &mut Call<'_, '_>, keys: &[Bytes], names: impl FnOnce(usize) -> Json) -> Result<Response, Problem> {
+    let keys = &keys[..keys.len().min(call.parameters.limit)];
+    if !call.parameters.values {
+        return Ok(answer(&names(keys.len())));
+    }
+    require(&call.access, READ, call.name)?;
+    let Values { mut json, count, .. } = Values::read(call, keys, PAGE_BYTES_MAX).await?;
+    json.extend(format!(",{}\n", &names(count).to_string()[1..]).bytes());
+    Ok(response::json(StatusCode::OK, json))
 }
 
 /// Asks for one name more than a page has, to learn whether another page follows.

@@ -1,17 +1,22 @@
 //! Ombak's own API: JSON under `/v1`. `endpoints` has the table from which the router, the checks and the OpenAPI
 //! document are made.
 
+mod batches;
 mod call;
 mod endpoints;
+mod headers;
 mod lists;
 mod objects;
 mod openapi;
 mod parameters;
 mod parts;
+mod props;
 mod route;
 mod schemas;
 mod status;
+mod values;
 mod watch;
+mod writes;
 
 use hyper::StatusCode;
 
@@ -25,7 +30,8 @@ use super::login::log_in;
 use super::problem::Problem;
 use super::request::Head;
 use super::response::{self, Response, set};
-use crate::engine::Engine;
+use crate::domain::precondition::Version;
+use crate::engine::{Engine, Guarantees};
 use crate::receipt::Receipt;
 use crate::security::Access;
 
@@ -37,7 +43,7 @@ pub(super) const V1_PATH: &str = "/v1";
 impl Api for V1 {
     type Route = Route;
     type Error = Problem;
-    const EXPOSED_HEADERS: &'static str = "Allow";
+    const EXPOSED_HEADERS: &'static str = "Allow, ETag";
 
     fn route(&self, head: &Head) -> Route {
         Route::of(head)
@@ -91,16 +97,23 @@ impl V1 {
         }
         require(&access, endpoint.need, name)?;
         let parameters = Parameters::read(head, endpoint.parameters)?;
+        let asked = if endpoint.writes() { headers::of_write(head)? } else { headers::of_read(head) };
+        let guarantees = &Guarantees { ignores_absent: parameters.ignores_absent, ..asked };
         if !endpoint.is_of_server() {
             exchange.admit().await;
         }
-        let call = Call { api: self, engine: &self.shared.engine, name, member, parameters, access, exchange, receipt };
-        match endpoint.action {
+        let engine = &self.shared.engine;
+        let call = Call { api: self, engine, name, member, parameters, guarantees, access, exchange, receipt };
+        let response = match endpoint.action {
             Action::Document => Ok(response::json(StatusCode::OK, openapi::document())),
             Action::Status => Ok(status::status(&call)),
             Action::Types => lists::types(&call),
             Action::Buckets => lists::buckets(call).await,
             Action::Keys => lists::keys(call).await,
+            Action::Index => Box::pin(lists::index(call)).await,
+            Action::Props => props::props(&call),
+            Action::GetMany => Box::pin(batches::get(call)).await,
+            Action::WriteMany => Box::pin(batches::write(call)).await,
             Action::Get => objects::get(call).await,
             Action::Put => objects::put(call).await,
             Action::Update => objects::update(call).await,
@@ -111,6 +124,17 @@ impl V1 {
             Action::Member => parts::member(call).await,
             Action::Count => parts::count(call).await,
             Action::Watch => watch::watch(call).await,
+        }?;
+        if guarantees.preconditions.is_empty() || endpoint.writes() || endpoint.action == Action::Get {
+            return Ok(response);
         }
+        // A part goes by the tag of its object. That never comes back, so a match now has held during the read too.
+        let version = match endpoint.is_of_object() {
+            true => Some(engine.get_head(name, receipt).await?)
+                .filter(|view| !view.is_deleted())
+                .map(|view| view.version(name)),
+            false => Some(Version::default()),
+        };
+        Ok(headers::not_modified(head, &guarantees.preconditions, version.as_ref())?.unwrap_or(response))
     }
 }

@@ -13,7 +13,8 @@ use crate::http::request::Head;
 use crate::json::{Dialect, field};
 
 const LIMIT_DEFAULT: usize = 100;
-const LIMIT_MAX: usize = 1000;
+pub(super) const LIMIT_MAX: usize = 1000;
+const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const EVENTS_MAX: usize = u32::MAX as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,14 @@ pub(super) enum Parameter {
     Context,
     ReturnBody,
     Events,
+    Values,
+    ValueBytesMax,
+    Etags,
+    Documents,
+    IgnoreAbsent,
+    Term,
+    From,
+    To,
 }
 
 impl Parameter {
@@ -38,6 +47,14 @@ impl Parameter {
             Self::Context => "context",
             Self::ReturnBody => "return_body",
             Self::Events => "events",
+            Self::Values => "values",
+            Self::ValueBytesMax => "value_bytes_max",
+            Self::Etags => "etags",
+            Self::Documents => "json",
+            Self::IgnoreAbsent => "ignore_absent",
+            Self::Term => "term",
+            Self::From => "from",
+            Self::To => "to",
         }
     }
 
@@ -45,6 +62,7 @@ impl Parameter {
     pub(super) fn describe(self) -> Json {
         const AFTER: &str = "Begin after this. For the next page, pass the `next` of the last one.";
         let text = json!({ "type": "string" });
+        let switch = json!({ "type": "boolean", "default": false });
         let (schema, description) = match self {
             Self::Prefix => (text, "Only names that begin with these bytes."),
             Self::After => (text, AFTER),
@@ -58,10 +76,20 @@ impl Parameter {
                 "A field of the map. Each further one goes one map deeper.",
             ),
             Self::Context => (text, "The context of the whole object. What was written after it stays."),
-            Self::ReturnBody => (
-                json!({ "type": "boolean", "default": false }),
-                "Answer with the object as it is afterwards. This also needs the permission riak_kv.get.",
+            Self::ReturnBody => {
+                (switch, "Answer with the object as it is afterwards. This also needs the permission riak_kv.get.")
+            }
+            Self::Values => (switch, "Add `objects`, one for each key. This also needs the permission riak_kv.get."),
+            Self::ValueBytesMax => (
+                json!({ "type": "integer", "minimum": 1, "maximum": VALUE_BYTES_MAX, "default": VALUE_BYTES_MAX }),
+                "A larger one of the `objects` has `too_large` instead of its value.",
             ),
+            Self::Etags => (switch, "Give each of the `objects` its `etag`."),
+            Self::Documents => (switch, "Show a plain value that is JSON as the member `json`, instead of `value`."),
+            Self::IgnoreAbsent => (switch, "Let a remove without a context succeed if there is nothing to remove."),
+            Self::Term => (text, "Only this term. A query needs it, or else `from` and `to`."),
+            Self::From => (text, "The first term of a range."),
+            Self::To => (text, "The last term of a range."),
             Self::Events => {
                 (json!({ "type": "integer", "minimum": 1, "maximum": EVENTS_MAX }), "End after so many events.")
             }
@@ -81,12 +109,21 @@ pub(super) struct Parameters {
     pub(super) context: Option<Bytes>,
     pub(super) returns_body: bool,
     pub(super) events: Option<usize>,
+    pub(super) values: bool,
+    pub(super) value_bytes_max: usize,
+    pub(super) etags: bool,
+    pub(super) documents: bool,
+    pub(super) ignores_absent: bool,
+    pub(super) term: Option<Bytes>,
+    pub(super) from: Option<Bytes>,
+    pub(super) to: Option<Bytes>,
 }
 
 impl Parameters {
     /// Unknown parameters are refused. A delete that overlooked one could remove more than its client meant.
     pub(super) fn read(head: &Head, known: &[Parameter]) -> Result<Self, Problem> {
-        let (mut read, mut given) = (Self { limit: LIMIT_DEFAULT, ..Self::default() }, Vec::new());
+        let mut read = Self { limit: LIMIT_DEFAULT, value_bytes_max: VALUE_BYTES_MAX, ..Self::default() };
+        let mut given = Vec::new();
         for (name, value) in head.parameters() {
             let refuse =
                 |reason: &str| Problem::new(Code::MALFORMED, format!("the parameter `{}` {reason}", quoted(name)));
@@ -105,6 +142,11 @@ impl Parameters {
             };
             let field =
                 || field::parse(value, Dialect::Web).map_err(|error| refuse(&format!("is no field: {}", error.fault)));
+            let switch = || {
+                (value == "true" || value == "false")
+                    .then(|| value == "true")
+                    .ok_or_else(|| refuse("must be true or false"))
+            };
             match parameter {
                 Parameter::Prefix => read.prefix = value.clone(),
                 Parameter::After => read.after = Some(value.clone()),
@@ -114,16 +156,29 @@ impl Parameters {
                 Parameter::Field if read.path.fields().len() == DEPTH_MAX => return Err(refuse("is there too often")),
                 Parameter::Field => read.path = read.path.child(field()?),
                 Parameter::Context => read.context = Some(context(value)?),
-                Parameter::ReturnBody if value == "true" || value == "false" => read.returns_body = value == "true",
-                Parameter::ReturnBody => return Err(refuse("must be true or false")),
+                Parameter::ReturnBody => read.returns_body = switch()?,
+                Parameter::Values => read.values = switch()?,
+                Parameter::ValueBytesMax => read.value_bytes_max = number(VALUE_BYTES_MAX)?,
+                Parameter::Etags => read.etags = switch()?,
+                Parameter::Documents => read.documents = switch()?,
+                Parameter::IgnoreAbsent => read.ignores_absent = switch()?,
+                Parameter::Term => read.term = Some(value.clone()),
+                Parameter::From => read.from = Some(value.clone()),
+                Parameter::To => read.to = Some(value.clone()),
             }
         }
         Ok(read)
     }
 }
 
+/// Base64 as it was meant: a plus that was not percent-encoded has become a blank.
+pub(super) fn with_pluses(value: &[u8]) -> Vec<u8> {
+    value.iter().map(|&byte| if byte == b' ' { b'+' } else { byte }).collect()
+}
+
 fn context(value: &[u8]) -> Result<Bytes, Problem> {
-    // A plus that was not percent-encoded has become a blank.
-    let text: Vec<u8> = value.iter().map(|&byte| if byte == b' ' { b'+' } else { byte }).collect();
-    BASE64_STANDARD.decode(text).map(Bytes::from).map_err(|_| Problem::new(Code::INVALID, "the context is not base64"))
+    BASE64_STANDARD
+        .decode(with_pluses(value))
+        .map(Bytes::from)
+        .map_err(|_| Problem::new(Code::INVALID, "the context is not base64"))
 }

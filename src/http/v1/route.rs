@@ -71,7 +71,7 @@ impl Route {
         Self(Found::Target(Target {
             endpoint,
             name: ObjectName { bucket, key: named("key") },
-            member: named("member"),
+            member: named(if endpoint.action == Action::Index { "index" } else { "member" }),
         }))
     }
 

@@ -7,6 +7,8 @@ use super::endpoints::Action;
 use super::route::kind_of;
 use crate::door::Door;
 use crate::http::response::Response;
+use crate::telemetry::measure::{Measure, Value};
+use crate::telemetry::metrics;
 use crate::telemetry::requests::totals;
 
 pub(super) fn status(call: &Call<'_, '_>) -> Response {
@@ -23,7 +25,25 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
         "ready": checked.iter().all(|check| check.problem.is_none()),
         "checks": checked.iter().map(|check| json!({ "name": check.name, "problem": check.problem })).collect::<Json>(),
         "notices": call.api.shared.report.health.notices(),
+        "resources": resources(&call.api.shared.report.measures()),
         "requests": requests.collect::<Json>(),
         "latency": latency.map(|(bound, count)| json!({ "up_to_seconds": bound, "count": count })).collect::<Json>(),
     }))
+}
+
+/// A figure is null if the system or the store does not have it.
+fn resources(measures: &[Measure]) -> Json {
+    let sum = |metric| {
+        let of_metric = measures.iter().filter(|measure| measure.metric == metric);
+        let numbers =
+            of_metric.filter_map(|measure| if let Value::Number(number) = measure.value { Some(number) } else { None });
+        numbers.reduce(u64::saturating_add)
+    };
+    json!({
+        "memory_bytes": sum(&metrics::PROCESS_RESIDENT_MEMORY_BYTES),
+        "data_bytes": sum(&metrics::STORE_TABLES_BYTES).zip(sum(&metrics::STORE_UNFLUSHED_BYTES)).map(|(old, new)| old + new),
+        "disk_free_bytes": sum(&metrics::STORE_DISK_FREE_BYTES),
+        "disk_size_bytes": sum(&metrics::STORE_DISK_BYTES),
+        "connections": sum(&metrics::CONNECTIONS),
+    })
 }

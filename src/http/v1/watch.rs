@@ -64,7 +64,7 @@ fn encode(name: &ObjectName, state: &State) -> Bytes {
             let mut written = JsonValue::new(Kind::Root(data_type), Dialect::Web, usize::MAX);
             // Without a limit there is always room.
             let _ = value.write(&mut written);
-            object_json(name, view, written)
+            object_json(name, view, written, false)
         }
     };
     event("state", &json)

@@ -2,7 +2,7 @@
 //! (`riak-behaviour.md#old-counters`).
 
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, ReadOptions, WriteOptions};
+use crate::engine::{EngineError, Guarantees, ReadOptions, WriteOptions};
 use crate::message::Reply;
 use crate::message::generated::{RpbCounterGetReq, RpbCounterGetResp, RpbCounterUpdateReq, RpbCounterUpdateResp};
 use crate::receipt::Receipt;
@@ -29,6 +29,7 @@ pub(in crate::service) async fn update(
         node_confirms: quorum(request.node_confirms),
         ..WriteOptions::default()
     };
+    let options = (options, &Guarantees::default());
     let value = increment(service, &name, amount, options, request.returnvalue == Some(true), receipt).await?;
     Ok(Reply::CounterUpdate(RpbCounterUpdateResp { value }))
 }
@@ -58,7 +59,7 @@ pub(super) async fn increment(
     service: &Service,
     name: &ObjectName,
     amount: i64,
-    options: WriteOptions,
+    options: (WriteOptions, &Guarantees),
     return_value: bool,
     receipt: &mut Receipt,
 ) -> Result<Option<i64>, Refusal> {

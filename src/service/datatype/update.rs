@@ -6,13 +6,14 @@ use super::counter::increment;
 use super::{refusal, untyped};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
+use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::engine::{EngineError, Update, WriteOptions, name_to_write};
-use crate::message::Reply;
+use crate::engine::{EngineError, Guarantees, Update, WriteOptions, name_to_write};
 use crate::message::generated::map_field::MapFieldType;
 use crate::message::generated::{CounterOp, DtOp, DtUpdateReq, DtUpdateResp, SetOp};
 use crate::message::map_op::{self, MapOp, MapOpLayoutOption, MapOpOptions};
 use crate::message::value::{EncodedReply, ValueReply};
+use crate::message::{Reply, later};
 use crate::receipt::Receipt;
 use crate::riak::{ReplyValue, datatype};
 use crate::service::fields::{quorum, timeout};
@@ -25,6 +26,7 @@ pub(in crate::service) async fn update(
     service: &Service,
     state: &mut ClientState,
     request: Box<DtUpdateReq>,
+    payload: &Bytes,
     receipt: &mut Receipt,
 ) -> Result<Reply, Refusal> {
     let Some(bucket_type) = request.r#type else { return Err(untyped()) };
@@ -41,8 +43,19 @@ pub(in crate::service) async fn update(
         timeout: timeout(request.timeout),
     };
     let return_body = request.return_body == Some(true);
+    let idempotency_key = IdempotencyKey::of_request(later::idempotency_key(payload)?, request.key.is_some())?;
+    let guarantees = Guarantees { idempotency_key, ..Guarantees::default() };
     if bucket_name.is_default_type() {
-        return update_default_type(service, bucket_name, request.key, op, options, return_body, receipt).await;
+        return update_default_type(
+            service,
+            bucket_name,
+            request.key,
+            op,
+            (options, &guarantees),
+            return_body,
+            receipt,
+        )
+        .await;
     }
     let refusal = |error: EngineError| match error {
         EngineError::NoDataType => Refusal::UpdateWithoutDataType,
@@ -58,7 +71,8 @@ pub(in crate::service) async fn update(
     let update = Update { operation, context: request.context, options };
     let mut value = ReplyValue::new(data_type, ValueReply::Update, service.options.reply_size_bytes_max);
     let sink = return_body.then_some(&mut value as _);
-    let context = service.engine.update(&name, &bucket, update, sink, receipt).await.map_err(refusal)?;
+    let context = service.engine.update_with(&name, &bucket, update, &guarantees, sink, receipt).await;
+    let context = context.map_err(refusal)?.unwrap_or_default();
 
     let context = context.and_then(|seen| datatype::context(&name, data_type, &seen, request.include_context));
     let reply = DtUpdateResp { key: generated, context, ..DtUpdateResp::default() };
@@ -75,7 +89,7 @@ async fn update_default_type(
     bucket: BucketName,
     key: Option<Bytes>,
     op: DtOp,
-    options: WriteOptions,
+    (options, guarantees): (WriteOptions, &Guarantees),
     return_body: bool,
     receipt: &mut Receipt,
 ) -> Result<Reply, Refusal> {
@@ -85,7 +99,8 @@ async fn update_default_type(
     let Some(key) = key else { return Err(Defect::UpdateWithoutKey.into()) };
     let name = ObjectName { bucket, key };
     let options = WriteOptions { n_val: None, timeout: None, ..options };
-    let counter_value = increment(service, &name, amount.unwrap_or(1), options, return_body, receipt).await?;
+    let counter_value =
+        increment(service, &name, amount.unwrap_or(1), (options, guarantees), return_body, receipt).await?;
     Ok(Reply::DtUpdate(DtUpdateResp { counter_value, ..DtUpdateResp::default() }.into()))
 }
 

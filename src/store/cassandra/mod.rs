@@ -33,8 +33,11 @@ mod complete_writes;
 mod connection;
 mod counters;
 pub mod database;
+mod doubts;
 mod driver_errors;
 mod entries;
+mod key_rows;
+mod key_table;
 mod lease;
 mod levels;
 mod long_names;
@@ -65,6 +68,7 @@ pub mod statements;
 mod sweep;
 mod transactions;
 mod unfinished;
+mod used_keys;
 mod write_order;
 mod writes;
 
@@ -80,6 +84,7 @@ use self::claims::{Claim, Claims};
 use self::complete_writes::Known;
 use self::database::Database;
 use self::entries::postings;
+use self::key_table::{KeyTable, Reservation};
 use self::lease::{LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
 use self::progress::Progress;
@@ -201,6 +206,7 @@ pub struct CassandraStore {
     writer: Arc<Writer>,
     records: Arc<RecordKeeper>,
     claims: Arc<Claims>,
+    keys: Arc<KeyTable>,
     heartbeat: Heartbeat,
     is_closed: Arc<AtomicBool>,
     fence: Option<Arc<Fence>>,
@@ -262,6 +268,7 @@ impl CassandraStore {
             },
         ));
         let claims = Claims::new(database.clone(), clock, options.holder);
+        let keys = KeyTable::new(reader.clone(), options.holder);
         let identity = database.identity().await.map_err(|error| error.told(true))?;
         let records = Arc::new(RecordKeeper::new(database));
         let is_closed = Arc::new(AtomicBool::new(false));
@@ -270,7 +277,7 @@ impl CassandraStore {
         task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what publishes the progress", publish_progress(Arc::downgrade(&reader), writes_ended));
         task::spawn("what follows the records", records::follow(Arc::downgrade(&records), records.checks.clone()));
-        Ok(Self { identity, options, reader, writer, records, claims, heartbeat, is_closed, fence: None })
+        Ok(Self { identity, options, reader, writer, records, claims, keys, heartbeat, is_closed, fence: None })
     }
 
     /// The same store behind a fence.
@@ -334,22 +341,50 @@ impl CassandraStore {
         }
     }
 
+    /// Does the work of [`Store::update`]. A write takes the reservation of its idempotency key, if there is one.
+    async fn read_and_write(
+        &self,
+        name: &ObjectName,
+        selections: Vec<Selection>,
+        demand: Demand,
+        resolve: Resolve<'_>,
+        key: &mut Option<Reservation>,
+    ) -> Result<(), StoreError> {
+        self.check_open()?;
+        let effort = self.effort(name, demand).await?;
+        let claim = self.claim(name, demand).await?;
+        let flight = self.begin(name).await;
+        self.writer.doubts.settle(name, &self.reader.requests, effort).await?;
+        let found = in_remote_store(self.reader.find(name, &selections, false, effort)).await?;
+        if claim.as_ref().is_some_and(|claim| !claim.lasts(self.options.write_deadline)) {
+            return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+        }
+        match resolve(LiveCells::new(found.cells.clone())) {
+            Some(delta) => self.write((flight, claim, key.take()), name, delta, found, (demand, effort)).await,
+            None => Ok(()),
+        }
+    }
+
     /// Makes a write. It completes even if the client disconnects.
     async fn write(
         &self,
-        turn: (Flight, Option<Claim>),
+        turn: (Flight, Option<Claim>, Option<Reservation>),
         name: &ObjectName,
         delta: Delta,
         found: Found,
         (demand, effort): (Demand, Effort),
     ) -> Result<(), StoreError> {
-        let ((flight, claim), skew) = (turn, self.options.clock_skew_max);
-        let writing = self.writer.clone().write(flight, name.clone(), delta, found, effort.consistency);
+        let ((flight, claim, mut key), skew) = (turn, self.options.clock_skew_max);
+        let proof = key.as_mut().map(|key| key.prove(delta.dot.time)).transpose()?;
+        let writing = self.writer.clone().write(flight, name.clone(), delta, proof, found, effort.consistency);
         let writing = async move {
             let written = writing.await;
             if let Some(mut claim) = claim.filter(|_| written.as_ref().is_err_and(|error| !error.is_certain())) {
                 // The write may still arrive. The next one must have a later time on any clock, and so win over it.
                 claim.lingers = skew * 2;
+            }
+            if let Some(key) = key {
+                Box::pin(key.end(&written)).await;
             }
             written
         };
@@ -454,6 +489,7 @@ impl StoreBase for CassandraStore {
             recovery: Some(&self.heartbeat),
             fence: self.fence.as_ref(),
             ages: None,
+            used_keys: Some(self),
             has_local_conditions: !self.options.claims,
         }
     }
@@ -531,7 +567,8 @@ impl Store for CassandraStore {
             let types =
                 repeated(SCAN_TIME, || self.database().bucket_types()).await.map_err(|error| error.told(true))?;
             let (reader, names) = (self.reader.clone(), self.writer.names.clone());
-            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), types)) as Box<dyn Snapshot>)
+            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), self.keys.clone(), types))
+                as Box<dyn Snapshot>)
         })
     }
 
@@ -548,7 +585,7 @@ impl Store for CassandraStore {
             self.check_open()?;
             let effort = self.effort(&name, demand).await?;
             let flight = self.begin(&name).await;
-            self.write((flight, None), &name, delta, Found::default(), (demand, effort)).await
+            self.write((flight, None, None), &name, delta, Found::default(), (demand, effort)).await
         })
     }
 
@@ -560,20 +597,7 @@ impl Store for CassandraStore {
         _: &'a mut Receipt,
         resolve: Resolve<'a>,
     ) -> StoreFuture<'a, ()> {
-        Box::pin(async move {
-            self.check_open()?;
-            let effort = self.effort(name, demand).await?;
-            let claim = self.claim(name, demand).await?;
-            let flight = self.begin(name).await;
-            let found = in_remote_store(self.reader.find(name, &selections, false, effort)).await?;
-            if claim.as_ref().is_some_and(|claim| !claim.lasts(self.options.write_deadline)) {
-                return Err(StoreError::Unanswered { wanted: 1, had: 0 });
-            }
-            match resolve(LiveCells::new(found.cells.clone())) {
-                Some(delta) => self.write((flight, claim), name, delta, found, (demand, effort)).await,
-                None => Ok(()),
-            }
-        })
+        Box::pin(async move { self.read_and_write(name, selections, demand, resolve, &mut None).await })
     }
 
     fn keys<'a>(

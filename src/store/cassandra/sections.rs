@@ -12,3 +12,7 @@ pub(super) const CHUNKS: i64 = 3;
 pub(super) const PROGRESS: i64 = 4;
 /// Not a part of an object: which servers run, or have left writes unfinished.
 pub(super) const SERVERS: i64 = 5;
+/// Shows that the write of an attempt with an idempotency key has arrived, until that key is noted as used.
+pub(super) const PROOFS: i64 = 6;
+/// Not a part of an object: idempotency keys, and the hours that have any.
+pub(super) const KEYS: i64 = 7;

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
+use super::key_table::KeyTable;
 use super::names::Names;
 use super::reads::{Look, Reader, is_living};
 use super::records::RecordKeeper;
-use super::requests::{Effort, READ_TIME};
+use super::requests::{Effort, READ_TIME, Stream};
 use crate::budget::Allowance;
 use crate::domain::cell::{Cell, Path, Payload};
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 use crate::store::{OpenObject, Snapshot, StoreFuture};
@@ -25,6 +27,9 @@ pub(super) struct AllObjects {
     reader: Arc<Reader>,
     names: Arc<Names>,
     records: Arc<RecordKeeper>,
+    key_table: Arc<KeyTable>,
+    /// The rows of idempotency keys that are left, once they are asked for.
+    used_keys: Option<Vec<Stream>>,
     /// The types, buckets and keys that are left, and the last bucket and key that were read. The last ones are `None`
     /// at the start of a type or bucket.
     types: VecDeque<Bytes>,
@@ -36,11 +41,19 @@ pub(super) struct AllObjects {
 }
 
 impl AllObjects {
-    pub(super) fn new(reader: Arc<Reader>, names: Arc<Names>, records: Arc<RecordKeeper>, types: Vec<Bytes>) -> Self {
+    pub(super) fn new(
+        reader: Arc<Reader>,
+        names: Arc<Names>,
+        records: Arc<RecordKeeper>,
+        key_table: Arc<KeyTable>,
+        types: Vec<Bytes>,
+    ) -> Self {
         Self {
             reader,
             names,
             records,
+            key_table,
+            used_keys: None,
             types: types.into(),
             buckets: VecDeque::new(),
             last_bucket: None,
@@ -114,6 +127,16 @@ impl Snapshot for AllObjects {
                 }
             }
             Ok(None)
+        })
+    }
+
+    fn next_used_keys(&mut self) -> StoreFuture<'_, Vec<UsedKey>> {
+        Box::pin(async {
+            let streams = match &mut self.used_keys {
+                Some(streams) => streams,
+                unread => unread.insert(self.key_table.streams().await?),
+            };
+            self.key_table.next_used(streams).await
         })
     }
 

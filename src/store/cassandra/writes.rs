@@ -11,6 +11,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::cleaner::Cleaner;
 use super::clock::later;
 use super::database::{Change, Consistency, Mutation, Part, Partition};
+use super::doubts::Doubts;
 use super::entries::{self, Dated, EntryChanges};
 use super::milestones;
 use super::names::Names;
@@ -65,6 +66,7 @@ pub(super) struct Writer {
     pub(super) options: WriteOptions,
     pub(super) replaced_chunks: ReplacedChunks,
     pub(super) unfinished: Unfinished,
+    pub(super) doubts: Doubts,
     places: Places,
     cleaner: Cleaner,
     tidying: Arc<Semaphore>,
@@ -98,6 +100,7 @@ impl Writer {
             options,
             replaced_chunks: ReplacedChunks::default(),
             unfinished: Unfinished::new(),
+            doubts: Doubts::default(),
             places: Places::new(options.remembered_max),
             tidying: Arc::new(Semaphore::new(TIDIED_MAX)),
         }
@@ -109,12 +112,13 @@ impl Writer {
     }
 
     /// Writes a delta. `found` has the cells that were read in this turn. The turn ends when the outcome of the write
-    /// is known.
+    /// is known. The `proof` for an idempotency key is written together with the cells.
     pub(super) async fn write(
         self: Arc<Self>,
         flight: Flight,
         name: ObjectName,
         delta: Delta,
+        proof: Option<Change>,
         found: Found,
         consistency: Consistency,
     ) -> Result<(), StoreError> {
@@ -142,6 +146,8 @@ impl Writer {
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
         let Steps { mut object, mut entries } =
             self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
+        let has_key = proof.is_some();
+        object.changes.extend(proof);
         let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
         let traces = Traces::of(&name, &delta, &object, std::mem::take(&mut entries.touched), is_shown);
         // This says whether a step has written something.
@@ -169,6 +175,9 @@ impl Writer {
         let is_held = reader.leases.is_held(delta.dot.actor);
         if let (Ok(()), Some(place)) = (&written, own_place) {
             self.places.put(&name, place);
+        }
+        if has_key && written.as_ref().is_err_and(|error| !error.is_certain()) {
+            self.doubts.note(&name, &delta);
         }
         drop((flight, ticket));
         if written.is_ok() && !replaced.is_empty() {

@@ -161,7 +161,7 @@ impl Queue {
 
     /// Whether a sweep has written the header of the object that an entry changes, after `seen`.
     fn is_overtaken(&self, entry: &LogEntry, seen: SequenceNumber) -> bool {
-        let LogEntry::Delta(name, _) = entry else { return false };
+        let Some(name) = entry.object() else { return false };
         seen < self.swept_at && (seen < self.frozen_at || self.active.is_written_since(&row_key::name(name).row, seen))
     }
 }
@@ -306,16 +306,16 @@ impl Commits {
         found: Option<Found>,
         entry: &mut LogEntry,
     ) -> Result<(TreeView, Option<Box<StoredObject>>), StoreError> {
-        let (view, object) = match (found, &*entry) {
+        let (view, object) = match (found, entry.object()) {
             (Some(Found { view, object }), _) => (view, Some(object)),
-            (None, LogEntry::Delta(name, _)) => {
+            (None, Some(name)) => {
                 let view = self.tree.view();
                 let object = StoredObject::find(&view, name)?;
                 (view, Some(object))
             }
             (None, _) => (self.tree.view(), None),
         };
-        if let (LogEntry::Delta(_, delta), Some(object)) = (entry, &object) {
+        if let (LogEntry::Delta(_, delta) | LogEntry::Keyed(_, _, delta), Some(object)) = (entry, &object) {
             change::cut_contexts(delta, object.header.as_ref());
         }
         Ok((view, object))

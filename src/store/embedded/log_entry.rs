@@ -17,6 +17,7 @@ use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
+use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
@@ -35,6 +36,12 @@ pub(crate) enum LogEntry {
     ClockBound(Time),
     /// A delta of the maps.
     Map(MapDelta),
+    /// The delta of a request with its idempotency key.
+    Keyed(UsedKey, ObjectName, Delta),
+    /// Idempotency keys without deltas.
+    UsedKeys(Vec<UsedKey>),
+    /// The removal of idempotency keys.
+    ForgottenKeys(Vec<KeyId>),
 }
 
 /// A delta of earlier releases, in which every path and every context is complete.
@@ -50,6 +57,10 @@ const DELTA: u8 = 6;
 const MERGED_DELTA: u8 = 7;
 /// Any other entry, compressed with LZ4. The size of the entry comes first, in 4 little-endian bytes.
 const COMPRESSED: u8 = 8;
+/// An idempotency key, and the entry of a delta.
+const KEYED: u8 = 9;
+const USED_KEYS: u8 = 10;
+const FORGOTTEN_KEYS: u8 = 11;
 
 /// Entries from this size on are compressed, in bytes. All other writes wait while the log writes an entry of some
 /// megabytes.
@@ -71,6 +82,11 @@ const SIBLING: u8 = 6;
 const MEMBER: u8 = 7;
 
 impl LogEntry {
+    /// The object that it changes, if any.
+    pub(super) fn object(&self) -> Option<&ObjectName> {
+        if let Self::Delta(name, _) | Self::Keyed(_, name, _) = self { Some(name) } else { None }
+    }
+
     /// The approximate size of the large parts of the entry, in bytes.
     pub(super) fn payload_bytes(&self) -> usize {
         let payload_bytes = |cell: &Cell| match &cell.payload {
@@ -80,9 +96,9 @@ impl LogEntry {
             Payload::Counter(_) | Payload::Mark => 0,
         };
         match self {
-            Self::Delta(_, delta) => delta.puts.iter().map(payload_bytes).sum(),
+            Self::Delta(_, delta) | Self::Keyed(_, _, delta) => delta.puts.iter().map(payload_bytes).sum(),
             Self::Record(_, value) => value.as_ref().map_or(0, Bytes::len),
-            Self::Map(_) | Self::ClockBound(_) => 0,
+            Self::Map(_) | Self::ClockBound(_) | Self::UsedKeys(_) | Self::ForgottenKeys(_) => 0,
         }
     }
 
@@ -92,23 +108,21 @@ impl LogEntry {
     /// When a part of it is too long.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> Result<(), StoreError> {
         match self {
-            Self::Delta(name, delta) => {
-                let is_merged = delta.puts.iter().any(|cell| cell.dot != delta.dot);
-                out.put_u8(if is_merged { MERGED_DELTA } else { DELTA });
-                for part in [&name.bucket.bucket_type, &name.bucket.bucket, &name.key] {
-                    put_text(out, part);
-                }
-                put_dot(out, delta.dot);
-                let mut before = Written::default();
-                put_count(out, delta.floors.len());
-                delta.floors.iter().for_each(|floor| put_floor(out, floor, &mut before));
-                put_count(out, delta.puts.len());
-                for cell in &delta.puts {
-                    if is_merged {
-                        put_dot(out, cell.dot);
-                    }
-                    put_cell(out, cell, &mut before);
-                }
+            Self::Delta(name, delta) => put_delta(out, name, delta),
+            Self::Keyed(key, name, delta) => {
+                out.put_u8(KEYED);
+                put_used_key(out, key);
+                put_delta(out, name, delta);
+            }
+            Self::UsedKeys(keys) => {
+                out.put_u8(USED_KEYS);
+                put_count(out, keys.len());
+                keys.iter().for_each(|key| put_used_key(out, key));
+            }
+            Self::ForgottenKeys(ids) => {
+                out.put_u8(FORGOTTEN_KEYS);
+                put_count(out, ids.len());
+                out.put_slice(ids.as_flattened());
             }
             Self::Record(name, Some(value)) => {
                 out.put_u8(RECORD);
@@ -159,6 +173,13 @@ impl LogEntry {
                 })?;
                 Self::Delta(name, Delta { dot, puts, floors })
             }
+            KEYED => {
+                let key = take_used_key(bytes).filter(|_| matches!(bytes.first(), Some(&(DELTA | MERGED_DELTA))))?;
+                let Self::Delta(name, delta) = Self::take(bytes)? else { return None };
+                Self::Keyed(key, name, delta)
+            }
+            USED_KEYS => Self::UsedKeys(take_many(bytes, take_used_key)?),
+            FORGOTTEN_KEYS => Self::ForgottenKeys(take_many(bytes, take_key_id)?),
             RECORD => Self::Record(take_text(bytes)?, Some(take_text(bytes)?)),
             RECORD_REMOVED => Self::Record(take_text(bytes)?, None),
             CLOCK_BOUND => Self::ClockBound(Time(bytes.try_get_u64().ok()?)),
@@ -171,7 +192,7 @@ impl LogEntry {
 /// Whether a restore from an archive needs an encoded entry. Some tell only of the store that has written them.
 pub(super) fn is_data(entry: &[u8]) -> bool {
     match entry.split_first() {
-        Some((&CLOCK_BOUND, _)) => false,
+        Some((&(CLOCK_BOUND | FORGOTTEN_KEYS), _)) => false,
         Some((&(RECORD | RECORD_REMOVED), mut rest)) => {
             let length = decode_varint(&mut rest).ok().and_then(|length| usize::try_from(length).ok());
             length.and_then(|length| rest.get(..length)).is_none_or(records::is_replayed)
@@ -204,6 +225,43 @@ fn decompressed(bytes: &[u8]) -> Option<Bytes> {
     }
     let entry = lz4_flex::decompress(compressed, size_bytes).ok()?;
     (entry.len() == size_bytes).then(|| entry.into())
+}
+
+fn put_delta(out: &mut Vec<u8>, name: &ObjectName, delta: &Delta) {
+    let is_merged = delta.puts.iter().any(|cell| cell.dot != delta.dot);
+    out.put_u8(if is_merged { MERGED_DELTA } else { DELTA });
+    for part in [&name.bucket.bucket_type, &name.bucket.bucket, &name.key] {
+        put_text(out, part);
+    }
+    put_dot(out, delta.dot);
+    let mut before = Written::default();
+    put_count(out, delta.floors.len());
+    delta.floors.iter().for_each(|floor| put_floor(out, floor, &mut before));
+    put_count(out, delta.puts.len());
+    for cell in &delta.puts {
+        if is_merged {
+            put_dot(out, cell.dot);
+        }
+        put_cell(out, cell, &mut before);
+    }
+}
+
+fn put_used_key(out: &mut Vec<u8>, key: &UsedKey) {
+    out.put_slice(&key.id);
+    out.put_u64(key.fingerprint);
+    out.put_u64(key.time.0);
+}
+
+fn take_key_id(bytes: &mut Bytes) -> Option<KeyId> {
+    bytes.try_get_u128().ok().map(u128::to_be_bytes)
+}
+
+fn take_used_key(bytes: &mut Bytes) -> Option<UsedKey> {
+    Some(UsedKey {
+        id: take_key_id(bytes)?,
+        fingerprint: bytes.try_get_u64().ok()?,
+        time: Time(bytes.try_get_u64().ok()?),
+    })
 }
 
 #[inline(always)]
@@ -436,6 +494,13 @@ mod tests {
         vec![
             LogEntry::Delta(name.clone(), Delta { dot, puts: merged, floors: vec![] }),
             LogEntry::Delta(name.clone(), Delta { dot, puts, floors }),
+            LogEntry::Keyed(
+                UsedKey { id: [1; 16], fingerprint: 2, time: Time(3) },
+                name.clone(),
+                Delta { dot, puts: vec![], floors: vec![] },
+            ),
+            LogEntry::UsedKeys(vec![UsedKey { id: [4; 16], fingerprint: 5, time: Time(6) }; 2]),
+            LogEntry::ForgottenKeys(vec![[7; 16], [8; 16]]),
             LogEntry::Delta(name, Delta { dot, puts: vec![], floors: vec![] }),
             LogEntry::Record(text("r"), Some(text("v"))),
             LogEntry::Record(text("r"), None),

@@ -14,6 +14,7 @@ mod options;
 pub(crate) mod own_files;
 mod snapshot;
 mod store;
+mod used_keys;
 
 // The rows: their storage, their keys and values, and how objects and maps are stored in them.
 mod maps;

@@ -125,6 +125,8 @@ impl EmbeddedStore {
             actor,
             issued_before,
             granted_until: Mutex::new(granted_until),
+            used_keys: Default::default(),
+            old_keys: Arc::default(),
             large_replacements: Semaphore::new(LARGE_REPLACEMENTS_MAX),
             records_version: Mutex::default(),
             commits,

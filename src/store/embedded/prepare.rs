@@ -6,6 +6,7 @@ use super::objects::read::StoredObject;
 use super::options::RowLimits;
 use super::tree::batch::Batch;
 use super::{maps, row_key, row_value};
+use crate::domain::idempotency::UsedKey;
 use crate::receipt::StoreError;
 
 /// Adds the rows of a write to a batch. If the caller has already read the object from the batch's view, it is `found`.
@@ -35,7 +36,19 @@ pub(super) fn add_to(
             }
         }
         LogEntry::Map(delta) => maps::change::apply(batch, delta)?,
-        LogEntry::Delta(name, delta) => ObjectChange::begin(batch, limits, name, found, delta.dot)?.apply(delta)?,
+        LogEntry::Delta(name, delta) | LogEntry::Keyed(_, name, delta) => {
+            if let LogEntry::Keyed(key, ..) = entry {
+                put_used_key(batch, key);
+            }
+            ObjectChange::begin(batch, limits, name, found, delta.dot)?.apply(delta)?;
+        }
+        LogEntry::UsedKeys(keys) => keys.iter().for_each(|key| put_used_key(batch, key)),
+        LogEntry::ForgottenKeys(ids) => ids.iter().for_each(|id| batch.delete(row_key::used_key(id).row)),
     }
     Ok(())
+}
+
+fn put_used_key(batch: &mut Batch, key: &UsedKey) {
+    let (row, value) = row_value::encode_used_key(key);
+    batch.put(row, value);
 }

@@ -169,9 +169,9 @@ fn change(
         })?;
         return Ok((batch.into_prepared().changes, deferred));
     }
-    match (prepare::add_to(&mut batch, &entry, None, limits), &entry) {
+    match (prepare::add_to(&mut batch, &entry, None, limits), entry.object()) {
         (Ok(()), _) => Ok((batch.into_prepared().changes, Vec::new())),
-        (Err(damage @ StoreError::Damaged { .. }), LogEntry::Delta(name, _)) => {
+        (Err(damage @ StoreError::Damaged { .. }), Some(name)) => {
             *left_out += 1;
             let row = row_key::name(name).row;
             if has_damaged_block() {

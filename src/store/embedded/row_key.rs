@@ -11,6 +11,7 @@
 //! | `s` | object id, slot | one sibling, which the header lists |
 //! | `c` | data type id, path, element, actor | one cell, or a floor |
 //! | `i` | type, bucket, index, term, key | an index entry; the row is empty |
+//! | `u` | id | an idempotency key that was used |
 //! | `q` | data type id, path | work for the sweep |
 //! | `p` `e` | partition, map, key | what a key of a map holds, or that it was removed |
 //! | `p` `o` | partition, position | the keys of a partition in the order of their last changes |
@@ -33,6 +34,7 @@ use sha2::{Digest, Sha256};
 use crate::domain::atomix::{MapKey, MapName, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::dot::{ActorId, Dot};
+use crate::domain::idempotency::KeyId;
 use crate::domain::index::{Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
@@ -52,6 +54,7 @@ pub(super) const SIBLINGS: u8 = b's';
 pub(super) const CELLS: u8 = b'c';
 const INDEXES: u8 = b'i';
 const QUEUE: u8 = b'q';
+const USED_KEYS: u8 = b'u';
 const MAPS: u8 = b'p';
 const MAP_ENTRIES: u8 = b'e';
 const MAP_ORDER: u8 = b'o';
@@ -133,6 +136,16 @@ pub(super) fn scan_prefix(key: &[u8]) -> &[u8] {
 /// The key of a record.
 pub(super) fn record(key: &[u8]) -> RowKey {
     RowKey::of([&[RECORDS], key].concat())
+}
+
+/// The key of the row of an idempotency key.
+pub(super) fn used_key(id: &KeyId) -> RowKey {
+    RowKey::of([used_keys(), id].concat())
+}
+
+/// The prefix of all idempotency keys.
+pub(super) fn used_keys() -> &'static [u8] {
+    &[USED_KEYS]
 }
 
 /// The prefix of all records.

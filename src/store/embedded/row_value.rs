@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::row_key;
 use super::row_key::RowKey;
 use super::tree::pieces;
 use super::tree::view::View;
 use crate::domain::cell::Cell;
 use crate::domain::dot::Time;
+use crate::domain::idempotency::UsedKey;
 use crate::receipt::StoreError;
 use crate::store::encoding::payload::{encode_payload, payload_bytes};
 
@@ -172,6 +174,21 @@ pub(super) fn encode_record(key: &RowKey, value: &[u8]) -> Bytes {
     let mut out = begin(Some(key), value.len());
     out.put_slice(value);
     out.into()
+}
+
+/// The row of an idempotency key, and its value.
+pub(super) fn encode_used_key(used: &UsedKey) -> (Bytes, Bytes) {
+    let key = row_key::used_key(&used.id);
+    let value = encode_record(&key, [used.fingerprint, used.time.0].map(u64::to_be_bytes).as_flattened());
+    (key.row, value)
+}
+
+pub(super) fn decode_used_key(row: &[u8], value: &[u8]) -> Result<UsedKey, StoreError> {
+    let mut value = split(value)?.1;
+    match (row.last_chunk(), value.try_get_u64(), value.try_get_u64()) {
+        (Some(&id), Ok(fingerprint), Ok(time)) => Ok(UsedKey { id, fingerprint, time: Time(time) }),
+        _ => Err(StoreError::Damaged { what: "idempotency key" }),
+    }
 }
 
 /// The value of a row in the sweep's queue: the key of the object's header, which counts the floors.

@@ -1,6 +1,7 @@
 //! Reads the objects, records and Atomix maps of one moment.
 
 use std::future::ready;
+use std::iter::from_fn;
 
 use bytes::Bytes;
 
@@ -13,16 +14,20 @@ use super::tree::view::Range;
 use super::{maps, metadata, row_key, row_value};
 use crate::budget::Allowance;
 use crate::domain::cell::Path;
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::receipt::StoreError;
 use crate::store::maps::{PartitionEntry, PartitionState};
 use crate::store::{OpenObject, Snapshot, StoreFuture, values_bytes};
+
+const USED_KEYS_TOGETHER: usize = 1024;
 
 /// All that a view has. Objects come in the order of their names.
 pub(super) struct EmbeddedSnapshot {
     view: TreeView,
     names: TreeRows,
     map_entries: TreeRows,
+    used_keys: TreeRows,
     read: ReadShare,
     /// The lock of a directory that no store has open.
     _lock: Option<std::fs::File>,
@@ -34,7 +39,8 @@ impl EmbeddedSnapshot {
         let (view, read) = view.with_own_cache();
         let names = view.iter(Range::prefix(row_key::names()));
         let map_entries = view.iter(Range::prefix(row_key::all_map_entries()));
-        Self { view, names, map_entries, read, _lock: lock }
+        let used_keys = view.iter(Range::prefix(row_key::used_keys()));
+        Self { view, names, map_entries, used_keys, read, _lock: lock }
     }
 
     async fn read_object(&mut self, memory: &mut Allowance) -> Result<Option<(ObjectName, OpenObject)>, StoreError> {
@@ -82,6 +88,11 @@ impl Snapshot for EmbeddedSnapshot {
 
     fn next_map_entry(&mut self) -> StoreFuture<'_, Option<PartitionEntry>> {
         Box::pin(ready(self.read_map_entry()))
+    }
+
+    fn next_used_keys(&mut self) -> StoreFuture<'_, Vec<UsedKey>> {
+        let rows = from_fn(|| self.used_keys.next_uncounted().transpose()).take(USED_KEYS_TOGETHER);
+        Box::pin(ready(rows.map(|row| row.and_then(|(row, value)| row_value::decode_used_key(&row, &value))).collect()))
     }
 
     fn percent_read(&self) -> Option<u8> {

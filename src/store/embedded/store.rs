@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -72,6 +73,10 @@ pub struct EmbeddedStore {
     pub(super) readers: ThreadPool,
     pub(super) shares: MemoryShares,
     pub(super) large_replacements: Semaphore,
+    /// The number of idempotency keys. After a start, it has the earlier ones once they were searched for old ones.
+    pub(super) used_keys: AtomicUsize,
+    /// Whoever deletes or replaces the row of an idempotency key holds this.
+    pub(super) old_keys: Arc<Mutex<()>>,
     pub(super) fence: Option<Arc<Fence>>,
 }
 
@@ -121,7 +126,7 @@ impl EmbeddedStore {
     }
 
     /// Reads rows, and notes the latest write that it has seen, even if the read fails.
-    async fn read_with<T: Send + 'static>(
+    pub(super) async fn read_with<T: Send + 'static>(
         &self,
         receipt: &mut Receipt,
         read: impl FnOnce(&TreeView) -> Result<T, StoreError> + Send + 'static,
@@ -149,6 +154,29 @@ impl EmbeddedStore {
         receipt.note(&self.commits.watermarks, view.seen());
         let (object, cells) = found?;
         Ok((Found { view, object }, cells))
+    }
+
+    /// Does the work of [`Store::update`]. `write` commits the delta.
+    pub(super) async fn read_and_write(
+        &self,
+        name: &ObjectName,
+        selections: Vec<Selection>,
+        receipt: &mut Receipt,
+        resolve: Resolve<'_>,
+        write: impl FnOnce(Found, Delta) -> Result<LogPosition, StoreError>,
+    ) -> Result<(), StoreError> {
+        let (mut found, mut cells) = self.find(name, &selections, LARGE_REPLACED_BYTES, receipt).await?;
+        let mut _turn = None;
+        if cells.is_err() {
+            _turn = Box::pin(self.large_replacements.acquire()).await.ok();
+            (found, cells) = Box::pin(self.find(name, &selections, usize::MAX, receipt)).await?;
+        }
+        // The selections may be very large.
+        drop(selections);
+        if let Some(delta) = cells.ok().and_then(resolve) {
+            receipt.note(&self.commits.watermarks, work::in_store(|| write(found, delta))?);
+        }
+        Ok(())
     }
 
     /// Scans rows, and notes the latest write that it has seen, even if the scan fails. A scan may take long, so it
@@ -347,7 +375,7 @@ impl StoreBase for EmbeddedStore {
 
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
-        Abilities { ages: Some(self), fence: self.fence.as_ref(), ..Abilities::default() }
+        Abilities { ages: Some(self), used_keys: Some(self), fence: self.fence.as_ref(), ..Abilities::default() }
     }
 
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {
@@ -504,22 +532,8 @@ impl Store for EmbeddedStore {
         receipt: &'a mut Receipt,
         resolve: Resolve<'a>,
     ) -> StoreFuture<'a, ()> {
-        Box::pin(async move {
-            let (mut found, mut cells) = self.find(name, &selections, LARGE_REPLACED_BYTES, receipt).await?;
-            let mut _turn = None;
-            if cells.is_err() {
-                _turn = Box::pin(self.large_replacements.acquire()).await.ok();
-                (found, cells) = Box::pin(self.find(name, &selections, usize::MAX, receipt)).await?;
-            }
-            // The selections may be very large.
-            drop(selections);
-            if let Some(delta) = cells.ok().and_then(resolve) {
-                let entry = LogEntry::Delta(name.clone(), delta);
-                let written = work::in_store(|| self.commits.write_to(Some(found), entry));
-                receipt.note(&self.commits.watermarks, written?);
-            }
-            Ok(())
-        })
+        let write = |found, delta| self.commits.write_to(Some(found), LogEntry::Delta(name.clone(), delta));
+        Box::pin(self.read_and_write(name, selections, receipt, resolve, write))
     }
 
     fn keys<'a>(

@@ -6,7 +6,7 @@ use crate::domain::key::ObjectName;
 use crate::engine::EngineError;
 use crate::http::response::{self, Response, TEXT};
 use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
+use crate::http::riak::condition::{self, Found};
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::negotiate::{Chosen, Offer};
@@ -62,9 +62,9 @@ impl Resource for Counter {
         if ask.head.method == Method::GET {
             return Ok(response::text(StatusCode::OK, self.amount.to_string()));
         }
-        let (engine, options) = (&ask.api.engine, self.replicas.write);
-        let mut bucket = datatype::bucket(engine, &self.name.bucket)?;
-        bucket.sync_on_write = self.replicas.sync_on_write;
+        let guarantees = condition::of_write(ask.head, self.replicas, true)?;
+        let (engine, options) = (&ask.api.engine, (self.replicas.write, &guarantees));
+        let bucket = datatype::bucket(engine, &self.name.bucket)?;
         let returns_value = ask.head.says("returnvalue", "true");
         match datatype::increment(engine, &self.name, &bucket, self.amount, options, returns_value, ask.receipt).await {
             Ok(Some(value)) => Ok(response::text(StatusCode::OK, value.to_string())),

@@ -14,7 +14,7 @@ use crate::http::bom::without_bom;
 use crate::http::request::form_encoded;
 use crate::http::response::{self, JSON, Response, set};
 use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
+use crate::http::riak::condition::{self, Found};
 use crate::http::riak::decide::Resource;
 use crate::http::riak::error::Refusal;
 use crate::http::riak::json::NotText;
@@ -114,8 +114,8 @@ impl Resource for Typed {
         if ask.head.is_read() {
             return Ok(response::json(StatusCode::OK, std::mem::take(&mut self.shown)));
         }
-        let mut bucket = self.find_bucket(ask)?;
-        bucket.sync_on_write = self.replicas.sync_on_write;
+        let bucket = self.find_bucket(ask)?;
+        let guarantees = condition::of_write(ask.head, self.replicas, self.key.is_some())?;
         let data_type = bucket.data_type()?;
         let body = without_bom(ask.body().await?)?;
         let _turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
@@ -128,7 +128,7 @@ impl Resource for Typed {
         let update = Update { operation, context, options: self.replicas.write };
         let mut value = JsonValue::new(Kind::Root(data_type), Dialect::Riak, ask.api.service.reply_size_bytes_max);
         let sink = self.returns_body.then_some(&mut value as _);
-        let context = ask.api.engine.update(&name, &bucket, update, sink, ask.receipt).await?;
+        let context = ask.api.engine.update_with(&name, &bucket, update, &guarantees, sink, ask.receipt).await??;
 
         let shown = if self.returns_body { self.show(data_type, value, &name, context)? } else { Vec::new() };
         let mut response = match (self.returns_body, &self.key) {

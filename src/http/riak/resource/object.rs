@@ -15,6 +15,7 @@ use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::PutCondition;
 use crate::domain::precondition::{Preconditions, Tags};
 use crate::engine::{DeleteRequest, Guarantees, ObjectView, PutRequest, name_to_write};
+use crate::http::guarantees::{IDEMPOTENCY_KEY, conditions};
 use crate::http::request::{Head, encoded};
 use crate::http::response::{self, MULTIPART, Response, TEXT, set};
 use crate::http::riak::ask::Ask;
@@ -97,6 +98,11 @@ impl Object {
         Ok(())
     }
 
+    fn guarantees(&self, head: &Head) -> Result<Guarantees, Refusal> {
+        let (preconditions, if_context) = (conditions(head), vclock(head, "X-Riak-If-Not-Modified")?);
+        Ok(Guarantees { preconditions, if_context, ..condition::of_write(head, self.replicas, self.key.is_some())? })
+    }
+
     fn name(&self, key: &Bytes) -> ObjectName {
         ObjectName { bucket: self.bucket.clone(), key: key.clone() }
     }
@@ -127,10 +133,12 @@ impl Object {
     }
 
     async fn delete(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
-        let (Some(key), Some(_)) = (&self.key, &self.seen) else { return Err(Refusal::NotFound(self.deleted)) };
+        let Some(key) = self.key.as_ref().filter(|_| self.seen.is_some() || self.may_be_retry(ask.head)) else {
+            return Err(Refusal::NotFound(self.deleted));
+        };
         let Replicas { read, write, rw, .. } = self.replicas;
         let delete = DeleteRequest { context: vclock(ask.head, "X-Riak-Vclock")?, rw, read, write };
-        let guarantees = guarantees(ask.head, self.replicas)?;
+        let guarantees = self.guarantees(ask.head)?;
         let deleted = ask.api.engine.delete_with(&self.name(key), delete, &guarantees, ask.receipt).await;
         deleted.map_err(|error| Refusal::of_object(error, Some(&chosen.media_type.clone().into())))??;
         Ok(response::empty(StatusCode::NO_CONTENT))
@@ -141,7 +149,7 @@ impl Object {
         check_media_type(&media_type)?;
         let name = name_to_write(self.bucket.clone(), self.key.clone())?;
         let returns_body = ask.head.says("returnbody", "true");
-        let guarantees = guarantees(ask.head, self.replicas)?;
+        let guarantees = self.guarantees(ask.head)?;
         let put = PutRequest {
             content: Content { value: ask.body().await?, ..self.written },
             indexes: self.indexes,
@@ -256,11 +264,15 @@ impl Resource for Object {
         let Some(key) = self.key.clone() else { return Ok(None) };
         let is_write = ask.head.method == Method::PUT || ask.head.method == Method::POST;
         // The engine decides the conditions of a put. This read only refuses it early, in Riak's order of errors.
-        let conditions = is_write.then(|| condition::of(ask.head));
+        let conditions = is_write.then(|| conditions(ask.head));
         if conditions.is_some_and(|conditions| conditions.is_empty() || is_only_new(&conditions)) {
             return Ok(None);
         }
         self.look(&key, ask).await
+    }
+
+    fn may_be_retry(&self, head: &Head) -> bool {
+        !head.is_read() && head.headers.contains_key(IDEMPOTENCY_KEY)
     }
 
     fn offer(&self, ask: &Ask<'_>) -> Offer {
@@ -299,11 +311,6 @@ impl Resource for Object {
 /// Whether the only condition is that the object is new.
 fn is_only_new(conditions: &Preconditions) -> bool {
     *conditions == Preconditions { if_none_match: Some(Tags::Any), ..Preconditions::default() }
-}
-
-fn guarantees(head: &Head, replicas: Replicas) -> Result<Guarantees, Refusal> {
-    let if_context = vclock(head, "X-Riak-If-Not-Modified")?;
-    Ok(Guarantees { preconditions: condition::of(head), if_context, sync_on_write: replicas.sync_on_write })
 }
 
 /// The causal context in a header.

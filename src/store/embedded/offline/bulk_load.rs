@@ -8,6 +8,7 @@ use crate::domain::atomix::Partition;
 use crate::domain::cell::{Cell, Element, Path};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
 use crate::receipt::StoreError;
@@ -20,7 +21,7 @@ use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::ingest::Ingest;
 use crate::store::embedded::tree::layers::TreeView;
-use crate::store::embedded::{maps, row_key};
+use crate::store::embedded::{maps, row_key, row_value};
 use crate::store::maps::{MapDelta, PartitionState};
 
 pub(super) struct TableLoad<'a> {
@@ -86,6 +87,11 @@ impl BulkLoad for TableLoad<'_> {
         let (mut batch, of_numbers) = (Batch::new(self.empty.clone()), row_key::map_numbers(partition));
         maps::change::apply(&mut batch, delta)?;
         batch.into_rows().filter(|(key, _)| *key != of_numbers).try_for_each(|(key, value)| self.ingest.put(key, value))
+    }
+
+    fn put_used_key(&mut self, key: &UsedKey) -> Result<(), StoreError> {
+        let (row, value) = row_value::encode_used_key(key);
+        self.ingest.put(row, value)
     }
 
     fn put_cells(&mut self, name: ObjectName, cells: Vec<Cell>) -> Result<(), StoreError> {

@@ -1,0 +1,196 @@
+//! Idempotency keys: a client names a write, so that it takes effect once, however often it is sent.
+//!
+//! Ids and fingerprints are stored, so the way to compute them must not change.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::cell::FieldName;
+use super::content::Content;
+use super::datatype::{FieldOperation, MapOperation, Operation, SetOperation};
+use super::dot::Time;
+use super::key::ObjectName;
+use super::precondition::{Preconditions, Tags};
+
+pub(crate) const KEY_BYTES_MAX: usize = 255;
+
+/// Why a request cannot have its idempotency key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum KeyError {
+    #[error("an idempotency key must have 1 to {KEY_BYTES_MAX} bytes")]
+    Length,
+    #[error("an idempotency key belongs to one object, so the request must name the object's key")]
+    NoObject,
+}
+
+/// The name that a client has given to a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct IdempotencyKey {
+    text: Bytes,
+    /// The number of earlier writes to the same object in its request.
+    ordinal: u32,
+}
+
+impl IdempotencyKey {
+    pub(crate) fn new(text: Bytes) -> Result<Self, KeyError> {
+        (1..=KEY_BYTES_MAX).contains(&text.len()).then_some(Self { text, ordinal: 0 }).ok_or(KeyError::Length)
+    }
+
+    /// The key of a request, if it has one. A request for a generated key would make a new object each time.
+    pub(crate) fn of_request(text: Option<Bytes>, names_object: bool) -> Result<Option<Self>, KeyError> {
+        text.map(|text| if names_object { Self::new(text) } else { Err(KeyError::NoObject) }).transpose()
+    }
+
+    /// The key for one of several writes that a request makes to one object.
+    pub(crate) fn nth(&self, ordinal: u32) -> Self {
+        Self { text: self.text.clone(), ordinal }
+    }
+
+    /// Nobody can make the ids for two objects meet.
+    pub(crate) fn id_for(&self, name: &ObjectName) -> KeyId {
+        let mut hash = Sha256::new_with_prefix(self.ordinal.to_be_bytes());
+        for part in [&name.bucket.bucket_type, &name.bucket.bucket, &name.key, &self.text] {
+            hash.update((part.len() as u32).to_be_bytes());
+            hash.update(part);
+        }
+        let hash = hash.finalize();
+        std::array::from_fn(|at| hash[at])
+    }
+}
+
+/// Stands for an idempotency key and its object.
+pub(crate) type KeyId = [u8; 16];
+
+/// What is kept of a write that has had a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UsedKey {
+    pub(crate) id: KeyId,
+    /// The [`Fingerprint`] of the write.
+    pub(crate) fingerprint: u64,
+    /// When it was made, by the wall clock.
+    pub(crate) time: Time,
+}
+
+impl UsedKey {
+    pub(crate) fn is_kept(&self, retention: Duration, now: Time) -> bool {
+        Duration::from_micros(now.0.saturating_sub(self.time.0)) <= retention
+    }
+}
+
+/// A hash of all that decides the effect of a write. It tells a retry from another request.
+pub(crate) struct Fingerprint(Xxh3Default);
+
+impl Fingerprint {
+    pub(crate) fn new() -> Self {
+        Self(Xxh3Default::new())
+    }
+
+    pub(crate) fn finish(&self) -> u64 {
+        self.0.digest()
+    }
+
+    pub(crate) fn number(&mut self, number: u64) -> &mut Self {
+        self.0.update(&number.to_le_bytes());
+        self
+    }
+
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Self {
+        self.number(bytes.len() as u64).0.update(bytes);
+        self
+    }
+
+    pub(crate) fn optional(&mut self, bytes: &Option<Bytes>) -> &mut Self {
+        self.members(bytes.as_slice())
+    }
+
+    fn list<T>(&mut self, items: &[T], add: impl for<'a> Fn(&'a mut Self, &T) -> &'a mut Self) -> &mut Self {
+        items.iter().fold(self.number(items.len() as u64), add)
+    }
+
+    fn members(&mut self, members: &[Bytes]) -> &mut Self {
+        self.list(members, |hash, member| hash.bytes(member))
+    }
+
+    pub(crate) fn conditions(&mut self, conditions: &Preconditions) -> &mut Self {
+        for tags in [&conditions.if_match, &conditions.if_none_match] {
+            match tags {
+                None => self.number(0),
+                Some(Tags::Any) => self.number(1),
+                Some(Tags::OneOf(tags)) => self.number(2).members(tags),
+            };
+        }
+        self.list(conditions.if_unmodified_since.as_slice(), |hash, date| hash.number(date.as_secs()))
+    }
+
+    pub(crate) fn put(&mut self, content: &Content, indexes: &[(Bytes, Option<Bytes>)]) -> &mut Self {
+        self.bytes(b"put").bytes(&content.value).number(content.deleted.into());
+        self.optional(&content.content_type).optional(&content.charset).optional(&content.content_encoding);
+        self.list(&content.links, |hash, link| hash.optional(&link.bucket).optional(&link.key).optional(&link.tag));
+        // Both come from headers, whose order a client or a proxy may change.
+        let (mut metadata, mut indexes) = (content.user_metadata.clone(), indexes.to_vec());
+        metadata.sort();
+        indexes.sort();
+        self.list(&metadata, |hash, (name, value)| hash.bytes(name).bytes(value));
+        self.list(&indexes, |hash, (name, term)| hash.bytes(name).optional(term))
+    }
+
+    pub(crate) fn update(&mut self, operation: &Operation) -> &mut Self {
+        self.bytes(operation.data_type().name().as_bytes());
+        match operation {
+            Operation::Counter(amount) => self.number(amount.cast_unsigned()),
+            Operation::Set(set) => self.set(set),
+            Operation::GSet(members) | Operation::Hll(members) => self.members(members),
+            Operation::Map(map) => self.map(map),
+        }
+    }
+
+    fn set(&mut self, set: &SetOperation) -> &mut Self {
+        self.members(&set.adds).members(&set.removes)
+    }
+
+    fn field(&mut self, field: &FieldName) -> &mut Self {
+        self.bytes(&field.name).number(field.kind as u64)
+    }
+
+    fn map(&mut self, map: &MapOperation) -> &mut Self {
+        // Clients keep fields in hash tables. Only the order of one field's updates matters.
+        let mut updates: Vec<_> = map.updates.iter().map(|update| (update.field(), &update.operation)).collect();
+        updates.sort_by(|a, b| a.0.cmp(&b.0));
+        self.list(&map.adds, Self::field).list(&map.removes, Self::field);
+        self.list(&updates, |hash, (field, operation)| {
+            hash.field(field);
+            match operation {
+                FieldOperation::Counter(amount) => hash.number(amount.cast_unsigned()),
+                FieldOperation::Set(set) => hash.set(set),
+                FieldOperation::Register(value) => hash.optional(value),
+                FieldOperation::Flag(is_enabled) => hash.number((*is_enabled).into()),
+                FieldOperation::Map(map) => hash.map(map),
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::domain::datatype::FieldUpdate;
+    use crate::domain::key::BucketName;
+
+    #[test]
+    fn stored_hashes_do_not_change() {
+        let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
+        assert_eq!(
+            u128::from_be_bytes(IdempotencyKey::new("a".into()).unwrap().id_for(&name)),
+            0x247d_bbe0_3e1f_731d_e24e_364b_b9cf_e53e
+        );
+        let updates = vec![FieldUpdate { name: "f".into(), operation: FieldOperation::Flag(true) }];
+        let operation = Operation::Map(MapOperation { updates, ..MapOperation::default() });
+        assert_eq!(
+            Fingerprint::new().update(&operation).conditions(&Preconditions::default()).finish(),
+            0xdc20_e72a_f18f_a05d
+        );
+    }
+}

@@ -1,0 +1,114 @@
+//! Makes a write with an idempotency key take effect once.
+//!
+//! The key is looked up before anything else, so a retry succeeds even if its conditions no longer hold. A write that is
+//! refused leaves its key free.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::object_locks::ObjectLock;
+use super::replicas::nonzero;
+use super::{EngineError, Guarantees, Inner};
+use crate::domain::idempotency::Fingerprint;
+use crate::domain::key::ObjectName;
+use crate::domain::props::BucketProps;
+use crate::domain::quorum::Level;
+use crate::receipt::{Cause, Receipt};
+use crate::store::Store;
+use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
+use crate::telemetry::task;
+
+/// The pause between two searches for old keys is a quarter of their retention, but at least this.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// What its key allows a write to do.
+pub(super) enum Once<'a> {
+    /// It has none.
+    Unkeyed,
+    /// Retries at this server wait for the lock.
+    First { attempt: Box<dyn Attempt + 'a>, _lock: ObjectLock<'a> },
+    /// It has taken effect before.
+    Repeated,
+}
+
+impl Once<'_> {
+    pub(super) fn is_repeated(&self) -> bool {
+        matches!(self, Self::Repeated)
+    }
+
+    pub(super) fn attempt(&mut self) -> Option<&mut (dyn Attempt + '_)> {
+        if let Self::First { attempt, .. } = self { Some(&mut **attempt) } else { None }
+    }
+}
+
+impl Guarantees {
+    /// The write with its key, if it has one. `describe` adds its operation and its context to the fingerprint.
+    pub(super) fn keyed<'a>(
+        &self,
+        name: &'a ObjectName,
+        describe: impl FnOnce(&mut Fingerprint) -> &mut Fingerprint,
+    ) -> Option<KeyedWrite<'a>> {
+        let (key, mut hash) = (self.idempotency_key.as_ref()?, Fingerprint::new());
+        describe(&mut hash)
+            .conditions(&self.preconditions)
+            .optional(&self.if_context)
+            .number(self.ignores_absent.into());
+        Some(KeyedWrite { name, id: key.id_for(name), fingerprint: hash.finish() })
+    }
+}
+
+impl Inner {
+    /// Waits until no other write has the key, and looks whether one has used it. Call this before the object is locked.
+    ///
+    /// # Errors
+    /// When another request has used it, or there are too many keys.
+    pub(super) async fn once<'a>(
+        &'a self,
+        write: Option<KeyedWrite<'a>>,
+        (props, guarantees): (&BucketProps, &Guarantees),
+        timeout: Option<Duration>,
+        receipt: &mut Receipt,
+    ) -> Result<Once<'a>, EngineError> {
+        let Some(write) = write else { return Ok(Once::Unkeyed) };
+        let (abilities, demand) = (self.store.abilities(), self.demand(Level::majority(props.n_val), nonzero(timeout)));
+        let _lock = self.locks.lock(&write.id, demand.timeout).await?;
+        let _entered = abilities.enter()?;
+        let _sync = self.sync_on_write(props, guarantees.sync_on_write, receipt);
+        match abilities.used_keys()?.reserve(write, self.key_limits, demand, receipt).await? {
+            Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
+            Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
+                receipt.note_applied();
+                Ok(Once::Repeated)
+            }
+            Reserved::Used(_) => Err(Cause::KeyReused.error().into()),
+        }
+    }
+
+    /// Uses the key of a request that has succeeded without a write. Its retry must not find something to do.
+    pub(super) async fn use_key(&self, mut once: Once<'_>, receipt: &mut Receipt) -> Result<(), EngineError> {
+        let Some(attempt) = once.attempt() else { return Ok(()) };
+        let _entered = self.store.abilities().enter()?;
+        Ok(attempt.commit_alone(receipt).await?)
+    }
+}
+
+/// Starts the task that deletes old keys. It ends when the result is dropped.
+pub(super) fn start_forgetting(store: &Arc<dyn Store>, limits: KeyLimits) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(task::spawn("the removal of old idempotency keys", forget(Arc::downgrade(store), limits)))
+}
+
+async fn forget(store: Weak<dyn Store>, limits: KeyLimits) {
+    sleep(PAUSE_MIN).await;
+    while let Some(store) = store.upgrade() {
+        let Some(keys) = store.abilities().used_keys else { return };
+        if let Err(error) = keys.forget(limits).await {
+            // Whatever fails here fails the writes of clients too, and is logged there.
+            tracing::debug!(%error, "old idempotency keys stay until the next search");
+        }
+        drop(store);
+        sleep((limits.retention / 4).max(PAUSE_MIN)).await;
+    }
+}

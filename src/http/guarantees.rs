@@ -1,0 +1,41 @@
+//! Reads the headers with which a request asks for guarantees: its conditions, and its idempotency key.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+
+use super::request::Head;
+use crate::domain::idempotency::{IdempotencyKey, KeyError};
+use crate::domain::precondition::{Preconditions, Tags};
+
+pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
+pub(super) fn conditions(head: &Head) -> Preconditions {
+    Preconditions {
+        if_match: head.header("if-match").as_deref().map(tags),
+        if_unmodified_since: date(head, "if-unmodified-since"),
+        if_none_match: head.header("if-none-match").as_deref().map(tags),
+        if_modified_since: date(head, "if-modified-since").filter(|since| UNIX_EPOCH + *since <= SystemTime::now()),
+    }
+}
+
+/// The draft of the IETF puts the key in quotes, and most clients do not.
+pub(super) fn idempotency_key(head: &Head, names_object: bool) -> Result<Option<IdempotencyKey>, KeyError> {
+    let text = head.header(IDEMPOTENCY_KEY).map(|value| match &*value {
+        [b'"', text @ .., b'"'] | text => Bytes::copy_from_slice(text),
+    });
+    IdempotencyKey::of_request(text, names_object)
+}
+
+/// The quoted tags in a header. Everything between them is ignored.
+fn tags(value: &[u8]) -> Tags {
+    let quoted = value.split(|byte| *byte == b'"').skip(1).step_by(2).map(Bytes::copy_from_slice);
+    if value == b"*" { Tags::Any } else { Tags::OneOf(quoted.collect()) }
+}
+
+/// The date in a header. Invalid dates are ignored. The time zone may be missing.
+fn date(head: &Head, name: &str) -> Option<Duration> {
+    let text = head.text(name)?;
+    let date = httpdate::parse_http_date(&text).or_else(|_| httpdate::parse_http_date(&format!("{text} GMT")));
+    date.ok()?.duration_since(UNIX_EPOCH).ok()
+}

@@ -1,0 +1,182 @@
+//! Requests that name many keys of a bucket. Each key is read or written as if by a request of its own.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use hyper::StatusCode;
+
+use super::call::{Call, Shared, require, text};
+use super::endpoints::Need;
+use super::headers;
+use super::parameters::LIMIT_MAX;
+use super::values::{TOGETHER, Values};
+use super::writes::Write;
+use crate::domain::idempotency::IdempotencyKey;
+use crate::domain::key::ObjectName;
+use crate::engine::{Guarantees, decode_aside};
+use crate::http::problem::{Code, Problem};
+use crate::http::response::{self, Response};
+use crate::json::raw::Raw;
+use crate::json::shape::{Mismatch, raw_bytes};
+use crate::json::text::push_bytes;
+use crate::receipt::Receipt;
+use crate::security::{Access, Permission};
+
+const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// An answer may have one more object than fits into this.
+const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// The members of a write that are no part of the body of its single request.
+const OWN: [&str; 5] = ["key", "delete", "if_match", "if_none_match", "idempotency_key"];
+
+pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
+    let body = call.json_body().await?;
+    let keys = list(&body, "keys", raw_bytes)?;
+    let Values { mut json, count, .. } = Values::read(&mut call, &keys, ANSWER_BYTES_MAX).await?;
+    if count < keys.len() {
+        return Err(Problem::new(
+            Code::TOO_LARGE,
+            format_args!("the first {count} objects fill an answer: ask for fewer keys"),
+        ));
+    }
+    json.extend(b"}\n");
+    Ok(response::json(StatusCode::OK, json))
+}
+
+pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
+    if !call.guarantees.preconditions.is_empty() {
+        return Err(Problem::new(Code::MALFORMED, "a batch has no tag: give each write `if_match` or `if_none_match`"));
+    }
+    call.engine.data_type_bucket(&call.name.bucket)?;
+    let body = call.json_body().await?;
+    let mut ordinals = HashMap::new();
+    let items = list(&body, "writes", |item| Item::read(item, &mut ordinals))?;
+    let Call { api, name, guarantees, access, receipt, .. } = call;
+    let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
+    while !rest.is_empty() {
+        // The writes of one key keep their order.
+        let is_new = |at: &usize| rest[..*at].iter().all(|earlier| earlier.key != rest[*at].key);
+        let (together, later) = rest.split_at((0..rest.len().min(TOGETHER)).take_while(is_new).count());
+        let writes = together.iter().map(|item| async {
+            let (name, mut receipt) =
+                (ObjectName { bucket: name.bucket.clone(), key: item.key.clone() }, Receipt::default());
+            (item.make(&api.shared, &access, &name, guarantees, &mut receipt).await, receipt)
+        });
+        for (item, (made, of_item)) in together.iter().zip(join_all(writes).await) {
+            push_result(
+                &mut json,
+                &item.key,
+                made.map_err(|problem| if of_item.is_applied() { problem.after_write() } else { problem }),
+            );
+            receipt.absorb(of_item);
+        }
+        rest = later;
+        tokio::task::yield_now().await;
+    }
+    json.extend(b"]}\n");
+    Ok(response::json(StatusCode::OK, json))
+}
+
+fn push_result(json: &mut Vec<u8>, key: &[u8], made: Result<(), Problem>) {
+    json.extend_from_slice(if json.ends_with(b"[") { b"{\"key\":" } else { b",{\"key\":" });
+    push_bytes(json, key);
+    match made {
+        Ok(()) => json.extend(b",\"status\":204}"),
+        Err(problem) => {
+            json.extend(format!(",\"status\":{},\"error\":{}}}", problem.status().as_u16(), problem.json()).bytes())
+        }
+    }
+}
+
+/// Reads a body whose only member is a list.
+fn list<'a, T>(
+    body: &'a [u8],
+    name: &str,
+    mut read: impl FnMut(Raw<'a>) -> Result<T, Mismatch>,
+) -> Result<Vec<T>, Problem> {
+    let over_limit = || {
+        Problem::new(Code::OVER_LIMIT, format_args!("a batch may have {LIMIT_MAX} {name} and {BODY_BYTES_MAX} bytes"))
+    };
+    if body.len() > BODY_BYTES_MAX {
+        return Err(over_limit());
+    }
+    decode_aside(body.len(), || {
+        let mut members = Raw::new(text(body)?)?.members().into_iter().flatten();
+        let only = members.next().filter(|(found, _)| found.is(name) && members.next().is_none());
+        let items = only.and_then(|(_, list)| list.items());
+        let items = items.ok_or_else(|| Mismatch::from(format!("must have the list `{name}`, and nothing else")))?;
+        let item = |(index, item): (usize, _)| match index {
+            LIMIT_MAX => Err(over_limit()),
+            _ => Ok(read(item).map_err(|error| error.within(index.to_string().as_bytes()).within(name.as_bytes()))?),
+        };
+        items.enumerate().map(item).collect()
+    })
+}
+
+/// A write of a batch.
+struct Item<'a> {
+    key: Bytes,
+    /// The number of earlier writes to its key.
+    ordinal: u32,
+    /// The members with the names of [`OWN`].
+    own: [Option<Raw<'a>>; OWN.len()],
+    /// The body of its single request.
+    body: String,
+    has_value: bool,
+}
+
+impl<'a> Item<'a> {
+    fn read(item: Raw<'a>, ordinals: &mut HashMap<Bytes, u32>) -> Result<Self, Mismatch> {
+        let (mut own, mut twice, mut has_value) = ([None; OWN.len()], None, false);
+        let body = item.without(|name, value| {
+            let name = name.string().unwrap_or_default();
+            has_value |= name == "value" || name == "json";
+            let Some(at) = OWN.iter().position(|own| name == *own) else { return false };
+            twice = own[at].replace(value).and(Some(OWN[at])).or(twice);
+            true
+        });
+        if let Some(name) = twice {
+            return Err(Mismatch::from("is there twice").within(name.as_bytes()));
+        }
+        let key = raw_bytes(own[0].ok_or("must be an object with a `key`")?).map_err(|error| error.within(b"key"))?;
+        let ordinal = *ordinals.entry(key.clone()).and_modify(|earlier| *earlier += 1).or_default();
+        Ok(Self { key, ordinal, own, body, has_value })
+    }
+
+    async fn make(
+        &self,
+        shared: &Shared,
+        access: &Access,
+        name: &ObjectName,
+        of_batch: &Guarantees,
+        receipt: &mut Receipt,
+    ) -> Result<(), Problem> {
+        let [_, delete, ..] = self.own;
+        require(access, Need::OnBucket(if delete.is_some() { Permission::DELETE } else { Permission::PUT }), name)?;
+        let write = match delete.map(Raw::text) {
+            Some("true") => Write::Delete(None),
+            Some(_) => return Err(Mismatch::from("must be true").within(b"delete").into()),
+            None if self.has_value => Write::put(shared, name)?,
+            None => Write::update(shared, name)?,
+        };
+        write.make(shared, name, self.body.as_bytes(), &self.guarantees(of_batch)?, receipt).await
+    }
+
+    fn guarantees(&self, of_batch: &Guarantees) -> Result<Guarantees, Problem> {
+        let text = |at: usize| {
+            let no_text = || Mismatch::from("must be a text").within(OWN[at].as_bytes());
+            self.own[at].map(|member| member.string().ok_or_else(no_text)).transpose()
+        };
+        let [_, _, if_match, if_none_match, idempotency_key] = std::array::from_fn(text);
+        let mut guarantees = of_batch.clone();
+        guarantees.preconditions.if_match = if_match?.map(|tags| headers::if_match(tags.as_bytes())).transpose()?;
+        guarantees.preconditions.if_none_match =
+            if_none_match?.map(|tags| headers::if_none_match(tags.as_bytes())).transpose()?;
+        guarantees.idempotency_key = match idempotency_key? {
+            Some(text) => Some(IdempotencyKey::new(text.into())?),
+            None => of_batch.idempotency_key.as_ref().map(|key| key.nth(self.ordinal)),
+        };
+        Ok(guarantees)
+    }
+}

@@ -1,0 +1,17 @@
+//! The properties of a bucket.
+
+use serde_json::{Value as Json, json};
+
+use super::call::{Call, answer};
+use crate::engine::EngineError;
+use crate::http::problem::Problem;
+use crate::http::response::Response;
+use crate::riak::property_json;
+
+pub(super) fn props(call: &Call<'_, '_>) -> Result<Response, Problem> {
+    let props = call.engine.buckets().props(&call.name.bucket).ok_or(EngineError::NoSuchType)?;
+    let shown: Json = props.properties().iter().map(|property| (property.name(), property_json(property))).collect();
+    Ok(answer(
+        &json!({ "props": shown, "expire_after_ms": call.engine.age_max(&props).map(|age| age.as_millis() as u64) }),
+    ))
+}

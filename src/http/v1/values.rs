@@ -1,0 +1,133 @@
+//! Reads many objects of a bucket for one answer, which has a bounded size.
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::call::Call;
+use super::objects::object_json;
+use super::parameters::Parameters;
+use super::schemas::PLAIN;
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::value::Kind;
+use crate::domain::key::ObjectName;
+use crate::domain::object_size::content_bytes;
+use crate::engine::{EngineError, ObjectView, decode_aside};
+use crate::http::problem::Problem;
+use crate::json::Dialect;
+use crate::json::text::{push_bytes, push_text};
+use crate::json::value::JsonValue;
+use crate::receipt::{Receipt, StoreError};
+
+/// So many objects are read or written at the same time.
+pub(super) const TOGETHER: usize = 16;
+/// Other requests get the thread after so many objects.
+const PER_TURN: usize = 4 * TOGETHER;
+
+/// The beginning of an answer with the member `objects`, and their number.
+pub(super) struct Values {
+    pub(super) json: Vec<u8>,
+    pub(super) count: usize,
+    /// What was read of data types that were too large.
+    dropped_bytes: usize,
+    data_type: DataType,
+    value_bytes_max: usize,
+}
+
+impl Values {
+    /// Reads the objects of keys in their order, until they have `bytes_max`.
+    pub(super) async fn read(call: &mut Call<'_, '_>, keys: &[Bytes], bytes_max: usize) -> Result<Self, Problem> {
+        let (engine, reply_bytes_max) = (call.engine, call.api.shared.service.reply_size_bytes_max);
+        let data_type = engine.content_data_type(call.name)?;
+        let value_bytes_max = call.parameters.value_bytes_max.min(reply_bytes_max);
+        let sink = || JsonValue::new(Kind::Root(data_type), Dialect::Web, value_bytes_max);
+        let mut values =
+            Self { json: b"{\"objects\":[".to_vec(), count: 0, dropped_bytes: 0, data_type, value_bytes_max };
+        let bucket = &call.name.bucket;
+        'all: for keys in keys.chunks(TOGETHER) {
+            let name = |key: &Bytes| ObjectName { bucket: bucket.clone(), key: key.clone() };
+            let mut reads: Vec<_> = keys.iter().map(|key| (name(key), sink(), Receipt::default())).collect();
+            let small =
+                join_all(reads.iter_mut().map(|(name, value, receipt)| engine.get_small(name, value, receipt))).await;
+            for ((name, mut value, receipt), small) in reads.into_iter().zip(small) {
+                if values.count > 0 && values.json.len() + values.dropped_bytes >= bytes_max.min(reply_bytes_max) {
+                    break 'all;
+                }
+                call.receipt.absorb(receipt);
+                let view = match small.transpose() {
+                    Some(view) => view,
+                    None => {
+                        value = sink();
+                        Box::pin(values.read_large(call, &name, &mut value)).await
+                    }
+                };
+                values.push(&name, view, value, &call.parameters)?;
+                call.receipt.memory.recount();
+                engine.afford(values.json.len(), call.receipt).await?;
+            }
+            if values.count.is_multiple_of(PER_TURN) {
+                tokio::task::yield_now().await;
+            }
+        }
+        values.json.push(b']');
+        Ok(values)
+    }
+
+    /// Plain values that the answer will leave out are not loaded.
+    async fn read_large(
+        &self,
+        call: &mut Call<'_, '_>,
+        name: &ObjectName,
+        value: &mut JsonValue,
+    ) -> Result<ObjectView, EngineError> {
+        let head = call.engine.get_head(name, call.receipt).await?;
+        if plain_bytes(&head) > self.value_bytes_max {
+            return Ok(head);
+        }
+        drop(head);
+        call.engine.get_whole(name, value, call.receipt).await
+    }
+
+    fn push(
+        &mut self,
+        name: &ObjectName,
+        view: Result<ObjectView, EngineError>,
+        value: JsonValue,
+        asked: &Parameters,
+    ) -> Result<(), Problem> {
+        let json = &mut self.json;
+        json.extend_from_slice(if self.count == 0 { b"{\"key\":" } else { b",{\"key\":" });
+        self.count += 1;
+        push_bytes(json, &name.key);
+        let too_large = |type_name: &str| format!(",\"type\":\"{type_name}\",\"too_large\":true}}").into_bytes();
+        match view {
+            Ok(view) if view.is_deleted() => json.extend(b",\"type\":null}"),
+            Ok(view) if plain_bytes(&view) > self.value_bytes_max => {
+                json.extend(too_large(view.typed.map_or(PLAIN, |typed| typed.data_type.name())));
+            }
+            Ok(view) => {
+                if let Some(tag) = asked.etags.then(|| view.version(name).tag).flatten() {
+                    json.extend(b",\"etag\":");
+                    push_text(json, &[b"\"", &tag[..], b"\""].concat());
+                }
+                json.push(b',');
+                json.extend_from_slice(
+                    &decode_aside(plain_bytes(&view), || object_json(name, &view, value, asked.documents))[1..],
+                );
+            }
+            Err(EngineError::ValueTooLarge) => {
+                self.dropped_bytes += self.value_bytes_max;
+                json.extend(too_large(self.data_type.name()));
+            }
+            // These are faults of one object, and a retry would meet them again.
+            Err(error @ (EngineError::Update(_) | EngineError::Store(StoreError::Damaged { .. }))) => {
+                json.extend(format!(",\"error\":{}}}", Problem::from(error).json()).bytes());
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+}
+
+fn plain_bytes(view: &ObjectView) -> usize {
+    view.siblings.iter().map(|(_, content)| content_bytes(content)).sum()
+}

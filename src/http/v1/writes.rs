@@ -1,0 +1,144 @@
+//! Turns the JSON of a put, an update or a delete into a call of the engine, for single requests and for batches.
+
+use bytes::Bytes;
+
+use super::call::{Shared, text};
+use crate::domain::content::Content;
+use crate::domain::context::ObjectIdentity;
+use crate::domain::datatype::DataType;
+use crate::domain::key::ObjectName;
+use crate::domain::object::PutCondition;
+use crate::domain::part::{PartContext, is_part_context};
+use crate::domain::precondition::Unmet;
+use crate::engine::{
+    DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, WriteOptions,
+    decode_aside, text_elements,
+};
+use crate::http::problem::{Code, Problem};
+use crate::json::operation::{Parser, TERMS_MAX, check_elements};
+use crate::json::raw::Raw;
+use crate::json::{Dialect, content, shape};
+use crate::receipt::Receipt;
+
+/// The body of a delete has three terms. A few more give a better error than their number.
+const DELETE_TERMS_MAX: usize = 1000;
+
+/// A write that fits its bucket.
+pub(super) enum Write {
+    Put,
+    Update(DataTypeBucket, DataType),
+    /// The context is that of the query.
+    Delete(Option<Bytes>),
+}
+
+impl Write {
+    pub(super) fn put(shared: &Shared, name: &ObjectName) -> Result<Self, Problem> {
+        if let Some(data_type) = shared.engine.declared_data_type(name)? {
+            let detail = format!("this bucket type has the data type {}: send an update with POST", data_type.name());
+            return Err(Problem::new(Code::WRONG_TYPE, detail));
+        }
+        check_name(name).map(|()| Self::Put)
+    }
+
+    pub(super) fn update(shared: &Shared, name: &ObjectName) -> Result<Self, Problem> {
+        let bucket = shared.engine.data_type_bucket(&name.bucket)?;
+        // A bucket of the default type takes counters if it keeps siblings.
+        let Ok(data_type) = bucket.check_siblings().and(bucket.data_type()) else {
+            return Err(Problem::new(Code::WRONG_TYPE, "this bucket has no data type: send a value with PUT"));
+        };
+        check_name(name).map(|()| Self::Update(bucket, data_type))
+    }
+
+    pub(super) async fn make(
+        self,
+        Shared { engine, service, .. }: &Shared,
+        name: &ObjectName,
+        body: &[u8],
+        guarantees: &Guarantees,
+        receipt: &mut Receipt,
+    ) -> Result<(), Problem> {
+        let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
+        let _turn = engine.turn_to_decode(text_elements(body)).await?;
+        let made = match self {
+            Self::Put => {
+                let request = decode_aside(body.len(), || read_put(&parser, body))?;
+                engine.put_with(name, request, guarantees, None, receipt).await?.map(drop)
+            }
+            Self::Update(bucket, data_type) => {
+                let update = decode_aside(body.len(), || {
+                    check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
+                    read_update(&parser, data_type, name, body)
+                })?;
+                engine.update_with(name, &bucket, update, guarantees, None, receipt).await?.map(drop)
+            }
+            Self::Delete(context) => {
+                let request = decode_aside(body.len(), || read_delete(&parser, body, context))?;
+                engine.delete_with(name, request, guarantees, receipt).await?
+            }
+        };
+        match made {
+            Ok(()) | Err(Unmet::Missing(_)) => Ok(()),
+            Err(unmet) => Err(unmet.into()),
+        }
+    }
+}
+
+fn read_put(parser: &Parser, body: &[u8]) -> Result<PutRequest, Problem> {
+    let (sibling, context) = content::parse(parser, text(body)?)?;
+    if sibling.deleted {
+        return Err(Problem::new(Code::INVALID, "a put cannot store a tombstone: send DELETE"));
+    }
+    Ok(PutRequest {
+        indexes: sibling.indexes.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect(),
+        // Riak's clients cannot read a value without a media type.
+        content: Content { content_type: sibling.content_type.or(Some("application/octet-stream".into())), ..sibling },
+        context: of_whole_object(context)?,
+        condition: PutCondition::default(),
+        options: WriteOptions::default(),
+        return_view: false,
+    })
+}
+
+fn read_update(parser: &Parser, data_type: DataType, name: &ObjectName, body: &[u8]) -> Result<Update, Problem> {
+    let (operation, mut context) = parser.parse(data_type, text(body)?)?;
+    check_given(context.as_ref())?;
+    if let Some(bytes) = context.as_mut().filter(|bytes| is_part_context(bytes)) {
+        let object = ObjectIdentity::of(name);
+        *bytes = PartContext::decode(bytes, object)?.for_operation(&operation)?.encode(object);
+    }
+    Ok(Update { operation, context, options: WriteOptions::default() })
+}
+
+fn read_delete(parser: &Parser, body: &[u8], mut context: Option<Bytes>) -> Result<DeleteRequest, Problem> {
+    if !matches!(body.trim_ascii(), b"" | b"null") {
+        let parser = Parser { terms_max: DELETE_TERMS_MAX, ..*parser };
+        let (rest, in_body) = parser.term_and_context(Raw::new(text(body)?)?.text(), false)?;
+        shape::members(&rest, |_, _| Err("is unknown: a delete takes only one `context`".into()))?;
+        if context.is_some() && in_body.is_some() && context != in_body {
+            return Err(Problem::new(Code::INVALID, "the query and the body have different contexts"));
+        }
+        context = context.or(in_body);
+    }
+    let context = of_whole_object(context)?;
+    Ok(DeleteRequest { context, rw: None, read: ReadOptions::default(), write: WriteOptions::default() })
+}
+
+fn check_name(name: &ObjectName) -> Result<(), Problem> {
+    if name.key.is_empty() || name.bucket.bucket.is_empty() {
+        return Err(Problem::new(Code::INVALID, "the names of the bucket and of the key must not be empty"));
+    }
+    Ok(())
+}
+
+/// An empty context comes from a client that has failed to read one. Taken for none, it would remove all that is there.
+fn check_given(context: Option<&Bytes>) -> Result<(), Problem> {
+    if context.is_some_and(Bytes::is_empty) { Err(Problem::new(Code::INVALID, "the context is empty")) } else { Ok(()) }
+}
+
+fn of_whole_object(context: Option<Bytes>) -> Result<Option<Bytes>, Problem> {
+    check_given(context.as_ref())?;
+    if context.as_deref().is_some_and(is_part_context) {
+        return Err(Problem::new(Code::OUT_OF_SCOPE, "the context came with a part, and not with the whole object"));
+    }
+    Ok(context)
+}

@@ -1,0 +1,70 @@
+//! Objects that may have an increment with an idempotency key on some replicas only.
+//!
+//! An actor's share of a counter replaces its last one. If the next update missed that increment, it would be lost,
+//! and a retry that finds its proof would not make it again. So that update first reads all replicas.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::database::{Consistency, Partition};
+use super::requests::{Effort, Requests, Stream};
+use super::rows;
+use super::sections::CONTENT;
+use crate::domain::cell::Element;
+use crate::domain::delta::Delta;
+use crate::domain::dot::Time;
+use crate::domain::key::ObjectName;
+use crate::receipt::StoreError;
+
+/// With so many objects in doubt, a server takes no more keys.
+const DOUBTS_MAX: usize = 10_000;
+const PAGE_ROWS: usize = 1_000;
+
+/// The objects, each with the time of that write.
+#[derive(Default)]
+pub(super) struct Doubts(Mutex<HashMap<ObjectName, Time>>);
+
+impl Doubts {
+    fn objects(&self) -> MutexGuard<'_, HashMap<ObjectName, Time>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes a write whose outcome is unknown. The caller still has its turn.
+    pub(super) fn note(&self, name: &ObjectName, delta: &Delta) {
+        if delta.puts.iter().any(|cell| matches!(cell.key.element, Element::Counter | Element::Hll)) {
+            self.objects().insert(name.detached(), delta.dot.time);
+        }
+    }
+
+    pub(super) fn are_too_many(&self) -> bool {
+        self.objects().len() >= DOUBTS_MAX
+    }
+
+    pub(super) fn forget_before(&self, time: Time) {
+        self.objects().retain(|_, written| *written >= time);
+    }
+
+    /// Ends the doubt about an object, if there is one. The caller has its turn.
+    pub(super) async fn settle(
+        &self,
+        name: &ObjectName,
+        requests: &Requests,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        if self.objects().contains_key(name) {
+            Box::pin(repair(rows::partition(name), requests, effort)).await?;
+            self.objects().remove(name);
+        }
+        Ok(())
+    }
+}
+
+/// Gives all replicas the cells that any of them has. A read repairs only the rows that it reads.
+pub(super) async fn repair(object: Partition, requests: &Requests, effort: Effort) -> Result<(), StoreError> {
+    let mut stream = Stream::new(object, rows::sections_to(CONTENT), PAGE_ROWS);
+    while !stream.is_ended {
+        stream.go_on(requests, Effort { consistency: Consistency::All, ..effort }).await?;
+        stream.rows.clear();
+    }
+    Ok(())
+}

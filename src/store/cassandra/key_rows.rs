@@ -1,0 +1,132 @@
+//! The rows of idempotency keys. Each hour has partitions of its own, which are deleted whole. So no read passes
+//! tombstones. A key has a row for each server that has tried to use it.
+
+use bytes::{Buf, BufMut, Bytes};
+
+use super::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
+use super::rows::own_partition;
+use super::sections::{KEYS, PROOFS};
+use crate::domain::dot::Time;
+use crate::domain::idempotency::{KeyId, UsedKey};
+use crate::receipt::StoreError;
+
+pub(super) const SHARDS: u8 = 64;
+const HOUR_US: u64 = 3_600_000_000;
+
+/// The number of states. The timestamp of a row is that of its attempt plus that of its state, so the later state wins.
+pub(super) const STATES: u64 = 3;
+const BEGUN: u8 = 0;
+const WITHDRAWN: u8 = 1;
+const USED: u8 = 2;
+
+/// A server's last attempt to use a key.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct KeyRow {
+    /// Its time is that of the write if the key is used, and else that at which the attempt has begun.
+    pub(super) key: UsedKey,
+    pub(super) holder: u128,
+    pub(super) begun: Time,
+    pub(super) state: State,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum State {
+    Begun(Proof),
+    Withdrawn,
+    Used,
+}
+
+/// The place of a row that an attempt writes together with its delta. Its timestamp is that of the attempt.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Proof {
+    pub(super) object: Partition,
+    /// A server uses a slot again once its last attempt is settled. So an object has few such rows.
+    pub(super) slot: i64,
+}
+
+impl Proof {
+    pub(super) fn row(&self, holder: u128) -> RowKey {
+        vec![Part::Number(PROOFS), Part::Number(self.slot), blob(&[&holder.to_be_bytes()])]
+    }
+}
+
+pub(super) fn hour_of(time: Time) -> i64 {
+    (time.0 / HOUR_US).cast_signed()
+}
+
+pub(super) fn partition(hour: i64, shard: u8) -> Partition {
+    own_partition(&[&b"keys"[..], &hour.to_be_bytes(), &[shard % SHARDS]].concat())
+}
+
+/// The partition with a row for each hour that has keys.
+pub(super) fn hours() -> Partition {
+    own_partition(b"keys")
+}
+
+pub(super) fn hour_row(hour: i64) -> RowKey {
+    vec![Part::Number(KEYS), Part::Number(hour), blob(&[])]
+}
+
+/// The rows of a key, and very rarely of another.
+pub(super) fn rows_of(id: &KeyId) -> Slice {
+    Slice::of(vec![Part::Number(KEYS), Part::Number(u128::from_be_bytes(*id) as i64)])
+}
+
+fn blob(parts: &[&[u8]]) -> Part {
+    Part::Blob(parts.concat().into())
+}
+
+impl KeyRow {
+    pub(super) fn mutation(&self) -> Mutation {
+        let UsedKey { id, fingerprint, time } = self.key;
+        let state = match self.state {
+            State::Begun(_) => BEGUN,
+            State::Withdrawn => WITHDRAWN,
+            State::Used => USED,
+        };
+        let mut value = vec![state];
+        value.put_u64(fingerprint);
+        value.put_u64(time.0);
+        if let State::Begun(Proof { object, slot }) = &self.state {
+            value.put_i64(*slot);
+            for part in &object.key {
+                let Part::Blob(name) = part else { continue };
+                value.put_u32(name.len() as u32);
+                value.put_slice(name);
+            }
+        }
+        let mut row = rows_of(&id).prefix;
+        row.push(blob(&[&id, &self.holder.to_be_bytes()]));
+        let put = Change::Put { row, columns: [Some(value.into()), None], time: Time(self.begun.0 + u64::from(state)) };
+        Mutation { partition: partition(hour_of(self.begun), id[0]), changes: vec![put] }
+    }
+
+    pub(super) fn read(row: Row) -> Result<Self, StoreError> {
+        Self::decode(row).ok_or(StoreError::Damaged { what: "idempotency key" })
+    }
+
+    fn decode(Row { mut key, columns: [column, _] }: Row) -> Option<Self> {
+        let (Part::Blob(mut place), column) = (key.pop()?, column?) else { return None };
+        let (id, holder) = (place.try_get_u128().ok()?.to_be_bytes(), place.try_get_u128().ok()?);
+        let mut value = column.value;
+        let state = value.try_get_u8().ok()?;
+        let key = UsedKey { id, fingerprint: value.try_get_u64().ok()?, time: Time(value.try_get_u64().ok()?) };
+        let begun = Time(column.time.0.checked_sub(state.into())?);
+        let state = match state {
+            BEGUN => {
+                let slot = value.try_get_i64().ok()?;
+                let key = (0..3).map(|_| take_name(&mut value)).collect::<Option<_>>()?;
+                State::Begun(Proof { object: Partition { table: Table::Objects, key }, slot })
+            }
+            WITHDRAWN => State::Withdrawn,
+            USED => State::Used,
+            _ => return None,
+        };
+        Some(Self { key, holder, begun, state })
+    }
+}
+
+fn take_name(value: &mut Bytes) -> Option<Part> {
+    let length = value.try_get_u32().ok()? as usize;
+    (length <= value.len()).then(|| Part::Blob(value.split_to(length)))
+}

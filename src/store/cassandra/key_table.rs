@@ -1,0 +1,323 @@
+//! The idempotency keys of all servers (`cassandra-store.md#idempotency-keys`).
+//!
+//! A server notes that its attempt has begun, and then reads the key's rows. Quorums overlap, so of two servers at least one
+//! sees the other, and withdraws. Its write has a proof in the same change of the object. Afterwards it notes the key as
+//! used. If it never does, a retry waits until the write can no longer be sent, and asks all replicas for the proof.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+use super::clock::later;
+use super::database::{Change, Consistency, Mutation, Part, RowKey, Slice};
+use super::key_rows::{self, KeyRow, Proof, SHARDS, STATES, State, hour_of};
+use super::reads::Reader;
+use super::requests::{Effort, READ_TIME, Requests, Stream, in_doubt};
+use super::sections::KEYS;
+use super::{doubts, rows};
+use crate::domain::dot::Time;
+use crate::domain::idempotency::{KeyId, UsedKey};
+use crate::receipt::{Cause, StoreError};
+use crate::store::used_keys::{KeyLimits, KeyedWrite};
+use crate::telemetry::task;
+
+const PAGE_ROWS: usize = 1_000;
+const LOADED_TOGETHER: usize = 64;
+/// The first pause of a request that waits for another attempt, and the longest.
+const PAUSES: [Duration; 2] = [Duration::from_millis(4), Duration::from_millis(200)];
+const TIMED_OUT: StoreError = StoreError::Unanswered { wanted: 1, had: 0 };
+
+pub(super) struct KeyTable {
+    reader: Arc<Reader>,
+    /// A number that identifies this process.
+    holder: u128,
+    own: Mutex<Own>,
+}
+
+/// What this server knows of its own attempts.
+#[derive(Default)]
+struct Own {
+    last_begun: Time,
+    slots: i64,
+    free_slots: Vec<i64>,
+    /// The hours that it has listed, each with the number of its attempts.
+    hours: BTreeMap<i64, usize>,
+}
+
+impl KeyTable {
+    pub(super) fn new(reader: Arc<Reader>, holder: u128) -> Arc<Self> {
+        Arc::new(Self { reader, holder, own: Mutex::default() })
+    }
+
+    fn own(&self) -> MutexGuard<'_, Own> {
+        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn requests(&self) -> &Requests {
+        &self.reader.requests
+    }
+
+    fn now(&self) -> Time {
+        self.requests().clock.wall()
+    }
+
+    /// The time after which no attempt writes any more, on any clock. It has one write deadline to begin its write.
+    fn attempt_time(&self) -> Duration {
+        self.reader.bounds.write_deadline * 2 + self.reader.bounds.clock_skew_max
+    }
+
+    /// Attempts that have begun before this time no longer count.
+    pub(super) fn horizon(&self, retention: Duration) -> Time {
+        Time(self.now().0.saturating_sub((retention + self.attempt_time()).as_micros() as u64))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.own().hours.values().sum()
+    }
+
+    /// Begins the only attempt with a key. If the key is used, this returns the fingerprint of that write instead.
+    pub(super) async fn reserve(
+        self: &Arc<Self>,
+        write: KeyedWrite<'_>,
+        limits: KeyLimits,
+        effort: Effort,
+    ) -> Result<Result<Reservation, u64>, StoreError> {
+        let [mut pause, longest] = PAUSES;
+        loop {
+            let found = self.attempts(&write.id, limits.retention, effort).await?;
+            if let Some(used) = found.iter().find(|row| row.state == State::Used) {
+                return Ok(Err(used.key.fingerprint));
+            }
+            if found.is_empty() {
+                if self.count() >= limits.keys_max {
+                    return Err(Cause::TooManyKeys.error());
+                }
+                let reservation = self.begin(write);
+                self.add(std::slice::from_ref(&reservation.row), effort).await?;
+                if self.attempts(&write.id, limits.retention, effort).await?.iter().eq([&reservation.row]) {
+                    return Ok(Ok(reservation));
+                }
+            }
+            for row in found.into_iter().filter(|row| later(row.begun, self.attempt_time()) < self.now()) {
+                self.settle(row, effort).await.map_err(|error| in_doubt(error, true))?;
+            }
+            if later(self.now(), pause) > effort.deadline {
+                return Err(TIMED_OUT);
+            }
+            // Two servers that have both withdrawn must not meet again.
+            sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
+            pause = (pause * 2).min(longest);
+        }
+    }
+
+    /// The attempts with a key that may have written within the retention.
+    async fn attempts(&self, id: &KeyId, retention: Duration, effort: Effort) -> Result<Vec<KeyRow>, StoreError> {
+        let (now, horizon, skew) = (self.now(), self.horizon(retention), self.reader.bounds.clock_skew_max);
+        let of_hour = |hour| Stream::new(key_rows::partition(hour, id[0]), key_rows::rows_of(id), PAGE_ROWS);
+        let hours = hour_of(horizon)..=hour_of(later(now, skew));
+        let rows = try_join_all(hours.map(|hour| self.requests().rows(of_hour(hour), effort))).await?;
+        let mut rows: Vec<_> = rows.into_iter().flatten().map(KeyRow::read).collect::<Result<_, _>>()?;
+        rows.retain(|row| match row.state {
+            _ if row.key.id != *id => false,
+            State::Begun(_) => row.begun >= horizon,
+            State::Withdrawn => false,
+            State::Used => row.key.is_kept(retention + skew, now),
+        });
+        Ok(rows)
+    }
+
+    fn begin(self: &Arc<Self>, KeyedWrite { name, id, fingerprint }: KeyedWrite<'_>) -> Reservation {
+        let mut own = self.own();
+        own.last_begun = self.now().max(Time(own.last_begun.0 + STATES));
+        let slot = own.free_slots.pop().unwrap_or_else(|| {
+            own.slots += 1;
+            own.slots
+        });
+        let (begun, proof) = (own.last_begun, Proof { object: rows::partition(name), slot });
+        let key = UsedKey { id, fingerprint, time: begun };
+        let row = KeyRow { key, holder: self.holder, begun, state: State::Begun(proof.clone()) };
+        Reservation { table: self.clone(), row, proof, may_have_written: false }
+    }
+
+    /// Writes new rows, after their hours are listed.
+    async fn add(&self, rows: &[KeyRow], effort: Effort) -> Result<(), StoreError> {
+        for hour in rows.iter().map(|row| hour_of(row.begun)) {
+            if !self.own().hours.contains_key(&hour) {
+                let changes = vec![mark(key_rows::hour_row(hour), self.now())];
+                self.requests().write(&Mutation { partition: key_rows::hours(), changes }, effort).await?;
+            }
+            *self.own().hours.entry(hour).or_default() += 1;
+        }
+        self.requests().write_all(&rows.iter().map(KeyRow::mutation).collect::<Vec<_>>(), effort).await
+    }
+
+    async fn is_proven(&self, row: &KeyRow, proof: &Proof, effort: Effort) -> Result<bool, StoreError> {
+        let stream = Stream::new(proof.object.clone(), Slice::of(proof.row(row.holder)), PAGE_ROWS);
+        let found = self.requests().rows(stream, effort).await?;
+        Ok(found.iter().flat_map(|found| &found.columns[0]).any(|column| column.time == row.begun))
+    }
+
+    /// Finds out what an attempt has left unknown. If its server has noted the key as used meanwhile, that wins.
+    async fn settle(&self, row: KeyRow, effort: Effort) -> Result<(), StoreError> {
+        let State::Begun(proof) = &row.state else { return Ok(()) };
+        if !self.is_proven(&row, proof, Effort { consistency: Consistency::All, ..effort }).await? {
+            return self.requests().write(&KeyRow { state: State::Withdrawn, ..row }.mutation(), effort).await;
+        }
+        doubts::repair(proof.object.clone(), self.requests(), effort).await?;
+        self.note_used(&row, later(row.begun, self.reader.bounds.write_deadline), effort).await?;
+        self.write_later(removal(&row, proof));
+        Ok(())
+    }
+
+    async fn note_used(&self, row: &KeyRow, time: Time, effort: Effort) -> Result<(), StoreError> {
+        let used = KeyRow { key: UsedKey { time, ..row.key }, state: State::Used, ..*row };
+        self.requests().write(&used.mutation(), effort).await
+    }
+
+    /// Makes a change that only saves others time or space.
+    fn write_later(&self, mutation: Mutation) {
+        let reader = self.reader.clone();
+        if Handle::try_current().is_ok() {
+            task::spawn("what ends an attempt", async move {
+                let effort = reader.requests.quorum_within(reader.bounds.write_deadline);
+                if let Err(error) = reader.requests.write(&mutation, effort).await {
+                    tracing::debug!(%error, "an attempt with an idempotency key has left a row");
+                }
+            });
+        }
+    }
+
+    pub(super) async fn load(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
+        let row = |&key: &UsedKey| KeyRow { key, holder: 0, begun: key.time, state: State::Used };
+        for keys in keys.chunks(LOADED_TOGETHER) {
+            self.add(&keys.iter().map(row).collect::<Vec<_>>(), self.requests().quorum_within(READ_TIME)).await?;
+        }
+        Ok(())
+    }
+
+    async fn hours(&self) -> Result<Vec<i64>, StoreError> {
+        let stream = Stream::new(key_rows::hours(), rows::section(KEYS), PAGE_ROWS);
+        let rows = self.requests().rows(stream, self.requests().quorum_within(READ_TIME)).await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| if let [_, Part::Number(hour), _] = row.key[..] { Some(hour) } else { None })
+            .collect())
+    }
+
+    /// Deletes the hours that have ended before a time.
+    pub(super) async fn forget_before(&self, time: Time) -> Result<(), StoreError> {
+        let first = hour_of(time);
+        for hour in self.hours().await?.into_iter().filter(|hour| *hour < first) {
+            let deletion =
+                |partition, rows| Mutation { partition, changes: vec![Change::Delete { rows, time: self.now() }] };
+            let shards: Vec<_> =
+                (0..SHARDS).map(|shard| deletion(key_rows::partition(hour, shard), rows::section(KEYS))).collect();
+            let effort = self.requests().quorum_within(READ_TIME);
+            self.requests().write_all(&shards, effort).await?;
+            self.requests().write(&deletion(key_rows::hours(), Slice::of(key_rows::hour_row(hour))), effort).await?;
+        }
+        self.own().hours.retain(|hour, _| *hour >= first);
+        Ok(())
+    }
+
+    /// The streams of all rows, for [`next_used`](Self::next_used). The earliest hour is at the end.
+    pub(super) async fn streams(&self) -> Result<Vec<Stream>, StoreError> {
+        let partitions = |hour| (0..SHARDS).map(move |shard| key_rows::partition(hour, shard));
+        let partitions = self.hours().await?.into_iter().rev().flat_map(partitions);
+        Ok(partitions.map(|partition| Stream::new(partition, rows::section(KEYS), PAGE_ROWS)).collect())
+    }
+
+    /// The next keys whose writes have arrived; none at the end.
+    pub(super) async fn next_used(&self, streams: &mut Vec<Stream>) -> Result<Vec<UsedKey>, StoreError> {
+        let mut keys = Vec::new();
+        while let Some(stream) = streams.last_mut().filter(|_| keys.is_empty()) {
+            let effort = self.requests().quorum_within(READ_TIME);
+            stream.go_on(self.requests(), effort).await?;
+            for row in stream.rows.drain(..) {
+                let row = KeyRow::read(row)?;
+                keys.extend(self.has_written(&row, effort).await?.then_some(row.key));
+            }
+            streams.pop_if(|stream| stream.is_ended);
+        }
+        // A key may have been used again after its retention, and the last one in a dump counts.
+        keys.sort_by_key(|key| key.time);
+        Ok(keys)
+    }
+
+    async fn has_written(&self, row: &KeyRow, effort: Effort) -> Result<bool, StoreError> {
+        let State::Begun(proof) = &row.state else { return Ok(row.state == State::Used) };
+        if self.is_proven(row, proof, effort).await? {
+            return Ok(true);
+        }
+        // The proof goes once the key is noted as used.
+        let again = self.attempts(&row.key.id, READ_TIME, effort).await?;
+        Ok(again.iter().any(|found| found.begun == row.begun && found.state == State::Used))
+    }
+}
+
+fn mark(row: RowKey, time: Time) -> Change {
+    Change::Put { row, columns: [Some(Bytes::from_static(&[1])), None], time }
+}
+
+fn removal(row: &KeyRow, proof: &Proof) -> Mutation {
+    let deletion = Change::Delete { rows: Slice::of(proof.row(row.holder)), time: row.begun };
+    Mutation { partition: proof.object.clone(), changes: vec![deletion] }
+}
+
+/// An attempt of this server. It is withdrawn if it is dropped before it may have written.
+pub(super) struct Reservation {
+    table: Arc<KeyTable>,
+    row: KeyRow,
+    proof: Proof,
+    may_have_written: bool,
+}
+
+impl Reservation {
+    /// The proof for a write at this time. [`end`](Self::end) must get its outcome.
+    ///
+    /// # Errors
+    /// When other servers would not wait for that write.
+    pub(super) fn prove(&mut self, time: Time) -> Result<Change, StoreError> {
+        if time > later(self.row.begun, self.table.reader.bounds.write_deadline) {
+            return Err(TIMED_OUT);
+        }
+        (self.row.key.time, self.may_have_written) = (time, true);
+        Ok(mark(self.proof.row(self.row.holder), self.row.begun))
+    }
+
+    pub(super) async fn end(mut self, written: &Result<(), StoreError>) {
+        match written {
+            // If this fails, the proof stays for a retry.
+            Ok(()) if self.note_used().await.is_ok() => self.table.write_later(removal(&self.row, &self.proof)),
+            Ok(()) => {}
+            Err(error) => self.may_have_written = !error.is_certain(),
+        }
+    }
+
+    /// Ends an attempt that has nothing to write.
+    pub(super) async fn end_alone(mut self) -> Result<(), StoreError> {
+        self.prove(self.table.now())?;
+        self.note_used().await
+    }
+
+    async fn note_used(&self) -> Result<(), StoreError> {
+        let effort = self.table.requests().quorum_within(self.table.reader.bounds.write_deadline);
+        self.table.note_used(&self.row, self.row.key.time, effort).await?;
+        self.table.own().free_slots.push(self.proof.slot);
+        Ok(())
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        if !self.may_have_written {
+            self.table.own().free_slots.push(self.proof.slot);
+            self.table.write_later(KeyRow { state: State::Withdrawn, ..self.row }.mutation());
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Offers the [table of idempotency keys](super::key_table) to the engine.
+
+use super::key_table::Reservation;
+use super::{CassandraStore, time_to_read};
+use crate::domain::idempotency::UsedKey;
+use crate::domain::key::ObjectName;
+use crate::domain::selection::Selection;
+use crate::receipt::{Receipt, StoreError};
+use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
+use crate::store::{Demand, Resolve, StoreFuture};
+use crate::telemetry::work::in_remote_store;
+
+impl UsedKeys for CassandraStore {
+    fn reserve<'a: 'b, 'b>(
+        &'a self,
+        write: KeyedWrite<'a>,
+        mut limits: KeyLimits,
+        demand: Demand,
+        _: &'b mut Receipt,
+    ) -> StoreFuture<'b, Reserved<'a>> {
+        Box::pin(async move {
+            self.check_open()?;
+            self.check_time()?;
+            if self.writer.doubts.are_too_many() {
+                limits.keys_max = 0;
+            }
+            let effort = self.reader.requests.quorum_within(time_to_read(demand));
+            Ok(match in_remote_store(self.keys.reserve(write, limits, effort)).await? {
+                Ok(held) => Reserved::Free(Box::new(FreeKey { store: self, name: write.name, held: Some(held) })),
+                Err(fingerprint) => Reserved::Used(fingerprint),
+            })
+        })
+    }
+
+    fn load<'a>(&'a self, keys: &'a [UsedKey]) -> StoreFuture<'a, ()> {
+        Box::pin(self.keys.load(keys))
+    }
+
+    fn forget(&self, limits: KeyLimits) -> StoreFuture<'_, ()> {
+        Box::pin(async move {
+            let horizon = self.keys.horizon(limits.retention + self.options.clock_skew_max);
+            self.check_time()?;
+            self.writer.doubts.forget_before(horizon);
+            self.keys.forget_before(horizon).await
+        })
+    }
+
+    fn count(&self) -> usize {
+        self.keys.count()
+    }
+}
+
+impl CassandraStore {
+    /// A server whose clock is ahead would take the keys and attempts of others for old.
+    fn check_time(&self) -> Result<(), StoreError> {
+        if self.reader.leases.has_right_time() { Ok(()) } else { Err(StoreError::NotGranted) }
+    }
+}
+
+struct FreeKey<'a> {
+    store: &'a CassandraStore,
+    name: &'a ObjectName,
+    /// A write takes it.
+    held: Option<Reservation>,
+}
+
+impl Attempt for FreeKey<'_> {
+    fn update<'a>(
+        &'a mut self,
+        selections: Vec<Selection>,
+        demand: Demand,
+        _: &'a mut Receipt,
+        resolve: Resolve<'a>,
+    ) -> StoreFuture<'a, ()> {
+        // A key that counts as used must not outlive its write.
+        let demand = Demand { level: demand.level.at_least_majority(), ..demand };
+        Box::pin(self.store.read_and_write(self.name, selections, demand, resolve, &mut self.held))
+    }
+
+    fn commit_alone<'a>(&'a mut self, _: &'a mut Receipt) -> StoreFuture<'a, ()> {
+        Box::pin(async { in_remote_store(self.held.take().ok_or(StoreError::Closed)?.end_alone()).await })
+    }
+}

@@ -1,0 +1,81 @@
+//! The ability to keep [idempotency keys](crate::domain::idempotency), and to commit one together with a write.
+
+use std::time::Duration;
+
+use super::{Demand, Resolve, StoreFuture};
+use crate::domain::idempotency::{KeyId, UsedKey};
+use crate::domain::key::ObjectName;
+use crate::domain::selection::Selection;
+use crate::receipt::Receipt;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyLimits {
+    pub(crate) retention: Duration,
+    /// Beyond this [count](UsedKeys::count), new keys are refused.
+    pub(crate) keys_max: usize,
+}
+
+impl Default for KeyLimits {
+    fn default() -> Self {
+        Self { retention: Duration::from_secs(3600), keys_max: 20_000_000 }
+    }
+}
+
+/// A write that has an idempotency key.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyedWrite<'a> {
+    pub(crate) name: &'a ObjectName,
+    pub(crate) id: KeyId,
+    pub(crate) fingerprint: u64,
+}
+
+pub(crate) enum Reserved<'a> {
+    /// A write with this fingerprint has taken effect.
+    Used(u64),
+    Free(Box<dyn Attempt + 'a>),
+}
+
+pub(crate) trait UsedKeys: Sync {
+    /// Looks a key up, and reserves it if it is free. The caller keeps this server's other writes with the key away until
+    /// the attempt has ended. The store waits for those of other servers.
+    ///
+    /// # Errors
+    /// When there are too many keys, or the outcome of an earlier attempt cannot be found out.
+    fn reserve<'a: 'b, 'b>(
+        &'a self,
+        write: KeyedWrite<'a>,
+        limits: KeyLimits,
+        demand: Demand,
+        receipt: &'b mut Receipt,
+    ) -> StoreFuture<'b, Reserved<'a>>;
+
+    /// Adds keys of another store. It may have had them before.
+    ///
+    /// # Errors
+    /// When they may not be written.
+    fn load<'a>(&'a self, keys: &'a [UsedKey]) -> StoreFuture<'a, ()>;
+
+    /// Deletes keys that are older than the retention. Only one call may run at a time.
+    ///
+    /// # Errors
+    /// When some are left.
+    fn forget(&self, limits: KeyLimits) -> StoreFuture<'_, ()>;
+
+    /// The number of keys that this server has stored, and not deleted yet.
+    fn count(&self) -> usize;
+}
+
+/// The right to use a key once. If it is dropped unused, the key is free again.
+pub(crate) trait Attempt: Send {
+    /// Does the same as [`Store::update`](super::Store::update). The key is committed exactly if a delta is.
+    fn update<'a>(
+        &'a mut self,
+        selections: Vec<Selection>,
+        demand: Demand,
+        receipt: &'a mut Receipt,
+        resolve: Resolve<'a>,
+    ) -> StoreFuture<'a, ()>;
+
+    /// Commits the key of a request that has succeeded without a delta.
+    fn commit_alone<'a>(&'a mut self, receipt: &'a mut Receipt) -> StoreFuture<'a, ()>;
+}
