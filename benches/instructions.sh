@@ -4,9 +4,10 @@
 # of the machine. The script prints them for each program, with their ratio to those of the first one. It needs Debian's valgrind.
 #   OMBAK   the program that sends the requests (default: target/release/ombak)      SECONDS_EACH   time for each measurement (default: 20)
 #   CASES   workloads of `ombak bench`; a number after a colon is that of the members (default: get put counter map fetch-map fetch-map:200)
+#           `map-plain` and `map-keyed` are the same updates of maps through `ombak pbc call`, without and with idempotency keys
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,6p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,7p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -18,6 +19,16 @@ export GLIBC_TUNABLES=glibc.cpu.x86_rep_movsb_threshold=0x10000000:glibc.cpu.x86
 work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
 
+updates() { # WORKLOAD FIRST LAST
+    local number key=
+    for number in $(seq "$2" "$3"); do
+        [ "$1" = map-plain ] || printf -v key 'idempotency_key: "%036d"' "$number"
+        echo "DtUpdateReq type: 'maps' bucket: 'b' key: '$((number % 1000))' $key op { map_op {" \
+            "updates { field { name: 'n' type: COUNTER } counter_op { increment: 1 } } updates { field { name: 'f' type: FLAG } flag_op: ENABLE }" \
+            "updates { field { name: 'r' type: REGISTER } register_op: 'text' } updates { field { name: 's' type: SET } set_op { adds: 'm' } } } }"
+    done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null
+}
+
 # Prints the number of instructions per request.
 measure() { # DIR WORKLOAD [MEMBERS]
     local counts requests keys=1000 reads=$2
@@ -25,12 +36,19 @@ measure() { # DIR WORKLOAD [MEMBERS]
     local bench=("$client" bench --host "127.0.0.1:$PORT" --connections 1 --keys "$keys" ${3:+--members "$3"} --warm-up-ms 0 --json)
     # These workloads store their objects first. So an update finds all members there.
     case $2 in map | set) reads=fetch-$2 ;; esac
-    "${bench[@]}" "$reads" --seconds 1 >"$work/bench"
-    "${bench[@]}" "$2" --filled --seconds 3 >"$work/bench"
-    callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
-    "${bench[@]}" "$2" --filled --seconds "$seconds" >"$work/bench"
+    if [[ $2 = map-* ]]; then
+        requests=$((500 * seconds))
+        updates "$2" 1 2000
+        callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
+        updates "$2" 2001 $((2000 + requests))
+    else
+        "${bench[@]}" "$reads" --seconds 1 >"$work/bench"
+        "${bench[@]}" "$2" --filled --seconds 3 >"$work/bench"
+        callgrind_control --dump=before "$SERVER_PID" >/dev/null 2>&1
+        "${bench[@]}" "$2" --filled --seconds "$seconds" >"$work/bench"
+        requests=$(sed -nE 's/^ *"requests_with_warm_up": ([0-9]+).*/\1/p' "$work/bench")
+    fi
     callgrind_control --dump=after "$SERVER_PID" >/dev/null 2>&1
-    requests=$(sed -nE 's/^ *"requests_with_warm_up": ([0-9]+).*/\1/p' "$work/bench")
     # A dump has the counts of all threads since the previous dump.
     counts=$(grep -l '^desc: Trigger: .*after' "$1"/callgrind.*)
     awk -v n="$requests" '/^totals:/ { printf "%.0f\n", $2 / n }' "$counts"

@@ -1,6 +1,7 @@
-//! `/v1`: the time for a part of a thousand and of a million, and the memory of idle watchers. It needs Linux.
+//! `/v1`: the time for a part of a thousand and of a million, for many maps at once, and the memory of idle watchers. It needs
+//! Linux.
 //!
-//! `cargo bench --bench v1 [parts] [watchers]`
+//! `cargo bench --bench v1 [parts] [many] [watchers]`
 
 #[path = "../tests/support/mod.rs"]
 mod support;
@@ -59,6 +60,30 @@ fn parts() {
     }
 }
 
+fn many() {
+    const BUCKET: &str = "/v1/types/maps/buckets/b";
+    let server = Server::start();
+    let (mut client, names): (_, Vec<_>) = (Client::of(&server), (0..1000).map(name).collect());
+    let profile = json!({ "update": { "name_register": "Ann", "visits_counter": 1, "vip_flag": true } });
+    names.iter().for_each(|name| client.write("POST", &key("maps", name), profile.clone()));
+    let singly: Vec<_> = names.iter().map(|name| ("GET", key("maps", name), String::new())).collect();
+    let by_name = vec![("POST", format!("{BUCKET}/get"), json!({ "keys": names }).to_string())];
+    let as_page = vec![("GET", format!("{BUCKET}/keys?values=true&limit=1000"), String::new())];
+    let mut time = |requests: &Vec<(&str, String, String)>| {
+        let began = Instant::now();
+        requests.iter().for_each(|(method, path, body)| assert_eq!(client.text(method, path, body).0, 200));
+        began.elapsed()
+    };
+    let mut rounds: Vec<_> = (0..51).map(|_| [&singly, &by_name, &as_page].map(&mut time)).collect();
+    let [singly, by_name, as_page] = [0, 1, 2].map(|at| rounds.select_nth_unstable_by_key(25, |round| round[at]).1[at]);
+    for (how, time) in [("singly", singly), ("by their names", by_name), ("as a page", as_page)] {
+        println!(
+            "1,000 small maps {how}: {time:.1?}, {:.1} times the rate of single requests",
+            singly.div_duration_f64(time)
+        );
+    }
+}
+
 fn watchers() {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
     for keys in [1, WATCHERS] {
@@ -84,7 +109,7 @@ fn watchers() {
 
 fn main() {
     let wanted: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
-    for (name, bench) in [("parts", parts as fn()), ("watchers", watchers)] {
+    for (name, bench) in [("parts", parts as fn()), ("many", many), ("watchers", watchers)] {
         if wanted.is_empty() || wanted.iter().any(|word| word == name) {
             bench();
         }

@@ -13,6 +13,7 @@
 #   shared     the same test with two servers over Cassandra, for half an hour (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED)
 #   hopping    100,000 requests of a client that hops between two servers, and as many overwrites of a key, with times (OMBAK_TEST_REQUESTS)
 #   consistent 10,000 increments of one strongly consistent key, by eight clients at two servers (OMBAK_TEST_REQUESTS)
+#   retries    100,000 increments with idempotency keys through lost answers and kills, and 10,000 at two servers over Cassandra
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
 #   limits     the limits of docs/cassandra.md at their full size, and the sweep after a crash, on one node, with times
@@ -40,8 +41,8 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group etcd whole shared hopping consistent cassandra histories limits nodes faults datacenters dump s3 import
-    fuzz openapi releases install release package image static)
+parts=(readme power mixed starts set grpc group etcd whole shared hopping consistent retries cassandra histories limits nodes faults datacenters dump s3
+    import fuzz openapi releases install release package image static)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -95,6 +96,11 @@ hopping() {
 consistent() {
     OMBAK_TEST_REQUESTS=${OMBAK_TEST_REQUESTS:-10000} CASSANDRA_COMMITLOG_SYNC=periodic tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- consistent::eight_clients
+}
+retries() {
+    OMBAK_TEST_REQUESTS=100000 run server sixteen_clients_that_retry
+    OMBAK_TEST_REQUESTS=10000 CASSANDRA_COMMITLOG_SYNC=periodic tests/cassandra/with.sh \
+        tests/support/cargo_test.sh --release --test cassandra -- sixteen_clients_that_retry
 }
 cassandra() {
     OMBAK_TEST_SECONDS=${OMBAK_TEST_SECONDS:-20} tests/cassandra/with.sh \

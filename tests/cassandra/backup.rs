@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::archives::*;
 use crate::dumps::*;
+use crate::idempotency::increment;
 use crate::requests::{delete, put, set, update, update_with};
 use crate::support::{Env, Server, serve};
 
@@ -86,6 +87,7 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     let mut standby = Server::start_on(&keyspace, &env);
     make(&primary, 100..200);
     let moment = now();
+    let counted = increment(&primary, "a");
     fill(&primary, count);
     // Cassandra takes no such update at once.
     let wide: Vec<_> = (0..60).map(|number| format!("{number:5}").repeat(20_000)).collect();
@@ -115,6 +117,7 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     command.envs(envs);
     let other = Server::try_spawn(command, &other_dir, &dir.path().join("other.log")).unwrap();
     make(&other, 300..350);
+    assert_eq!(increment(&other, "a"), counted);
     make(&standby, 350..400);
     assert_eq!(State::of(&other), State::after(400));
 

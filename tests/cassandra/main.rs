@@ -17,6 +17,8 @@ mod examples;
 mod export;
 mod history;
 mod hopping;
+#[path = "../server/idempotency/any_store.rs"]
+mod idempotency;
 #[path = "../support/large.rs"]
 mod large;
 mod limits;
@@ -34,6 +36,8 @@ mod sweep;
 mod two_servers;
 #[path = "../support/v1.rs"]
 mod v1;
+#[path = "../server/http/v1/applications.rs"]
+mod v1_applications;
 #[path = "../server/http/v1/any_store.rs"]
 mod v1_requests;
 #[path = "../server/pbc/vectors.rs"]

@@ -14,6 +14,7 @@ mod export;
 mod files;
 mod grpc;
 mod http;
+mod idempotency;
 mod logins;
 mod migration;
 mod pbc;

@@ -117,3 +117,10 @@ pub fn allow_siblings(bucket: &str) -> Request {
 fn bytes(members: &[&str]) -> Vec<Bytes> {
     members.iter().map(|member| Bytes::copy_from_slice(member.as_bytes())).collect()
 }
+
+/// The encoded field `idempotency_key` of a `DtUpdateReq`.
+pub fn idempotency_key(key: &str) -> Vec<u8> {
+    let mut field = Vec::new();
+    prost::encoding::string::encode(1000, &key.to_owned(), &mut field);
+    field
+}

@@ -34,22 +34,35 @@ impl Client {
         line.trim_end().to_owned()
     }
 
-    /// Sends a request. Returns the status of the answer, and its length.
-    fn begin(&mut self, method: &str, path: &str, body: &str) -> (u16, usize) {
-        let headers = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    /// Sends a request. Returns the status of the answer, its length, and its entity tag.
+    fn begin(&mut self, method: &str, path: &str, headers: &[&str], body: &str) -> (u16, usize, String) {
+        let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
+        let headers =
+            format!("{headers}Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
         self.0.get_mut().write_all(format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).unwrap();
         let head: Vec<_> = std::iter::repeat_with(|| self.line()).take_while(|line| !line.is_empty()).collect();
         let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: "));
         let status = head[0][9..12].parse().unwrap();
-        assert_eq!(status >= 400, head.contains(&"Content-Type: application/problem+json".to_owned()), "{head:?}");
-        (status, length.map_or(0, |length| length.parse().unwrap()))
+        assert_eq!(
+            status >= 400 && path.starts_with("/v1"),
+            head.contains(&"Content-Type: application/problem+json".to_owned()),
+            "{head:?}"
+        );
+        let tag = head.iter().find(|line| line.to_lowercase().starts_with("etag: ")).map_or("", |line| &line[6..]);
+        (status, length.map_or(0, |length| length.parse().unwrap()), tag.to_owned())
     }
 
     pub fn text(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
-        let (status, length) = self.begin(method, path, body);
+        let (status, body, _) = self.send(method, path, &[], body);
+        (status, body)
+    }
+
+    /// The status, the body and the entity tag of the answer to a request with further headers.
+    pub fn send(&mut self, method: &str, path: &str, headers: &[&str], body: &str) -> (u16, String, String) {
+        let (status, length, tag) = self.begin(method, path, headers, body);
         let mut body = vec![0; length];
         self.0.read_exact(&mut body).unwrap();
-        (status, String::from_utf8(body).unwrap())
+        (status, String::from_utf8(body).unwrap(), tag)
     }
 
     #[track_caller]
@@ -81,7 +94,7 @@ impl Watcher {
     #[track_caller]
     pub fn of(server: &Server, key_path: &str) -> Watcher {
         let mut client = Client::of(server);
-        assert_eq!(client.begin("GET", &format!("{key_path}/watch"), "").0, 200);
+        assert_eq!(client.begin("GET", &format!("{key_path}/watch"), &[], "").0, 200);
         Watcher(client)
     }
 

@@ -9,7 +9,8 @@ use crate::clients::{Door, Outcome, atomix, cli, pbc, python, riak_http, v1};
 use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
-    Job, administration, consistent, copies, import, monitors, parts, properties, queries, readers, space, watches,
+    Job, administration, batches, consistent, copies, import, monitors, parts, properties, queries, readers, space,
+    watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -109,7 +110,11 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("listings", Job(job(1000, queries::list)),
             "RpbListKeysReq, RpbListBucketsReq, route keys, route buckets, ombak keys, ombak buckets, \
              GET /v1/types/{type}/buckets, GET /v1/types/{type}/buckets/{bucket}/keys"),
-        entry("index-queries", Job(job(1000, queries::query_index)), "RpbIndexReq, RpbCSBucketReq, route index, ombak index"),
+        entry("index-queries", Job(job(1000, queries::query_index)),
+            "RpbIndexReq, RpbCSBucketReq, route index, ombak index, GET /v1/types/{type}/buckets/{bucket}/indexes/{index}"),
+        entry("batches", Job(job(1000, batches::read)),
+            "POST /v1/types/{type}/buckets/{bucket}/get, GET /v1/types/{type}/buckets/{bucket}/props"),
+        entry("retries", Job(job(500, batches::retry)), "POST /v1/types/{type}/buckets/{bucket}/write"),
         entry("mapreduce", Job(job(2000, queries::map_reduce)), "RpbMapRedReq, route mapred"),
         entry("parts", Job(job(1000, parts::read)),
             "GET KEY/value, GET KEY/fields, GET KEY/members, GET KEY/members/{member}, GET KEY/count, ombak inspect"),

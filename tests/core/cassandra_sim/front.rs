@@ -76,8 +76,13 @@ impl Front {
 
     /// The replies to a request, or the text of its error.
     pub async fn ask(&self, request: &Request) -> Result<Vec<Reply>, String> {
-        let mut replies = Vec::new();
-        match self.service.answer(&mut service::client(), request.code().number(), &request.encode()).await {
+        self.ask_with(request, &[]).await
+    }
+
+    /// The same with further fields, which are encoded.
+    pub async fn ask_with(&self, request: &Request, fields: &[u8]) -> Result<Vec<Reply>, String> {
+        let (mut replies, payload) = (Vec::new(), [&request.encode(), fields].concat().into());
+        match self.service.answer(&mut service::client(), request.code().number(), &payload).await {
             Answer::Reply(reply, _) => replies.push(Reply::decode(reply.code().number(), reply.encode()).unwrap()),
             Answer::Stream(mut stream) => {
                 while let Some((reply, _)) = stream.recv().await {

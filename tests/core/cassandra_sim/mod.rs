@@ -11,6 +11,7 @@ mod data;
 mod front;
 mod histories;
 mod hopping;
+mod idempotency;
 mod limits;
 mod overwrites;
 mod races;

@@ -1,6 +1,7 @@
 //! What runs beside the writers. A job is repeated until the round is over, and checks its own results.
 
 pub mod administration;
+pub mod batches;
 pub mod consistent;
 pub mod copies;
 pub mod health;

@@ -63,12 +63,12 @@ fn lines(place: &Place, arguments: &[&str]) -> Outcome<Vec<String>> {
     Ok(text(&place.run(arguments)?).lines().map(str::to_owned).collect())
 }
 
-/// All pages of a list of `/v1`, whose name is the end of its path.
-fn pages(place: &Place, path: &str) -> Outcome<Vec<String>> {
+/// All pages of a list of `/v1`.
+fn pages(place: &Place, path: &str, query: &str, list: &str) -> Outcome<Vec<String>> {
     let (mut http, mut all, mut after) = (Http::open(place)?, Vec::new(), String::new());
     loop {
-        let page = http.get(&format!("/v1{path}?limit=300{after}"))?.json()?;
-        all.extend(texts(&page[path.rsplit('/').next().unwrap()]));
+        let page = http.get(&format!("/v1{path}?limit=300{query}{after}"))?.json()?;
+        all.extend(texts(&page[list]));
         let Some(next) = page["next"].as_str() else { return Ok(all) };
         after = format!("&after={next}");
     }
@@ -89,7 +89,7 @@ pub fn list(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
             texts(&Http::open(place)?.get(&format!("{of_keys}?keys=true"))?.json()?["keys"]),
             texts(&Http::open(place)?.get(&format!("{of_buckets}?buckets=true"))?.json()?["buckets"]),
         ),
-        2 => (pages(place, &of_keys)?, pages(place, &of_buckets)?),
+        2 => (pages(place, &of_keys, "", "keys")?, pages(place, &of_buckets, "", "buckets")?),
         _ => (lines(place, &["keys", &ledger.path()])?, lines(place, &["buckets", type_name])?),
     };
     expect_keys(ledger, window, &keys, |_| true);
@@ -107,7 +107,7 @@ pub fn query_index(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let (r#type, bucket, mut window) = (some(ledger.family.bucket_type), some(&ledger.bucket), ledger.open());
     let terms = random.u64(..500)..=random.u64(500..1000);
     let (from, to) = (terms.start().to_string(), terms.end().to_string());
-    let keys = match random.u8(..4) {
+    let keys = match random.u8(..5) {
         0 => {
             let (index, qtype, stream) = (some("group_int"), Some(IndexQueryType::Range.into()), Some(true));
             let (range_min, range_max) = (some(from), some(to));
@@ -120,6 +120,7 @@ pub fn query_index(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
             texts(&Http::open(place)?.get(&path)?.json()?["keys"])
         }
         2 => lines(place, &["index", &ledger.path(), "group_int", &from, &to])?,
+        3 => pages(place, &(bucket_path(ledger) + "/indexes/group_int"), &format!("&from={from}&to={to}"), "keys")?,
         _ => {
             // A fold has the objects of a range of keys.
             let (start_key, max_results) = (some(name_of(random.u64(..))), Some(20));

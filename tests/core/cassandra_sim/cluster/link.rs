@@ -123,7 +123,7 @@ impl ServerLink {
                 return Err(timed_out(2, 0));
             }
         }
-        self.cluster.read(self.server, query, patience - latency).await
+        self.cluster.read(self.server, query, consistency, patience - latency).await
     }
 
     /// Sends a write like the driver. If the connection breaks, it tries a second node, and returns that one's error.

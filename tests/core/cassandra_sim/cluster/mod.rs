@@ -175,6 +175,11 @@ impl Cluster {
         self.partitions(Table::Buckets).iter().map(bucket_type).collect()
     }
 
+    /// The partitions with the store's own rows, such as those of idempotency keys.
+    pub fn own_partitions(&self) -> Vec<Partition> {
+        self.partitions(Table::Objects).into_iter().filter(is_progress).collect()
+    }
+
     /// What the first replica has of the only object.
     pub fn object(&self) -> Data {
         let partition = self.partitions(Table::Objects).into_iter().find(|found| !is_progress(found)).unwrap();
@@ -383,7 +388,13 @@ impl Cluster {
         if is_done { Ok(()) } else { Err(timed_out(wanted, had)) }
     }
 
-    async fn read(self: &Arc<Self>, server: usize, query: Query, patience: Duration) -> Result<Page, DatabaseError> {
+    async fn read(
+        self: &Arc<Self>,
+        server: usize,
+        query: Query,
+        level: Consistency,
+        patience: Duration,
+    ) -> Result<Page, DatabaseError> {
         let (mut from, to) = ends(&query.rows);
         if let Some(Bookmark(after)) = &query.after {
             let number = u64::from_be_bytes(after[..].try_into().unwrap());
@@ -397,6 +408,7 @@ impl Cluster {
                 all.truncate(weather.read_quorum);
                 (all, weather.repairs, patience.min(weather.timeout))
             }
+            Network::ByHand if level == Consistency::All => ((0..REPLICAS).collect(), true, patience),
             Network::ByHand => (self.state().asked.clone(), true, patience),
         };
         let wanted = asked.len();

@@ -9,7 +9,7 @@ use crate::http::{ask, curl_trusting, exact_header, expect_status, start_with_ht
 use crate::support::{Server, ombak, text};
 use crate::v1::{Client, Watcher, key};
 
-const PERMISSIONS: [&str; 5] = ["get", "put", "delete", "list_keys", "list_buckets"];
+const PERMISSIONS: [&str; 7] = ["index", "get_bucket", "get", "put", "delete", "list_keys", "list_buckets"];
 
 /// The permission of each operation that needs more than a login.
 fn permission_of(operation: &str) -> Option<&str> {
@@ -17,8 +17,10 @@ fn permission_of(operation: &str) -> Option<&str> {
         "openapi" | "status" | "types" => None,
         "buckets" => Some("list_buckets"),
         "keys" => Some("list_keys"),
-        "get" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
-        "put" | "update" => Some("put"),
+        "index" => Some("index"),
+        "props" => Some("get_bucket"),
+        "get" | "get_many" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
+        "put" | "update" | "write_many" => Some("put"),
         "delete" => Some("delete"),
         other => panic!("the permission of {other} is not known here"),
     }
@@ -36,16 +38,28 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
                 "put" => ("default", "k", "", r#"{"value":"v"}"#),
                 "update" => ("maps", "k", "", "{}"),
                 "delete" => ("maps", "other", "", ""),
+                "index" => ("default", "", "?term=1", ""),
+                "get_many" => ("maps", "", "", r#"{"keys":["k"]}"#),
+                "write_many" => ("maps", "", "", r#"{"writes":[{"key":"k","update":{}}]}"#),
                 "members" | "member" => ("maps", "k", "?field=s_set", ""),
                 "watch" => ("maps", "k", "?events=1", ""),
                 _ => ("maps", "k", "", ""),
             };
             let path = path.replace("{type}", bucket_type).replace("{bucket}", "b").replace("{key}", key);
-            operations.push([name.into(), method.to_uppercase(), path.replace("{member}", "m") + query, body.into()]);
+            operations.push([
+                name.into(),
+                method.to_uppercase(),
+                path.replace("{member}", "m").replace("{index}", "n_int") + query,
+                body.into(),
+            ]);
         }
     }
-    assert_eq!(operations.len(), 15);
+    assert_eq!(operations.len(), 19);
     operations
+}
+
+fn full_name(permission: &str) -> String {
+    format!("riak_{}.{permission}", if permission == "get_bucket" { "core" } else { "kv" })
 }
 
 fn security(server: &Server, command: &str) {
@@ -58,16 +72,16 @@ fn every_route_needs_its_grant_and_no_other() {
     let mut server = start_with_https(dir.path());
     let operations = operations(&server);
     for permission in PERMISSIONS {
-        let others: Vec<_> =
-            PERMISSIONS.iter().filter(|other| **other != permission).map(|it| format!("riak_kv.{it}")).collect();
+        let others: Vec<_> = PERMISSIONS.iter().filter(|other| **other != permission).map(|it| full_name(it)).collect();
+        let granted = full_name(permission);
         let bucket = if permission == "list_buckets" { "" } else { " b" };
         for command in [
             format!("add-user only-{permission}"),
-            format!("grant riak_kv.{permission} on maps{bucket} to only-{permission}"),
-            format!("grant riak_kv.{permission} on default{bucket} to only-{permission}"),
+            format!("grant {granted} on maps{bucket} to only-{permission}"),
+            format!("grant {granted} on default{bucket} to only-{permission}"),
             format!("add-user but-{permission}"),
             format!("grant {} on any to but-{permission}", others.join(",")),
-            format!("grant riak_kv.{permission} on maps other to but-{permission}"),
+            format!("grant {granted} on maps other to but-{permission}"),
         ] {
             security(&server, &command);
         }
@@ -87,7 +101,9 @@ fn every_route_needs_its_grant_and_no_other() {
         expect_status(if is_open { 200 } else { 426 }, &ask(&server, &format!("{method} {path}"), &[], body));
         let permission = permission_of(name);
         assert!(status(&format!("only-{}", permission.unwrap_or("delete"))).starts_with("20"), "{name}");
-        if let Some(permission) = permission {
+        if name == "write_many" {
+            assert_eq!(status("only-get"), "403");
+        } else if let Some(permission) = permission {
             assert_eq!(status(&format!("but-{permission}")), "403", "{name}");
         }
     }
@@ -100,6 +116,17 @@ fn every_route_needs_its_grant_and_no_other() {
         types("only-list_buckets"),
         json!([{ "name": "default", "datatype": null }, { "name": "maps", "datatype": "map" }])
     );
+    let writes = r#"{"writes":[{"key":"made","update":{}},{"key":"k","delete":true}]}"#;
+    for (user, expected, found) in [("but-put", [403, 204], 404), ("but-delete", [204, 403], 200)] {
+        let answer = ask_as(user, "POST", "/v1/types/maps/buckets/b/write", writes);
+        let answer: Json = serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap();
+        assert_eq!([0, 1].map(|at| answer["results"][at]["status"].as_u64().unwrap()), expected);
+        expect_status(found, &ask_as(user, "GET", &key("maps", "made"), ""));
+    }
+    for page in ["keys?values=true", "indexes/n_int?term=1&values=true"] {
+        expect_status(403, &ask_as("but-get", "GET", &format!("/v1/types/maps/buckets/b/{page}"), ""));
+        expect_status(200, &ask_as("but-put", "GET", &format!("/v1/types/maps/buckets/b/{page}"), ""));
+    }
     expect_status(403, &ask_as("only-put", "POST", &key("maps", "new?return_body=true"), "{}"));
     expect_status(404, &ask_as("only-get", "GET", &key("maps", "new"), ""));
     assert_eq!(exact_header(&ask_as("", "GET", "/v1/status", ""), "Www-Authenticate"), "Basic realm=\"Riak\"");

@@ -2,6 +2,7 @@
 
 mod access;
 mod any_store;
+mod applications;
 mod watch;
 
 use serde_json::json;
@@ -87,6 +88,11 @@ fn the_status_counts_the_requests_of_clients_but_its_own() {
         "{status}"
     );
     assert_eq!(status["latency"].as_array().unwrap().last().unwrap()["count"], 2);
+    let resources = &status["resources"];
+    assert!(
+        resources["connections"].as_u64() >= Some(1) && resources["disk_size_bytes"].as_u64() > Some(0),
+        "{status}"
+    );
     assert_eq!((&status["ready"], &status["user"]), (&json!(true), &json!(null)));
 }
 

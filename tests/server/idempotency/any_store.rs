@@ -1,0 +1,191 @@
+//! Idempotency keys, on the store that the environment names.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::archives::until;
+use crate::dumps::{backup, embedded, restore, succeeded};
+use crate::requests::{counter, idempotency_key, update};
+use crate::support::{PATIENCE, Server, cluster_env, error_frame, serve};
+use crate::v1::{Client, key};
+
+pub fn status(server: &Server, method: &str, path: &str, idempotency_key: &str, body: &str) -> u16 {
+    Client::of(server).send(method, path, &[&format!("Idempotency-Key: {idempotency_key}")], body).0
+}
+
+/// Adds 1 to the counter, and returns its value.
+#[track_caller]
+pub fn increment(server: &Server, idempotency_key: &str) -> u64 {
+    assert_eq!(status(server, "POST", &key("counters", "k"), idempotency_key, "1"), 204);
+    Client::of(server).get(&key("counters", "k"))["value"].as_u64().unwrap()
+}
+
+#[test]
+fn an_update_counts_once_through_every_front_end() {
+    let server = &Server::start();
+    let (ours, riaks) = (&key("counters", "k"), "/types/counters/buckets/b/datatypes/k");
+    let over_pbc = |amount, name| {
+        server
+            .connect()
+            .call(82, &[&update("counters", "k", counter(amount)).encode()[..], &idempotency_key(name)].concat())
+    };
+    thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(|| assert_eq!(increment(server, "a"), 1)))));
+    assert_eq!(status(server, "POST", riaks, "\"a\"", r#"{"increment": 1}"#), 204);
+    assert_eq!(over_pbc(1, "a").0, 83);
+    assert!(
+        server
+            .printed(&["update", "counters/b", "k", "1", "--idempotency-key", "a", "--return-body"])
+            .contains("\"value\": 1")
+    );
+
+    assert_eq!([ours, riaks].map(|path| status(server, "POST", path, "a", "2")), [422; 2]);
+    assert_eq!(status(server, "DELETE", ours, "a", ""), 422);
+    assert_eq!(over_pbc(2, "a"), error_frame("this idempotency key was used for another request to this object"));
+    assert_eq!(over_pbc(1, ""), error_frame("an idempotency key must have 1 to 255 bytes"));
+    assert_eq!([ours, riaks].map(|path| status(server, "POST", path, &"k".repeat(256), "1")), [400; 2]);
+    assert_eq!(status(server, "POST", "/types/counters/buckets/b/datatypes", "a", "1"), 400);
+    assert_eq!(status(server, "POST", &key("counters", "other"), "a", "2"), 204);
+    // A refusal leaves its key free.
+    assert_eq!(status(server, "POST", ours, "b", &i64::MAX.to_string()), 409);
+    assert_eq!(increment(server, "b"), 2);
+
+    let add = json!({ "key": "k", "increment": 1 });
+    let batch = json!({ "writes": [add, add, { "key": "k", "increment": 1, "idempotency_key": "b" }] }).to_string();
+    server.connect().ask(&crate::requests::allow_siblings("b"));
+    for fields in [r#""a_counter":1,"b_counter":2"#, r#""b_counter":2,"a_counter":1"#] {
+        assert_eq!(status(server, "POST", "/v1/types/counters/buckets/b/write", "c", &batch), 200);
+        assert_eq!(status(server, "POST", "/buckets/b/counters/old", "a", "5"), 204);
+        assert_eq!(status(server, "POST", &key("maps", "k"), "a", &format!(r#"{{"update":{{{fields}}}}}"#)), 204);
+    }
+    let values =
+        [ours, &key("default", "old"), &key("maps", "k")].map(|path| Client::of(server).get(path)["value"].take());
+    assert_eq!(values, [json!(4), json!(5), json!({ "a_counter": 1, "b_counter": 2 })]);
+}
+
+#[test]
+fn a_retry_succeeds_without_effect_whatever_has_happened_since() {
+    let server = &Server::start_with(&[("OMBAK_DELETE_MODE", "immediate")]);
+    server.create_type("strong", r#"{"consistent":true}"#);
+    for path in [&key("default", "k"), "/buckets/b/keys/riak", &key("strong", "k")] {
+        let client = &mut Client::of(server);
+        let mut send = |method, headers: &[&str]| {
+            client.send(method, path, headers, if method == "PUT" { r#"{"value":"v"}"# } else { "" })
+        };
+        let (early, create) = (["Idempotency-Key: early"], ["Idempotency-Key: create", "If-None-Match: *"]);
+        assert_eq!([send("DELETE", &early).0, send("PUT", &create).0], [204; 2], "{path}");
+        let created = send("GET", &[]);
+        assert_eq!([send("DELETE", &early).0, send("PUT", &create).0], [204; 2], "{path}");
+        assert_eq!(send("GET", &[]), created);
+        let delete = ["Idempotency-Key: delete", &format!("If-Match: {}", created.2)];
+        assert_eq!(send("DELETE", &[delete[0], "If-Match: \"other\""]).0, 412);
+        assert_eq!([send("DELETE", &delete).0, send("DELETE", &delete).0, send("PUT", &create).0], [204; 3], "{path}");
+        assert_eq!([send("GET", &[]).0, send("PUT", &create[..1]).0], [404, 422]);
+    }
+}
+
+#[test]
+fn keys_survive_a_backup_and_a_full_table_forgets_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
+    let mut server = Server::start_on(&first, &[("OMBAK_IDEMPOTENCY_KEYS_MAX", "2")]);
+    assert_eq!(["a", "b"].map(|name| increment(&server, name)), [1, 2]);
+    assert_eq!((status(&server, "POST", &key("counters", "k"), "c", "1"), increment(&server, "a")), (503, 2));
+    server.expect_warning("idempotency_keys_max");
+    let mut command = embedded(&second);
+    command.envs(serve(&second).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    succeeded(restore(command, &backup(embedded(&first), &[]), &[]));
+    let restored = Server::start_on(&second, &[]);
+    assert_eq!(["a", "b", "c"].map(|name| increment(&restored, name)), [2, 2, 3]);
+}
+
+/// The head of a request or an answer. `None` if the connection ends before.
+fn head(stream: &mut impl BufRead) -> Option<String> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        stream.read_line(&mut head).ok().filter(|bytes| *bytes > 0)?;
+    }
+    Some(head)
+}
+
+fn dial(address: SocketAddr) -> Option<BufReader<TcpStream>> {
+    let stream = TcpStream::connect(address).ok()?;
+    stream.set_read_timeout(Some(3 * PATIENCE)).unwrap();
+    Some(BufReader::new(stream))
+}
+
+/// Passes each request, whose body is `1`, on to any server. It drops a third of the answers, as a gateway that times out.
+fn relay(client: TcpStream, servers: &Mutex<Vec<Option<SocketAddr>>>) {
+    let (mut client, mut connections) = (BufReader::new(client), [None, None]);
+    while let Some(request) = head(&mut client) {
+        client.skip_until(b'1').unwrap();
+        let at = fastrand::usize(..servers.lock().unwrap().len());
+        let answer = connections[at].take().or_else(|| dial(servers.lock().unwrap()[at]?)).and_then(|mut server| {
+            server.get_mut().write_all((request + "1").as_bytes()).ok()?;
+            let answer = head(&mut server)?;
+            connections[at] = answer.contains(" 204 ").then_some(server);
+            Some(answer)
+        });
+        if answer.is_none() {
+            thread::sleep(Duration::from_millis(20));
+        }
+        let answer = answer.filter(|_| fastrand::u8(..3) > 0).unwrap_or("HTTP/1.1 504 Gateway Timeout\r\n\r\n".into());
+        client.get_mut().write_all(answer.as_bytes()).unwrap();
+    }
+}
+
+/// Over Cassandra there are two servers. `OMBAK_TEST_REQUESTS` is the number of increments.
+#[test]
+fn sixteen_clients_that_retry_count_exactly_through_lost_answers_and_kills() {
+    let (servers_count, usual) = if cluster_env().is_empty() { (1, 3000) } else { (2, 400) };
+    let total: u64 = std::env::var("OMBAK_TEST_REQUESTS").map_or(usual, |count| count.parse().unwrap());
+    let (dir, keyspace) = (tempfile::tempdir().unwrap(), format!("once_{}", std::process::id()));
+    let start =
+        |at: usize| Server::start_on(&dir.path().join(at.to_string()), &[("OMBAK_CASSANDRA_KEYSPACE", &keyspace)]);
+    let mut servers: Vec<_> = (0..servers_count).map(start).collect();
+    let addresses = &Mutex::new(servers.iter().map(|server| server.http).collect::<Vec<_>>());
+    let (proxy, next) = (TcpListener::bind("127.0.0.1:0").unwrap(), AtomicU64::new(0));
+    let client = |mut proxy: BufReader<TcpStream>| {
+        while let Some(number) = Some(next.fetch_add(1, SeqCst)).filter(|number| *number < total) {
+            let headers = format!(
+                "Host: localhost\r\nIdempotency-Key: {number}\r\nContent-Type: application/json\r\nContent-Length: 1"
+            );
+            let request = format!("POST {} HTTP/1.1\r\n{headers}\r\n\r\n1", key("counters", "k"));
+            let mut statuses = (0..10_000).map(|_| {
+                proxy.get_mut().write_all(request.as_bytes()).unwrap();
+                head(&mut proxy).unwrap()[9..12].parse::<u16>().unwrap()
+            });
+            assert_eq!(statuses.find(|status| *status < 503), Some(204));
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..16 {
+            let (to_proxy, (accepted, _)) = (dial(proxy.local_addr().unwrap()).unwrap(), proxy.accept().unwrap());
+            scope.spawn(move || relay(accepted, addresses));
+            scope.spawn(|| client(to_proxy));
+        }
+        let kills = if total > usual { 10 } else { 2 };
+        for kill in 1..=kills {
+            while next.load(SeqCst) < total * kill / (kills + 1) {
+                let before = next.load(SeqCst);
+                until("the clients go on", || next.load(SeqCst) > before || before >= total);
+            }
+            let at = kill as usize % servers_count;
+            addresses.lock().unwrap()[at] = None;
+            servers[at].kill();
+            servers[at].warnings();
+            servers[at] = start(at);
+            addresses.lock().unwrap()[at] = servers[at].http;
+        }
+    });
+    for server in &mut servers {
+        assert_eq!(Client::of(server).get(&key("counters", "k"))["value"], total);
+        server.warnings();
+    }
+}
