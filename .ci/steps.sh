@@ -125,6 +125,7 @@ case $1 in
     transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
+    generated-clients) tests/suites/openapi/clients.sh ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
     examples) tests/suites/clients/examples.sh ;;
     java-client) tests/suites/clients/java.sh ;;

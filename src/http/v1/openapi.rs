@@ -8,7 +8,7 @@ use hyper::StatusCode;
 use serde_json::{Value as Json, json};
 
 use super::endpoints::{Action, ENDPOINTS, Endpoint, Need};
-use super::parameters::Parameter;
+use super::parameters::{LIMIT_MAX, Parameter};
 use super::schemas::{schema, schemas};
 use super::watch::EVENT_STREAM;
 use crate::http::problem::{Code, PROBLEM};
@@ -43,8 +43,10 @@ fn describe_all() -> Json {
         "openapi": "3.1.0",
         "info": { "title": "Ombak", "version": env!("CARGO_PKG_VERSION"), "description": DESCRIPTION },
         "paths": paths,
+        // If each operation said this, Python's client would insist on a login.
+        "security": [{}, { "basic": [] }],
         "components": {
-            "schemas": schemas(),
+            "schemas": schemas(LIMIT_MAX),
             "responses": codes_by_status().into_iter().map(problem).collect::<Json>(),
             "securitySchemes": { "basic": { "type": "http", "scheme": "basic" } },
         },
@@ -71,21 +73,41 @@ fn describe(endpoint: &Endpoint) -> Json {
         "operationId": endpoint.name.trim_start_matches("v1_"),
         "summary": endpoint.summary,
         "description": format!("If security is enabled, this needs {needs}."),
-        "parameters": parameters.collect::<Json>(),
+        "parameters": parameters.chain(headers(endpoint)).collect::<Json>(),
         "responses": responses(endpoint),
     });
-    if endpoint.need != Need::Nothing {
-        operation["security"] = json!([{}, { "basic": [] }]);
+    if endpoint.need == Need::Nothing {
+        operation["security"] = json!([]);
     }
     if let Some(body) = endpoint.body {
-        operation["requestBody"] = json!({ "required": true, "content": { JSON: { "schema": schema(body) } } });
+        let is_required = endpoint.action != Action::Delete;
+        operation["requestBody"] = json!({ "required": is_required, "content": { JSON: { "schema": schema(body) } } });
     }
     operation
 }
 
+fn headers(endpoint: &Endpoint) -> Vec<Json> {
+    let header = |name: &str, schema: Json, description: &str| json!({ "name": name, "in": "header", "description": description, "schema": schema });
+    let mut headers = Vec::new();
+    if endpoint.is_of_object() {
+        // A read takes a malformed tag, which matches nothing.
+        let tags = if endpoint.writes() { schema("Tags") } else { json!({ "type": "string" }) };
+        headers.push(header("If-Match", tags.clone(), "Only if the object has this ETag. With `*`, if it exists."));
+        headers.push(header("If-None-Match", tags, "Not if the object has this ETag. With `*`, not if it exists."));
+    }
+    if endpoint.writes() {
+        let description = "A write with this key takes effect once for its object, however often it is sent.";
+        headers.push(header("Idempotency-Key", schema("IdempotencyKey"), description));
+    }
+    headers
+}
+
 fn responses(endpoint: &Endpoint) -> Json {
-    const OF_BODIES: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::UNSUPPORTED_MEDIA_TYPE];
-    let is_possible = |status: &u16| endpoint.body.is_some() || !OF_BODIES.iter().any(|of_body| of_body == status);
+    let is_possible = |status: &u16| match StatusCode::from_u16(*status) {
+        Ok(StatusCode::REQUEST_TIMEOUT | StatusCode::UNSUPPORTED_MEDIA_TYPE) => endpoint.body.is_some(),
+        Ok(StatusCode::PRECONDITION_FAILED) => endpoint.is_of_object(),
+        _ => true,
+    };
     let problem = |status: u16| (status.to_string(), json!({ "$ref": format!("#/components/responses/{status}") }));
     let mut responses: Json = codes_by_status().into_keys().filter(is_possible).map(problem).collect();
     if let Some(answer) = endpoint.answer {
@@ -96,6 +118,14 @@ fn responses(endpoint: &Endpoint) -> Json {
         } else {
             json!({ "description": "The answer.", "content": { JSON: { "schema": schema(answer) } } })
         };
+    }
+    let description = "The tag of the object, for If-Match and If-None-Match.";
+    let etag = json!({ "ETag": { "description": description, "required": true, "schema": { "type": "string" } } });
+    if endpoint.answer == Some("Object") {
+        responses["200"]["headers"] = etag.clone();
+    }
+    if endpoint.is_of_object() && !endpoint.writes() {
+        responses["304"] = json!({ "description": "The object matches If-None-Match.", "headers": etag });
     }
     if endpoint.answer.is_none() || endpoint.parameters.contains(&Parameter::ReturnBody) {
         responses["204"] = json!({ "description": "The change is durable." });

@@ -10,6 +10,7 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=tests/support/server.sh
 . "$here/../../support/server.sh"
 need_program
+need_tools curl
 venv=${VENV:-${TMPDIR:-/tmp}/ombak-transcripts}-schemathesis
 mkdir -p "$venv"
 (
@@ -25,9 +26,9 @@ cd "$work"
 ombak() { "$OMBAK" "$@" --host "127.0.0.1:$PORT" >/dev/null; }
 
 check() { # RUN
-    cp "$here/schemathesis.toml" .
+    cp "$here"/{schemathesis.toml,hooks.py} .
     [ "$1" = any ] || printf '[parameters]\n"path.type" = "%s"\n"path.bucket" = "users"\n"path.key" = "alice"\n' "$1" >>schemathesis.toml
-    "$venv/bin/schemathesis" --no-color run "http://127.0.0.1:$HTTP_PORT/v1/openapi.json" --checks all \
+    SCHEMATHESIS_HOOKS=hooks.py "$venv/bin/schemathesis" --no-color run "http://127.0.0.1:$HTTP_PORT/v1/openapi.json" --checks all \
         --max-examples "${EXAMPLES:-50}" --generation-database none ${SEED:+--seed "$SEED"}
 }
 
@@ -36,7 +37,8 @@ for run; do
     ombak del maps/users alice
     ombak update maps/users alice '{"update": {"likes_set": {"add": ["surf", {"base64": "/w=="}]}, "home_map": {}, "big_counter": 9007199254740993}}'
     ombak update sets/users alice '{"add": ["surf", "tea"]}'
-    ombak put users alice hello
+    curl -fsS -X PUT "http://127.0.0.1:$HTTP_PORT/v1/types/default/buckets/users/keys/alice" -H 'Content-Type: application/json' \
+        -d '{"json": {"name": "Alice"}, "indexes": [["age_int", 31]]}'
     check "$run"
 done
 stop_server

@@ -1,0 +1,49 @@
+//! The schemas of pages, of the answers to batches, of the status and of problems.
+
+use serde_json::{Value as Json, json};
+
+use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema};
+use crate::domain::datatype::DataType;
+use crate::http::problem::Code;
+
+pub(super) fn schemas() -> Named {
+    let (bytes, context, text) = (|| schema("Bytes"), || schema("Context"), || of_type("string"));
+    let count = || json!({ "type": "integer", "minimum": 0 });
+    let next_of = |place: Json| described("Pass it as `after`. It is null at the end.", or_null(place));
+    let next = || next_of(bytes());
+    let data_types = DataType::ALL.map(DataType::name);
+    let scalar = || any_of([schema("Integer"), bytes(), of_type("boolean"), of_type("null")]);
+    let field = object(json!({ "name": schema("FieldName"), "value": scalar() }), &["value"]);
+    let bucket_type = object(json!({ "name": bytes(), "datatype": or_null(json!({ "enum": data_types })) }), &[]);
+    let figures = ["memory_bytes", "data_bytes", "disk_free_bytes", "disk_size_bytes", "connections"];
+    let resources = all(figures.into_iter().map(|name| (name, or_null(count()))).collect());
+    let status = json!({
+        "version": text(), "node": text(), "user": or_null(text()), "ready": of_type("boolean"),
+        "checks": list(object(json!({ "name": text(), "problem": or_null(text()) }), &[])),
+        "notices": list(object(json!({ "name": text(), "text": text(), "problem": or_null(text()) }), &[])),
+        "resources": described("A figure is null if the system or the store does not have it.", resources),
+        "requests": list(object(json!({ "door": text(), "count": count(), "errors": count() }), &[])),
+        "latency": list(object(json!({ "up_to_seconds": of_type("number"), "count": count() }), &[])),
+    });
+    let codes: Vec<_> = Code::ALL.iter().map(|code| code.0).collect();
+    let items = || list(schema("Item"));
+    let keys = object(json!({ "keys": list(bytes()), "objects": items(), "next": next() }), &["objects"]);
+    let hits = json!({ "keys": list(bytes()), "terms": list(bytes()), "objects": items(), "next": next_of(text()) });
+    let result = object(json!({ "key": bytes(), "status": count(), "error": schema("Problem") }), &["error"]);
+    vec![
+        ("Status", all(status)),
+        ("Types", all(json!({ "types": list(bucket_type), "next": next() }))),
+        ("Buckets", all(json!({ "buckets": list(bytes()), "next": next() }))),
+        ("Keys", keys),
+        ("Hits", object(hits, &["objects"])),
+        ("Props", all(json!({ "props": schema("Document"), "expire_after_ms": or_null(count()) }))),
+        ("Objects", all(json!({ "objects": items() }))),
+        ("WriteResult", described("The status is 204, or that of the error.", result)),
+        ("Results", all(json!({ "results": list(schema("WriteResult")) }))),
+        ("Fields", all(json!({ "fields": list(field), "next": or_null(schema("FieldName")), "context": context() }))),
+        ("Members", all(json!({ "members": list(bytes()), "next": next(), "context": context() }))),
+        ("Member", all(json!({ "member": bytes(), "context": context() }))),
+        ("Count", all(json!({ "count": count() }))),
+        ("Problem", all(json!({ "title": text(), "status": count(), "code": { "enum": codes }, "detail": text() }))),
+    ]
+}

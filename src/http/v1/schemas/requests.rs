@@ -1,0 +1,125 @@
+//! The schemas of the bodies of requests.
+
+use serde_json::{Value as Json, json};
+
+use super::forms::{
+    Named, all, any_of, described, extended, fields, list, of_type, one_or_list, or_null, schema, some_of, tuple,
+    union_of,
+};
+use crate::domain::idempotency::KEY_BYTES_MAX;
+
+/// An entity tag of a list.
+const TAG: &str = r#"[ \t]*(W/)?"[^,]*"[ \t]*"#;
+
+pub(super) fn schemas(items_max: usize) -> Named {
+    [operations(), bodies(), batches(items_max)].concat()
+}
+
+fn counter(verb: &str) -> Json {
+    all(json!({ verb: schema("Integer") }))
+}
+
+fn set() -> Json {
+    let members = || one_or_list(schema("Scalar"));
+    some_of(json!({
+        "add": members(), "add_all": members(), "adds": members(),
+        "remove": members(), "remove_all": members(), "removes": members(),
+        "update": one_or_list(schema("SetOperation")),
+    }))
+}
+
+fn map() -> Json {
+    some_of(json!({ "update": schema("FieldUpdates"), "remove": one_or_list(schema("FieldName")) }))
+}
+
+fn put() -> Json {
+    let bytes = || schema("Bytes");
+    let pairs = || or_null(list(tuple(any_of([bytes(), of_type("integer")]), 2)));
+    let ignored = || described("Ignored, so that a sibling can be sent back.", json!({}));
+    // `Base64` would take a document that has such a member among others.
+    let value = any_of([schema("Document"), schema("Scalar"), list(json!({})), of_type("null")]);
+    json!({
+        "description": "It needs either `value` or `json`.",
+        "type": "object", "unevaluatedProperties": of_type("null"),
+        "properties": {
+            "value": described("Bytes. Anything else is stored as a JSON document.", value),
+            "json": { "description": "A JSON document, which is stored byte for byte." },
+            "content_type": or_null(bytes()), "charset": or_null(bytes()), "content_encoding": or_null(bytes()),
+            "meta": pairs(), "indexes": pairs(), "links": or_null(list(tuple(or_null(bytes()), 3))),
+            "deleted": or_null(json!({ "type": "boolean", "not": { "const": true } })),
+            "last_modified_us": ignored(), "vtag": ignored(),
+        },
+        "if": { "properties": { "value": of_type("null") } },
+        "then": { "required": ["json"] },
+        "else": { "properties": { "json": of_type("null") } },
+    })
+}
+
+fn with_context(body: &Json) -> Json {
+    extended(body, json!({ "context": schema("Context") }), &["context"])
+}
+
+fn operations() -> Named {
+    let scalar = any_of([schema("Bytes"), of_type("number"), of_type("boolean")]);
+    let register = any_of([schema("Scalar"), all(json!({ "assign": schema("Scalar") }))]);
+    let flag = json!({ "enum": [true, false, "enable", "disable"] });
+    let updates = fields([schema("CounterOperation"), register, flag, schema("SetOperation"), schema("MapOperation")]);
+    vec![
+        ("Scalar", described("A member or a register takes a number or a boolean as its text.", scalar)),
+        ("Step", json!({ "enum": ["increment", "decrement"] })),
+        ("IncrementOperation", counter("increment")),
+        ("DecrementOperation", counter("decrement")),
+        ("CounterOperation", any_of(["Integer", "Step", "IncrementOperation", "DecrementOperation"].map(schema))),
+        ("SetOperation", set()),
+        ("FieldUpdates", updates),
+        ("MapOperation", map()),
+    ]
+}
+
+fn bodies() -> Named {
+    let mut update =
+        any_of(["MapUpdate", "SetUpdate", "IncrementUpdate", "DecrementUpdate", "Integer", "Step"].map(schema));
+    update["examples"] = json!([{ "update": { "visits_counter": 1, "likes_set": { "add": ["surf"] } } }]);
+    vec![
+        ("MapUpdate", with_context(&map())),
+        ("SetUpdate", with_context(&set())),
+        ("IncrementUpdate", with_context(&counter("increment"))),
+        ("DecrementUpdate", with_context(&counter("decrement"))),
+        ("Update", described("An operation for the data type of the bucket.", update)),
+        ("Put", with_context(&put())),
+        ("Delete", some_of(json!({ "context": schema("Context") }))),
+    ]
+}
+
+fn batches(items_max: usize) -> Named {
+    let write = |body: Json| {
+        let own = json!({
+            "key": schema("Bytes"), "if_match": schema("Tags"), "if_none_match": schema("Tags"),
+            "idempotency_key": schema("IdempotencyKey"),
+        });
+        extended(&with_context(&body), own, &["if_match", "if_none_match", "idempotency_key"])
+    };
+    // `from_dict` of Python's client cannot tell these apart. Only the first keeps the members of all the others.
+    let writes = vec![
+        ("PutWrite", write(put())),
+        ("MapWrite", write(map())),
+        ("SetWrite", write(set())),
+        ("IncrementWrite", write(counter("increment"))),
+        ("DecrementWrite", write(counter("decrement"))),
+        ("DeleteWrite", write(all(json!({ "delete": { "type": "boolean", "const": true } })))),
+    ];
+    let batch = |name: &str, item: &str, example: Json| {
+        let mut batch = all(json!({ name: { "type": "array", "items": schema(item), "maxItems": items_max } }));
+        batch["examples"] = json!([{ name: example }]);
+        batch
+    };
+    let example = json!([{ "key": "alice", "update": { "visits_counter": 1 } }, { "key": "bob", "delete": true }]);
+    let tags = json!({ "type": "string", "pattern": format!(r"^(\*|{TAG}(,{TAG})*)$") });
+    let batches = vec![
+        ("Tags", described("`*`, or entity tags with their quotes.", tags)),
+        ("IdempotencyKey", json!({ "type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX })),
+        ("GetMany", batch("keys", "Bytes", json!(["alice", "bob"]))),
+        ("WriteMany", batch("writes", "Write", example)),
+    ];
+    [union_of("Write", "The body of a put or an update with its key, or a delete.", writes), batches].concat()
+}

@@ -1,0 +1,110 @@
+//! The schemas of values, and of the objects and parts that have them.
+
+use serde_json::{Value as Json, json};
+
+use super::forms::{
+    Named, all, any_of, described, extended, fields, list, object, of_type, or_null, schema, some_of, tuple, union_of,
+};
+use crate::domain::datatype::DataType;
+
+/// The `type` of an object without a data type.
+pub(in crate::http::v1) const PLAIN: &str = "object";
+
+pub(super) fn schemas() -> Named {
+    [values(), objects(), parts()].concat()
+}
+
+fn values() -> Named {
+    let bytes = || schema("Bytes");
+    let pairs = || list(tuple(bytes(), 2));
+    let sibling = json!({
+        "value": bytes(), "content_type": bytes(), "charset": bytes(), "content_encoding": bytes(),
+        "meta": pairs(), "indexes": pairs(), "links": list(tuple(or_null(bytes()), 3)),
+        "last_modified_us": of_type("integer"), "deleted": of_type("boolean"),
+        "json": { "description": "With `json=true`, a value that is JSON is here instead of in `value`." },
+    });
+    let mut sibling = some_of(sibling);
+    sibling["if"] = json!({ "required": ["json"] });
+    sibling["then"] = json!({ "not": { "required": ["value"] } });
+    sibling["else"] = json!({ "required": ["value"] });
+    let base64 = object(json!({ "base64": { "type": "string", "contentEncoding": "base64" } }), &[]);
+    let digits = json!({ "type": "string", "pattern": "^[-+]?[0-9]+$" });
+    let field_name =
+        json!({ "type": "string", "pattern": "_(counter|register|flag|set|map)$", "examples": ["likes_set"] });
+    let map = fields([schema("Integer"), or_null(bytes()), of_type("boolean"), list(bytes()), schema("Map")]);
+    vec![
+        ("Base64", base64),
+        ("Document", json!({ "description": "Any JSON object.", "type": "object", "additionalProperties": true })),
+        (
+            "Bytes",
+            described(
+                "A text, or base64 if the bytes are no UTF-8 or need too many escapes.",
+                any_of([of_type("string"), schema("Base64")]),
+            ),
+        ),
+        ("Integer", described("Answers have a text of digits beyond 2^53 - 1.", any_of([of_type("integer"), digits]))),
+        ("FieldName", described("NAME_KIND. A name that is no UTF-8 is `base64:` and its base64.", field_name)),
+        ("Context", described("What the client has seen. Send it back with removes and puts.", of_type("string"))),
+        ("Map", map),
+        ("Value", any_of([schema("Integer"), list(bytes()), schema("Map")])),
+        ("Sibling", sibling),
+    ]
+}
+
+/// The names of a data type's schemas as an object, as an item and as a part, and the schema of its value.
+fn of_data_type(data_type: DataType) -> ([&'static str; 3], Json) {
+    match data_type {
+        DataType::Counter => (["CounterObject", "CounterItem", "CounterValue"], schema("Integer")),
+        DataType::Set => (["SetObject", "SetItem", "SetValue"], list(schema("Bytes"))),
+        DataType::GSet => (["GsetObject", "GsetItem", "GsetValue"], list(schema("Bytes"))),
+        DataType::Hll => (["HllObject", "HllItem", "HllValue"], schema("Integer")),
+        DataType::Map => (["MapObject", "MapItem", "MapValue"], schema("Map")),
+    }
+}
+
+fn typed(name: &str, member: &str, content: Json) -> Json {
+    all(json!({ "type": { "type": "string", "const": name }, member: content, "context": schema("Context") }))
+}
+
+fn objects() -> Named {
+    let siblings = || list(schema("Sibling"));
+    let mut whole = vec![("PlainObject", "PlainItem", typed(PLAIN, "siblings", siblings()))];
+    for data_type in DataType::ALL {
+        let ([name, item, _], value) = of_data_type(data_type);
+        let typed = typed(data_type.name(), "value", value);
+        whole.push((name, item, extended(&typed, json!({ "siblings": siblings() }), &["siblings"])));
+    }
+    let large = all(json!({ "type": schema("ObjectType"), "too_large": { "type": "boolean", "const": true } }));
+    // Python's client does not check a null, so this is the last of its unions.
+    let missing = all(json!({ "type": of_type("null") }));
+    let keyed = |base: &Json| extended(base, json!({ "key": schema("Bytes") }), &[]);
+    let tagged = |base: &Json| extended(&keyed(base), json!({ "etag": of_type("string") }), &["etag"]);
+    let mut items: Named = whole.iter().map(|(_, item, object)| (*item, tagged(object))).collect();
+    items.extend([
+        ("LargeItem", keyed(&large)),
+        ("FailedItem", keyed(&all(json!({ "error": schema("Problem") })))),
+        ("MissingItem", keyed(&missing)),
+    ]);
+    let objects = whole.into_iter().map(|(name, _, object)| (name, object)).collect();
+    let types = [&DataType::ALL.map(DataType::name)[..], &[PLAIN]].concat();
+    let states = vec![
+        ("ObjectType", json!({ "enum": types })),
+        ("LargeObject", large),
+        ("MissingObject", missing),
+        ("State", any_of(["Object", "LargeObject", "MissingObject"].map(schema))),
+    ];
+    [union_of("Object", "A whole object.", objects), union_of("Item", "What a key of many has.", items), states]
+        .concat()
+}
+
+fn parts() -> Named {
+    let mut parts = vec![
+        ("RegisterValue", typed("register", "value", or_null(schema("Bytes")))),
+        ("FlagValue", typed("flag", "value", of_type("boolean"))),
+    ];
+    for data_type in DataType::ALL {
+        let ([.., name], value) = of_data_type(data_type);
+        parts.push((name, typed(data_type.name(), "value", value)));
+    }
+    union_of("FieldValue", "A field, or the whole data type.", parts)
+}

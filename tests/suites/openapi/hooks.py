@@ -1,0 +1,61 @@
+"""Tells schemathesis what no schema can say."""
+
+import schemathesis
+from schemathesis.core.failures import AcceptedNegativeData
+from schemathesis.openapi.checks import RejectedPositiveData, UseAfterFree
+
+HEADERS = ("If-Match", "If-None-Match", "Idempotency-Key")
+
+
+def name_of(case):
+    return case.operation.definition.raw["operationId"]
+
+
+@schemathesis.hook
+def before_load_schema(context, document):
+    """The coverage phase makes headers only of letters and digits, so it finds no valid condition by itself."""
+    schemas = document["components"]["schemas"]
+    schemas["Tags"] = {"anyOf": [{"enum": ["*", '"a", W/"b"']}, schemas["Tags"]]}
+
+
+@schemathesis.hook
+def before_call(context, case, kwargs):
+    """These phases try one part of a request. A failed condition, a used key or a wrong context would hide what becomes of it."""
+    if not case.meta or case.meta.phase.name not in ("examples", "coverage"):
+        return
+    part = case.meta.phase.data.parameter_location
+    if part != "header":
+        for name in HEADERS:
+            case.headers.pop(name, None)
+    if part == "body":
+        case.query.pop("context", None)
+
+
+@schemathesis.hook
+def before_add_examples(context, examples):
+    """A query needs `term`, or else `from` and `to`. These find the entry that run.sh has made."""
+    for case in [case for case in examples if name_of(case) == "index"]:
+        case.query = {"from": "18", "to": "65", "values": "true", "etags": "true", "json": "true"}
+
+
+@schemathesis.hook
+def filter_failure(context, failure, case, response):
+    return not is_expected(failure, case, response)
+
+
+def is_expected(failure, case, response):
+    status, headers = response.status_code, response.request.headers
+    if isinstance(failure, RejectedPositiveData):
+        # Whether a condition holds depends on the object.
+        return (status == 412 and "If-Match" in headers) or (status in (304, 412) and "If-None-Match" in headers)
+    if isinstance(failure, AcceptedNegativeData) and name_of(case) == "write_many" and status == 200:
+        # Each write is refused by itself, in its result.
+        return any(result["status"] in (400, 409, 422) for result in response.json()["results"])
+    if isinstance(failure, AcceptedNegativeData) and name_of(case) == "delete":
+        # Some clients send null for no body.
+        return response.request.body in (b"null", "null")
+    if isinstance(failure, AcceptedNegativeData):
+        # This refuses a batch with too many items.
+        return status == 413
+    # The object of a watch need not exist.
+    return isinstance(failure, UseAfterFree) and name_of(case) == "watch"
