@@ -60,7 +60,7 @@ impl Allowance {
         self.taken_bytes.saturating_add(bytes).saturating_add(SPARE_BYTES).saturating_mul(COPIES)
     }
 
-    fn try_make_room(&mut self, bytes: usize) -> bool {
+    pub(crate) fn try_make_room(&mut self, bytes: usize) -> bool {
         bytes <= self.room() || (!self.is_small && self.reservation.try_resize(self.needed_with(bytes)))
     }
 

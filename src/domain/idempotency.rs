@@ -32,11 +32,16 @@ pub(crate) struct IdempotencyKey {
     text: Bytes,
     /// The number of earlier writes to the same object in its request.
     ordinal: u32,
+    /// The number of all of them. It tells a part of a batch, whose ordinals are others, from a retry.
+    pub(crate) writes: u32,
 }
 
 impl IdempotencyKey {
     pub(crate) fn new(text: Bytes) -> Result<Self, KeyError> {
-        (1..=KEY_BYTES_MAX).contains(&text.len()).then_some(Self { text, ordinal: 0 }).ok_or(KeyError::Length)
+        (1..=KEY_BYTES_MAX)
+            .contains(&text.len())
+            .then_some(Self { text, ordinal: 0, writes: 1 })
+            .ok_or(KeyError::Length)
     }
 
     /// The key of a request, if it has one. A request for a generated key would make a new object each time.
@@ -45,8 +50,8 @@ impl IdempotencyKey {
     }
 
     /// The key for one of several writes that a request makes to one object.
-    pub(crate) fn nth(&self, ordinal: u32) -> Self {
-        Self { text: self.text.clone(), ordinal }
+    pub(crate) fn nth(&self, ordinal: u32, writes: u32) -> Self {
+        Self { text: self.text.clone(), ordinal, writes }
     }
 
     /// Nobody can make the ids for two objects meet.
@@ -75,6 +80,9 @@ pub(crate) struct UsedKey {
 }
 
 impl UsedKey {
+    /// The fingerprint of a key that was used while a dump was made. The dump may have its write or not.
+    pub(crate) const IN_DOUBT: u64 = 0;
+
     pub(crate) fn is_kept(&self, retention: Duration, now: Time) -> bool {
         Duration::from_micros(now.0.saturating_sub(self.time.0)) <= retention
     }
@@ -89,7 +97,7 @@ impl Fingerprint {
     }
 
     pub(crate) fn finish(&self) -> u64 {
-        self.0.digest()
+        self.0.digest().max(UsedKey::IN_DOUBT + 1)
     }
 
     pub(crate) fn number(&mut self, number: u64) -> &mut Self {
@@ -110,8 +118,15 @@ impl Fingerprint {
         items.iter().fold(self.number(items.len() as u64), add)
     }
 
+    /// The same for items that clients keep in hash tables.
+    fn unordered<T: Ord>(&mut self, items: &[T], add: impl for<'a> Fn(&'a mut Self, &T) -> &'a mut Self) -> &mut Self {
+        let mut items: Vec<_> = items.iter().collect();
+        items.sort();
+        self.list(&items, |hash, item| add(hash, item))
+    }
+
     fn members(&mut self, members: &[Bytes]) -> &mut Self {
-        self.list(members, |hash, member| hash.bytes(member))
+        self.unordered(members, |hash, member| hash.bytes(member))
     }
 
     pub(crate) fn conditions(&mut self, conditions: &Preconditions) -> &mut Self {
@@ -129,12 +144,8 @@ impl Fingerprint {
         self.bytes(b"put").bytes(&content.value).number(content.deleted.into());
         self.optional(&content.content_type).optional(&content.charset).optional(&content.content_encoding);
         self.list(&content.links, |hash, link| hash.optional(&link.bucket).optional(&link.key).optional(&link.tag));
-        // Both come from headers, whose order a client or a proxy may change.
-        let (mut metadata, mut indexes) = (content.user_metadata.clone(), indexes.to_vec());
-        metadata.sort();
-        indexes.sort();
-        self.list(&metadata, |hash, (name, value)| hash.bytes(name).bytes(value));
-        self.list(&indexes, |hash, (name, term)| hash.bytes(name).optional(term))
+        self.unordered(&content.user_metadata, |hash, (name, value)| hash.bytes(name).bytes(value));
+        self.unordered(indexes, |hash, (name, term)| hash.bytes(name).optional(term))
     }
 
     pub(crate) fn update(&mut self, operation: &Operation) -> &mut Self {
@@ -156,10 +167,10 @@ impl Fingerprint {
     }
 
     fn map(&mut self, map: &MapOperation) -> &mut Self {
-        // Clients keep fields in hash tables. Only the order of one field's updates matters.
+        // Only the order of one field's updates matters.
         let mut updates: Vec<_> = map.updates.iter().map(|update| (update.field(), &update.operation)).collect();
         updates.sort_by(|a, b| a.0.cmp(&b.0));
-        self.list(&map.adds, Self::field).list(&map.removes, Self::field);
+        self.unordered(&map.adds, Self::field).unordered(&map.removes, Self::field);
         self.list(&updates, |hash, (field, operation)| {
             hash.field(field);
             match operation {

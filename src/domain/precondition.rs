@@ -43,8 +43,14 @@ pub(crate) enum Unmet {
 }
 
 impl Preconditions {
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        *self == Self::default()
+        matches!(self, Self { if_match: None, if_unmodified_since: None, if_none_match: None, if_modified_since: None })
+    }
+
+    /// Whether they hold only if the client knows all that is there: one version, or nothing.
+    pub(crate) fn name_a_state(&self) -> bool {
+        matches!(self.if_match, Some(Tags::OneOf(_))) || self.if_none_match == Some(Tags::Any)
     }
 
     /// Checks the conditions. What does not exist has no version.

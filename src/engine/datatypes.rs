@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::idempotency::Once;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
@@ -179,8 +180,10 @@ impl Engine {
         let level = options.level(&bucket.props).at_least_majority();
         let demand =
             Demand { is_conditional: guarantees.is_conditional(), ..inner.demand(level, nonzero(options.timeout)) };
-        let keyed = guarantees.keyed(name, |hash| hash.update(&operation).optional(&context));
-        let mut once = inner.once(keyed, (&bucket.props, guarantees), options.timeout, receipt).await?;
+        let mut once = match guarantees.keyed(name, |hash| hash.update(&operation).optional(&context)) {
+            Some(keyed) => Box::pin(inner.once(keyed, (&bucket.props, guarantees), options.timeout, receipt)).await?,
+            None => Once::Unkeyed,
+        };
         if once.is_repeated() {
             let Some(sink) = sink else { return Ok(Ok(None)) };
             let content = inner.open_whole(name, demand, receipt).await?;
@@ -203,9 +206,10 @@ impl Engine {
             inner.permit(name, &bucket.props, operation.size_bytes().saturating_add(names_bytes), demand).await?;
         let _sync = inner.sync_on_write(&bucket.props, guarantees.sync_on_write, receipt);
         let mut unmet = None;
+        let needs_object = guarantees.ignores_absent && context.is_none() && operation.only_removes();
         let written = async {
             let mut selections = operation.plan(context.is_some());
-            if demand.is_conditional {
+            if demand.is_conditional || needs_object {
                 selections.extend(Selection::values());
                 selections.sort();
                 selections.dedup();
@@ -221,6 +225,9 @@ impl Engine {
                         return Ok(None);
                     }
                 }
+                if needs_object && !object::exists(&seen) {
+                    return Ok(None);
+                }
                 let dot = inner.clock.draw()?;
                 let hll_precision = bucket.props.hll_precision();
                 // The last value may come from a server whose clock is ahead. It is replaced all the same.
@@ -231,7 +238,10 @@ impl Engine {
             inner.update_once(name, selections, demand, once.attempt(), receipt, resolve).await
         };
         // The future is large. Pinned here, it is not moved any more.
-        large.run(pin!(written)).await.map_err(|error| options.failure(&bucket.props, error))?;
+        let is_written = large.run(pin!(written)).await.map_err(|error| options.failure(&bucket.props, error))?;
+        if !is_written && unmet.is_none() {
+            Box::pin(inner.use_key(&mut once, receipt)).await?;
+        }
         drop(once);
         let (Some(sink), None) = (sink, &unmet) else { return Ok(unmet.map_or(Ok(None), Err)) };
         inner.hurry(receipt);

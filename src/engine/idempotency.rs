@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::object_locks::ObjectLock;
 use super::replicas::nonzero;
 use super::{EngineError, Guarantees, Inner};
-use crate::domain::idempotency::Fingerprint;
+use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
@@ -55,7 +55,8 @@ impl Guarantees {
         describe(&mut hash)
             .conditions(&self.preconditions)
             .optional(&self.if_context)
-            .number(self.ignores_absent.into());
+            .number(self.ignores_absent.into())
+            .number(key.writes.into());
         Some(KeyedWrite { name, id: key.id_for(name), fingerprint: hash.finish() })
     }
 }
@@ -67,12 +68,11 @@ impl Inner {
     /// When another request has used it, or there are too many keys.
     pub(super) async fn once<'a>(
         &'a self,
-        write: Option<KeyedWrite<'a>>,
+        write: KeyedWrite<'a>,
         (props, guarantees): (&BucketProps, &Guarantees),
         timeout: Option<Duration>,
         receipt: &mut Receipt,
     ) -> Result<Once<'a>, EngineError> {
-        let Some(write) = write else { return Ok(Once::Unkeyed) };
         let (abilities, demand) = (self.store.abilities(), self.demand(Level::majority(props.n_val), nonzero(timeout)));
         let _lock = self.locks.lock(&write.id, demand.timeout).await?;
         let _entered = abilities.enter()?;
@@ -83,12 +83,13 @@ impl Inner {
                 receipt.note_applied();
                 Ok(Once::Repeated)
             }
+            Reserved::Used(UsedKey::IN_DOUBT) => Err(Cause::KeyInDoubt.error().into()),
             Reserved::Used(_) => Err(Cause::KeyReused.error().into()),
         }
     }
 
     /// Uses the key of a request that has succeeded without a write. Its retry must not find something to do.
-    pub(super) async fn use_key(&self, mut once: Once<'_>, receipt: &mut Receipt) -> Result<(), EngineError> {
+    pub(super) async fn use_key(&self, once: &mut Once<'_>, receipt: &mut Receipt) -> Result<(), EngineError> {
         let Some(attempt) = once.attempt() else { return Ok(()) };
         let _entered = self.store.abilities().enter()?;
         Ok(attempt.commit_alone(receipt).await?)

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::idempotency::Once;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::riak_contexts::Use;
@@ -191,8 +192,12 @@ impl Engine {
             consistent::put(&mut request);
         }
         let PutRequest { mut content, indexes, mut context, condition, options, return_view } = request;
-        let keyed = guarantees.keyed(name, |hash| hash.put(&content, &indexes).optional(&context));
-        let mut once = inner.once(keyed, (&props, guarantees), options.timeout, receipt).await?;
+        let replaces_all = guarantees.infers_context && context.is_none() && guarantees.preconditions.name_a_state();
+        let condition = if replaces_all { PutCondition::default() } else { condition };
+        let mut once = match guarantees.keyed(name, |hash| hash.put(&content, &indexes).optional(&context)) {
+            Some(keyed) => Box::pin(inner.once(keyed, (&props, guarantees), options.timeout, receipt)).await?,
+            None => Once::Unkeyed,
+        };
         if once.is_repeated() {
             let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };
             return Ok(Ok(view.filter(|view| !view.is_deleted())));
@@ -242,6 +247,7 @@ impl Engine {
             }
             let dot = inner.clock.draw()?;
             content.modified = inner.clock.wall();
+            let context = if replaces_all { object::context_of(&seen) } else { context };
             let put = Put { content, context, condition };
             let written = put.resolve(&seen, dot, &props, inner.options.object_limits)?;
             if metadata.elements > 0 && written.siblings > 1 {
@@ -357,8 +363,10 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         let condition = props.is_consistent().then(|| consistent::delete(&mut request));
         let DeleteRequest { mut context, rw, mut read, mut write } = request;
-        let keyed = guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&context));
-        let mut once = inner.once(keyed, (&props, guarantees), write.timeout, receipt).await?;
+        let mut once = match guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&context)) {
+            Some(keyed) => Box::pin(inner.once(keyed, (&props, guarantees), write.timeout, receipt)).await?,
+            None => Once::Unkeyed,
+        };
         if once.is_repeated() {
             return Ok(Ok(()));
         }
@@ -420,7 +428,7 @@ impl Engine {
         }
         if !written.map_err(|error| write.failure(&props, error))? {
             if matches!(unmet, None | Some(Unmet::Missing(_))) {
-                inner.use_key(once, receipt).await?;
+                inner.use_key(&mut once, receipt).await?;
             }
             return Ok(unmet.map_or(Ok(()), Err));
         }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::datatypes::timed_fetch;
 use super::reads::{next_page, send_value};
 use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView};
-use crate::budget::Allowance;
+use crate::budget::{Allowance, SMALL_BYTES_MAX};
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
 use crate::domain::datatype::{DataType, FieldValue, Value};
@@ -68,6 +68,12 @@ impl Engine {
             Err(EngineError::Store(error)) if Cause::of(&error) == Some(Cause::NoMemory) => Ok(None),
             view => view.map(Some),
         }
+    }
+
+    /// How many of the `wanted` [small reads](Self::get_small) a request may make at once: all if it gets their memory now, or else one.
+    pub(crate) fn small_reads(&self, wanted: usize, receipt: &mut Receipt) -> usize {
+        receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
+        if receipt.memory.try_make_room(wanted * SMALL_BYTES_MAX) { wanted } else { 1 }
     }
 
     /// Reads an object without its data type. Of large plain values, the view has only the sizes.

@@ -20,9 +20,12 @@ pub(crate) struct Guarantees {
     pub(crate) idempotency_key: Option<IdempotencyKey>,
     /// Whether an update without a context may remove what is not there.
     pub(crate) ignores_absent: bool,
+    /// Whether a put without a context replaces the state that its preconditions name.
+    pub(crate) infers_context: bool,
 }
 
 impl Guarantees {
+    #[inline]
     pub(super) fn is_conditional(&self) -> bool {
         !self.preconditions.is_empty() || self.if_context.is_some()
     }

@@ -11,6 +11,7 @@ use hyper::{Method, Request, StatusCode};
 use super::api::{Api, ApiError, Label};
 use super::connection::Server;
 use super::exchange::{Exchange, Held};
+use super::guarantees::IDEMPOTENCY_KEY;
 use super::request::Head;
 use super::response::{Response, drop_body};
 use super::work::AtWork;
@@ -59,7 +60,10 @@ pub(super) async fn answer<A: Api>(
     held.drop_body(&head);
     let answered = answered.unwrap_or_else(|panicked| Err(panicked.into()));
     let outcome = Outcome::of(answered.is_ok());
-    let mut reason = None;
+    let mut reason = held.failed_part.take().map(|(reason, severity)| {
+        log_refusal(&reason, severity, info);
+        reason
+    });
     let mut response = answered.unwrap_or_else(|error| {
         log_refusal(&error, error.severity(), info);
         reason = (log.all || monitor::is_on()).then(|| error.to_string());
@@ -118,7 +122,9 @@ async fn catch_up(server: &Server, engine: &Engine) {
 
 /// A request for monitors: its path, the headers that change its effect, and the beginning of its body. A login is in none of them.
 fn shown(head: &Head, body: Option<String>) -> String {
-    let matters = |name: &str| name == "content-type" || name.starts_with("x-riak-") || name.starts_with("if-");
+    let matters = |name: &str| {
+        ["content-type", IDEMPOTENCY_KEY].contains(&name) || name.starts_with("x-riak-") || name.starts_with("if-")
+    };
     let headers = head.headers.iter().filter(|(name, _)| matters(name.as_str()));
     let headers = headers.map(|(name, value)| format!("{name}:{:?}", monitor::cut(value.as_bytes(), NAME_BYTES_MAX)));
     let path = head.uri.path_and_query().map(|path| monitor::cut(path.as_str().as_bytes(), NAME_BYTES_MAX));

@@ -1,5 +1,6 @@
 //! A request that is being answered: its body, which is read within limits, and its parts of the budget.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -16,6 +17,7 @@ use super::work::AtWork;
 use crate::budget::Reservation;
 use crate::door::Share;
 use crate::telemetry::monitor;
+use crate::telemetry::request::Severity;
 
 const EXCERPT_BYTES_MAX: usize = 1_000;
 
@@ -40,12 +42,22 @@ pub(super) struct Held {
     pub(super) closes: bool,
     /// The beginning of the body, while there are monitors.
     pub(super) excerpt: Option<String>,
+    /// Why a part of a batch has failed, for the log and monitors.
+    pub(super) failed_part: Option<(String, Severity)>,
 }
 
 impl Held {
     pub(super) fn new(head: &Head, body: Incoming) -> Self {
         // Nobody reads the body of a request that should have none.
         Self { closes: head.is_read() && !body.is_end_stream(), body: Some(body), ..Self::default() }
+    }
+
+    /// Keeps the first failure, or the first one that the log should have.
+    pub(super) fn note_failed_part(&mut self, error: &dyn Display, severity: Severity) {
+        let is_logged = |severity| matches!(severity, Severity::Limit | Severity::Fault);
+        if self.failed_part.as_ref().is_none_or(|(_, kept)| is_logged(severity) && !is_logged(*kept)) {
+            self.failed_part = Some((format!("a part of the batch: {error}"), severity));
+        }
     }
 
     /// Frees the body and its part of the budget, once the answer is made.

@@ -19,12 +19,14 @@ pub(super) fn conditions(head: &Head) -> Preconditions {
     }
 }
 
-/// The draft of the IETF puts the key in quotes, and most clients do not.
 pub(super) fn idempotency_key(head: &Head, names_object: bool) -> Result<Option<IdempotencyKey>, KeyError> {
-    let text = head.header(IDEMPOTENCY_KEY).map(|value| match &*value {
-        [b'"', text @ .., b'"'] | text => Bytes::copy_from_slice(text),
-    });
-    IdempotencyKey::of_request(text, names_object)
+    IdempotencyKey::of_request(head.header(IDEMPOTENCY_KEY).as_deref().map(unquoted), names_object)
+}
+
+/// The draft of the IETF puts an idempotency key in quotes, and most clients do not.
+pub(super) fn unquoted(key: &[u8]) -> Bytes {
+    let ([b'"', text @ .., b'"'] | text) = key;
+    Bytes::copy_from_slice(text)
 }
 
 /// The quoted tags in a header. Everything between them is ignored.

@@ -274,7 +274,7 @@ mod tests {
         }
         for (text, part) in [
             (r#"{"put": []}"#, "operation: a set has no `put`, only `add` and `remove`"),
-            (r#"{"add": ["a", 1]}"#, r#"operation at add.1: must be a text or {"base64": "..."}"#),
+            (r#"{"add": ["a", null]}"#, r#"operation at add.1: must be a text or {"base64": "..."}"#),
             (r#"{"add": {"base64": "?"}}"#, "is not base64"),
             (r#"{"add": {"base64": "", "x": 1}}"#, "must be a text"),
             ("5", "a set takes"),
@@ -322,7 +322,7 @@ mod tests {
             (r#"{"remove": {"a_map": 1}}"#, "operation at remove: must be the name of a field"),
             (r#"{"update": {"f_flag": 1}}"#, "operation at update.f_flag: a flag takes true or false"),
             (
-                r#"{"update": {"m_map": {"update": {"r_register": 1}}}}"#,
+                r#"{"update": {"m_map": {"update": {"r_register": null}}}}"#,
                 "operation at update.m_map.update.r_register: must be a text or {\"base64\": \"...\"}",
             ),
             (

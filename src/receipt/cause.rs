@@ -20,6 +20,8 @@ pub(crate) enum Cause {
     Replaced,
     /// The idempotency key of a write was used for another one.
     KeyReused,
+    /// It was used during the backup from which the store was restored.
+    KeyInDoubt,
     /// The store has as many idempotency keys as it may.
     TooManyKeys,
 }
@@ -58,6 +60,8 @@ const NO_MEMORY: &str =
 const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
 const REPLACED: &str = "this server takes no writes, because its standby was promoted";
 const KEY_REUSED: &str = "this idempotency key was used for another request to this object";
+const KEY_IN_DOUBT: &str =
+    "this idempotency key was used during the backup that was restored, which may lack its write: read the object";
 const TOO_MANY_KEYS: &str =
     "nothing was written, because there are too many idempotency keys: try again later, or raise idempotency_keys_max";
 
@@ -68,6 +72,7 @@ impl Cause {
             STANDBY => return Some(Self::Standby),
             REPLACED => return Some(Self::Replaced),
             KEY_REUSED => return Some(Self::KeyReused),
+            KEY_IN_DOUBT => return Some(Self::KeyInDoubt),
             TOO_MANY_KEYS => return Some(Self::TooManyKeys),
             _ => {}
         }
@@ -90,6 +95,7 @@ impl Cause {
             Self::Standby => STANDBY.to_owned(),
             Self::Replaced => REPLACED.to_owned(),
             Self::KeyReused => KEY_REUSED.to_owned(),
+            Self::KeyInDoubt => KEY_IN_DOUBT.to_owned(),
             Self::TooManyKeys => TOO_MANY_KEYS.to_owned(),
         }
     }
@@ -103,7 +109,7 @@ impl Cause {
         match self {
             Self::Shortfall { .. } | Self::Standby | Self::Replaced => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys => Severity::Limit,
-            Self::KeyReused => Severity::None,
+            Self::KeyReused | Self::KeyInDoubt => Severity::None,
         }
     }
 }

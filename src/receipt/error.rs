@@ -181,6 +181,7 @@ mod tests {
             Cause::Standby,
             Cause::Replaced,
             Cause::KeyReused,
+            Cause::KeyInDoubt,
             Cause::TooManyKeys,
         ];
         for cause in shortfalls.into_iter().chain(others) {

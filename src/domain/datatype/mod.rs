@@ -132,7 +132,26 @@ impl FieldUpdate {
     }
 }
 
+impl MapOperation {
+    fn only_removes(&self) -> bool {
+        self.adds.is_empty()
+            && self.updates.iter().all(|update| match &update.operation {
+                FieldOperation::Set(set) => set.adds.is_empty(),
+                FieldOperation::Map(map) => map.only_removes(),
+                _ => false,
+            })
+    }
+}
+
 impl Operation {
+    pub(crate) fn only_removes(&self) -> bool {
+        match self {
+            Self::Set(set) => set.adds.is_empty(),
+            Self::Map(map) => map.only_removes(),
+            _ => false,
+        }
+    }
+
     /// The data type that the operation is for.
     pub fn data_type(&self) -> DataType {
         match self {

@@ -15,6 +15,8 @@ use super::writes::Write;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::ObjectName;
 use crate::engine::{Guarantees, decode_aside};
+use crate::http::api::ApiError;
+use crate::http::guarantees::unquoted;
 use crate::http::problem::{Code, Problem};
 use crate::http::response::{self, Response};
 use crate::json::raw::Raw;
@@ -51,8 +53,9 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
     let mut ordinals = HashMap::new();
-    let items = list(&body, "writes", |item| Item::read(item, &mut ordinals))?;
-    let Call { api, name, guarantees, access, receipt, .. } = call;
+    let mut items = list(&body, "writes", |item| Item::read(item, &mut ordinals))?;
+    items.iter_mut().for_each(|item| item.writes = ordinals[&item.key] + 1);
+    let Call { api, name, guarantees, access, receipt, exchange, .. } = call;
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
     while !rest.is_empty() {
         // The writes of one key keep their order.
@@ -64,6 +67,9 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
             (item.make(&api.shared, &access, &name, guarantees, &mut receipt).await, receipt)
         });
         for (item, (made, of_item)) in together.iter().zip(join_all(writes).await) {
+            if let Err(problem) = &made {
+                exchange.held.note_failed_part(problem, problem.severity());
+            }
             push_result(
                 &mut json,
                 &item.key,
@@ -117,8 +123,9 @@ fn list<'a, T>(
 /// A write of a batch.
 struct Item<'a> {
     key: Bytes,
-    /// The number of earlier writes to its key.
+    /// The number of earlier writes to its key, and of all.
     ordinal: u32,
+    writes: u32,
     /// The members with the names of [`OWN`].
     own: [Option<Raw<'a>>; OWN.len()],
     /// The body of its single request.
@@ -141,7 +148,7 @@ impl<'a> Item<'a> {
         }
         let key = raw_bytes(own[0].ok_or("must be an object with a `key`")?).map_err(|error| error.within(b"key"))?;
         let ordinal = *ordinals.entry(key.clone()).and_modify(|earlier| *earlier += 1).or_default();
-        Ok(Self { key, ordinal, own, body, has_value })
+        Ok(Self { key, ordinal, writes: 0, own, body, has_value })
     }
 
     async fn make(
@@ -166,7 +173,10 @@ impl<'a> Item<'a> {
     fn guarantees(&self, of_batch: &Guarantees) -> Result<Guarantees, Problem> {
         let text = |at: usize| {
             let no_text = || Mismatch::from("must be a text").within(OWN[at].as_bytes());
-            self.own[at].map(|member| member.string().ok_or_else(no_text)).transpose()
+            self.own[at]
+                .filter(|member| member.text() != "null")
+                .map(|member| member.string().ok_or_else(no_text))
+                .transpose()
         };
         let [_, _, if_match, if_none_match, idempotency_key] = std::array::from_fn(text);
         let mut guarantees = of_batch.clone();
@@ -174,8 +184,8 @@ impl<'a> Item<'a> {
         guarantees.preconditions.if_none_match =
             if_none_match?.map(|tags| headers::if_none_match(tags.as_bytes())).transpose()?;
         guarantees.idempotency_key = match idempotency_key? {
-            Some(text) => Some(IdempotencyKey::new(text.into())?),
-            None => of_batch.idempotency_key.as_ref().map(|key| key.nth(self.ordinal)),
+            Some(text) => Some(IdempotencyKey::new(unquoted(text.as_bytes()))?),
+            None => of_batch.idempotency_key.as_ref().map(|key| key.nth(self.ordinal, self.writes)),
         };
         Ok(guarantees)
     }

@@ -10,14 +10,16 @@ use crate::http::problem::{Code, Problem};
 use crate::http::request::Head;
 use crate::http::response::{self, Response};
 
-/// The beginnings of headers that would ask for something that a write does not do, each with the advice.
-const REFUSED: [(&str, &str); 7] = [
+/// The headers, or their beginnings, that would ask for something that a write does not do, each with the advice.
+const REFUSED: [(&str, &str); 9] = [
     ("x-riak-vclock", "send `context` in the body"),
     ("x-riak-if-not-modified", "send If-Match"),
     ("x-riak-index-", "send `indexes` in the body of a PUT"),
     ("x-riak-meta-", "send `meta` in the body of a PUT"),
+    ("link", "send `links` in the body of a PUT"),
     ("content-range", "send the whole value"),
     ("x-http-method", "use that method itself"),
+    ("x-http-method-override", "use that method itself"),
     ("x-idempotency-key", "send Idempotency-Key"),
 ];
 
@@ -32,7 +34,8 @@ pub(super) fn of_read(head: &Head) -> Guarantees {
 
 pub(super) fn of_write(head: &Head) -> Result<Guarantees, Problem> {
     for name in head.headers.keys() {
-        if let Some((_, advice)) = REFUSED.iter().find(|(refused, _)| name.as_str().starts_with(refused)) {
+        let is = |refused: &str| name == refused || (refused.ends_with('-') && name.as_str().starts_with(refused));
+        if let Some((_, advice)) = REFUSED.iter().find(|(refused, _)| is(refused)) {
             return Err(Problem::new(Code::MALFORMED, format_args!("this API has no header {name}: {advice}")));
         }
     }

@@ -98,7 +98,7 @@ impl V1 {
         require(&access, endpoint.need, name)?;
         let parameters = Parameters::read(head, endpoint.parameters)?;
         let asked = if endpoint.writes() { headers::of_write(head)? } else { headers::of_read(head) };
-        let guarantees = &Guarantees { ignores_absent: parameters.ignores_absent, ..asked };
+        let guarantees = &Guarantees { ignores_absent: parameters.ignores_absent, infers_context: true, ..asked };
         if !endpoint.is_of_server() {
             exchange.admit().await;
         }

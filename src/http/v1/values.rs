@@ -43,7 +43,9 @@ impl Values {
         let mut values =
             Self { json: b"{\"objects\":[".to_vec(), count: 0, dropped_bytes: 0, data_type, value_bytes_max };
         let bucket = &call.name.bucket;
-        'all: for keys in keys.chunks(TOGETHER) {
+        'all: while values.count < keys.len() {
+            let keys = &keys[values.count..];
+            let keys = &keys[..engine.small_reads(keys.len().min(TOGETHER), call.receipt)];
             let name = |key: &Bytes| ObjectName { bucket: bucket.clone(), key: key.clone() };
             let mut reads: Vec<_> = keys.iter().map(|key| (name(key), sink(), Receipt::default())).collect();
             let small =
@@ -64,7 +66,7 @@ impl Values {
                 call.receipt.memory.recount();
                 engine.afford(values.json.len(), call.receipt).await?;
             }
-            if values.count.is_multiple_of(PER_TURN) {
+            if values.count % PER_TURN < keys.len() {
                 tokio::task::yield_now().await;
             }
         }

@@ -22,7 +22,7 @@ const USED: u8 = 2;
 /// A server's last attempt to use a key.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct KeyRow {
-    /// Its time is that of the write if the key is used, and else that at which the attempt has begun.
+    /// Its time is one at which a quorum had the write if the key is used, and else that at which the attempt has begun.
     pub(super) key: UsedKey,
     pub(super) holder: u128,
     pub(super) begun: Time,

@@ -30,7 +30,7 @@ const PAGE_ROWS: usize = 1_000;
 const LOADED_TOGETHER: usize = 64;
 /// The first pause of a request that waits for another attempt, and the longest.
 const PAUSES: [Duration; 2] = [Duration::from_millis(4), Duration::from_millis(200)];
-const TIMED_OUT: StoreError = StoreError::Unanswered { wanted: 1, had: 0 };
+pub(super) const TIMED_OUT: StoreError = StoreError::Unanswered { wanted: 1, had: 0 };
 
 pub(super) struct KeyTable {
     reader: Arc<Reader>,
@@ -169,13 +169,13 @@ impl KeyTable {
             return self.requests().write(&KeyRow { state: State::Withdrawn, ..row }.mutation(), effort).await;
         }
         doubts::repair(proof.object.clone(), self.requests(), effort).await?;
-        self.note_used(&row, later(row.begun, self.reader.bounds.write_deadline), effort).await?;
+        self.note_used(&row, effort).await?;
         self.write_later(removal(&row, proof));
         Ok(())
     }
 
-    async fn note_used(&self, row: &KeyRow, time: Time, effort: Effort) -> Result<(), StoreError> {
-        let used = KeyRow { key: UsedKey { time, ..row.key }, state: State::Used, ..*row };
+    async fn note_used(&self, row: &KeyRow, effort: Effort) -> Result<(), StoreError> {
+        let used = KeyRow { key: UsedKey { time: self.now(), ..row.key }, state: State::Used, ..*row };
         self.requests().write(&used.mutation(), effort).await
     }
 
@@ -232,14 +232,31 @@ impl KeyTable {
         Ok(partitions.map(|partition| Stream::new(partition, rows::section(KEYS), PAGE_ROWS)).collect())
     }
 
-    /// The next keys whose writes have arrived; none at the end.
-    pub(super) async fn next_used(&self, streams: &mut Vec<Stream>) -> Result<Vec<UsedKey>, StoreError> {
+    /// Waits until every key that is used now is older than the result, and every later one is younger, on any clock.
+    pub(super) async fn watershed(&self) -> Time {
+        let skew = self.reader.bounds.clock_skew_max;
+        let watershed = later(self.now(), skew);
+        sleep(skew * 2).await;
+        watershed
+    }
+
+    /// The next keys whose writes have arrived; none at the end. Those after a [`watershed`](Self::watershed) are in doubt.
+    pub(super) async fn next_used(
+        &self,
+        streams: &mut Vec<Stream>,
+        watershed: Time,
+    ) -> Result<Vec<UsedKey>, StoreError> {
         let mut keys = Vec::new();
         while let Some(stream) = streams.last_mut().filter(|_| keys.is_empty()) {
             let effort = self.requests().quorum_within(READ_TIME);
             stream.go_on(self.requests(), effort).await?;
             for row in stream.rows.drain(..) {
-                let row = KeyRow::read(row)?;
+                let mut row = KeyRow::read(row)?;
+                let arrived =
+                    if row.state == State::Used { row.key.time } else { later(row.begun, self.attempt_time()) };
+                if arrived > watershed {
+                    row.key.fingerprint = UsedKey::IN_DOUBT;
+                }
                 keys.extend(self.has_written(&row, effort).await?.then_some(row.key));
             }
             streams.pop_if(|stream| stream.is_ended);
@@ -278,6 +295,11 @@ pub(super) struct Reservation {
 }
 
 impl Reservation {
+    /// Whether half of the time to begin its write has passed.
+    pub(super) fn is_stale(&self) -> bool {
+        self.table.now() > later(self.row.begun, self.table.reader.bounds.write_deadline / 2)
+    }
+
     /// The proof for a write at this time. [`end`](Self::end) must get its outcome.
     ///
     /// # Errors
@@ -286,7 +308,7 @@ impl Reservation {
         if time > later(self.row.begun, self.table.reader.bounds.write_deadline) {
             return Err(TIMED_OUT);
         }
-        (self.row.key.time, self.may_have_written) = (time, true);
+        self.may_have_written = true;
         Ok(mark(self.proof.row(self.row.holder), self.row.begun))
     }
 
@@ -307,7 +329,7 @@ impl Reservation {
 
     async fn note_used(&self) -> Result<(), StoreError> {
         let effort = self.table.requests().quorum_within(self.table.reader.bounds.write_deadline);
-        self.table.note_used(&self.row, self.row.key.time, effort).await?;
+        self.table.note_used(&self.row, effort).await?;
         self.table.own().free_slots.push(self.proof.slot);
         Ok(())
     }

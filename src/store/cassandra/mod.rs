@@ -564,11 +564,11 @@ impl Store for CassandraStore {
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async {
+            let keys = (self.keys.clone(), self.keys.watershed().await);
             let types =
                 repeated(SCAN_TIME, || self.database().bucket_types()).await.map_err(|error| error.told(true))?;
             let (reader, names) = (self.reader.clone(), self.writer.names.clone());
-            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), self.keys.clone(), types))
-                as Box<dyn Snapshot>)
+            Ok(Box::new(AllObjects::new(reader, names, self.records.clone(), keys, types)) as Box<dyn Snapshot>)
         })
     }
 

@@ -13,6 +13,7 @@ use super::records::RecordKeeper;
 use super::requests::{Effort, READ_TIME, Stream};
 use crate::budget::Allowance;
 use crate::domain::cell::{Cell, Path, Payload};
+use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
@@ -28,6 +29,8 @@ pub(super) struct AllObjects {
     names: Arc<Names>,
     records: Arc<RecordKeeper>,
     key_table: Arc<KeyTable>,
+    /// The objects may lack the writes of keys that are used after this.
+    watershed: Time,
     /// The rows of idempotency keys that are left, once they are asked for.
     used_keys: Option<Vec<Stream>>,
     /// The types, buckets and keys that are left, and the last bucket and key that were read. The last ones are `None`
@@ -45,7 +48,7 @@ impl AllObjects {
         reader: Arc<Reader>,
         names: Arc<Names>,
         records: Arc<RecordKeeper>,
-        key_table: Arc<KeyTable>,
+        (key_table, watershed): (Arc<KeyTable>, Time),
         types: Vec<Bytes>,
     ) -> Self {
         Self {
@@ -53,6 +56,7 @@ impl AllObjects {
             names,
             records,
             key_table,
+            watershed,
             used_keys: None,
             types: types.into(),
             buckets: VecDeque::new(),
@@ -136,7 +140,7 @@ impl Snapshot for AllObjects {
                 Some(streams) => streams,
                 unread => unread.insert(self.key_table.streams().await?),
             };
-            self.key_table.next_used(streams).await
+            self.key_table.next_used(streams, self.watershed).await
         })
     }
 

@@ -1,9 +1,8 @@
 //! Offers the [table of idempotency keys](super::key_table) to the engine.
 
-use super::key_table::Reservation;
+use super::key_table::{Reservation, TIMED_OUT};
 use super::{CassandraStore, time_to_read};
 use crate::domain::idempotency::UsedKey;
-use crate::domain::key::ObjectName;
 use crate::domain::selection::Selection;
 use crate::receipt::{Receipt, StoreError};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
@@ -26,7 +25,7 @@ impl UsedKeys for CassandraStore {
             }
             let effort = self.reader.requests.quorum_within(time_to_read(demand));
             Ok(match in_remote_store(self.keys.reserve(write, limits, effort)).await? {
-                Ok(held) => Reserved::Free(Box::new(FreeKey { store: self, name: write.name, held: Some(held) })),
+                Ok(held) => Reserved::Free(Box::new(FreeKey { store: self, write, limits, held: Some(held) })),
                 Err(fingerprint) => Reserved::Used(fingerprint),
             })
         })
@@ -59,7 +58,8 @@ impl CassandraStore {
 
 struct FreeKey<'a> {
     store: &'a CassandraStore,
-    name: &'a ObjectName,
+    write: KeyedWrite<'a>,
+    limits: KeyLimits,
     /// A write takes it.
     held: Option<Reservation>,
 }
@@ -74,7 +74,15 @@ impl Attempt for FreeKey<'_> {
     ) -> StoreFuture<'a, ()> {
         // A key that counts as used must not outlive its write.
         let demand = Demand { level: demand.level.at_least_majority(), ..demand };
-        Box::pin(self.store.read_and_write(self.name, selections, demand, resolve, &mut self.held))
+        Box::pin(async move {
+            let Self { store, write, limits, held } = self;
+            // It has waited for a busy object. If a twin takes the key meanwhile, a retry learns of that.
+            if held.take_if(|held| held.is_stale()).is_some() {
+                let effort = store.reader.requests.quorum_within(store.time_to_write(demand));
+                *held = Some(in_remote_store(store.keys.reserve(*write, *limits, effort)).await?.or(Err(TIMED_OUT))?);
+            }
+            store.read_and_write(write.name, selections, demand, resolve, held).await
+        })
     }
 
     fn commit_alone<'a>(&'a mut self, _: &'a mut Receipt) -> StoreFuture<'a, ()> {

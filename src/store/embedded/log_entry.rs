@@ -110,35 +110,35 @@ impl LogEntry {
         match self {
             Self::Delta(name, delta) => put_delta(out, name, delta),
             Self::Keyed(key, name, delta) => {
-                out.put_u8(KEYED);
+                out.push(KEYED);
                 put_used_key(out, key);
                 put_delta(out, name, delta);
             }
             Self::UsedKeys(keys) => {
-                out.put_u8(USED_KEYS);
+                out.push(USED_KEYS);
                 put_count(out, keys.len());
                 keys.iter().for_each(|key| put_used_key(out, key));
             }
             Self::ForgottenKeys(ids) => {
-                out.put_u8(FORGOTTEN_KEYS);
+                out.push(FORGOTTEN_KEYS);
                 put_count(out, ids.len());
                 out.put_slice(ids.as_flattened());
             }
             Self::Record(name, Some(value)) => {
-                out.put_u8(RECORD);
+                out.push(RECORD);
                 put_text(out, name);
                 put_text(out, value);
             }
             Self::Record(name, None) => {
-                out.put_u8(RECORD_REMOVED);
+                out.push(RECORD_REMOVED);
                 put_text(out, name);
             }
             Self::ClockBound(bound) => {
-                out.put_u8(CLOCK_BOUND);
+                out.push(CLOCK_BOUND);
                 out.put_u64(bound.0);
             }
             Self::Map(delta) => {
-                out.put_u8(MAP);
+                out.push(MAP);
                 codec::encode_delta(delta, out)?;
             }
         }
@@ -229,7 +229,7 @@ fn decompressed(bytes: &[u8]) -> Option<Bytes> {
 
 fn put_delta(out: &mut Vec<u8>, name: &ObjectName, delta: &Delta) {
     let is_merged = delta.puts.iter().any(|cell| cell.dot != delta.dot);
-    out.put_u8(if is_merged { MERGED_DELTA } else { DELTA });
+    out.push(if is_merged { MERGED_DELTA } else { DELTA });
     for part in [&name.bucket.bucket_type, &name.bucket.bucket, &name.key] {
         put_text(out, part);
     }
@@ -331,14 +331,14 @@ struct Written<'a> {
 fn put_floor<'a>(out: &mut Vec<u8>, floor: &'a Floor, before: &mut Written<'a>) {
     match &floor.target {
         FloorTarget::Subtree(path) => {
-            out.put_u8(SUBTREE);
+            out.push(SUBTREE);
             put_path(out, path, before);
         }
         FloorTarget::Element(key) => {
-            out.put_u8(ELEMENT);
+            out.push(ELEMENT);
             put_key(out, key, before);
         }
-        FloorTarget::Siblings => out.put_u8(SIBLINGS),
+        FloorTarget::Siblings => out.push(SIBLINGS),
     }
     if floor.context == before.context {
         return put_count(out, 0);
@@ -404,17 +404,17 @@ fn take_field(bytes: &mut Bytes) -> Option<FieldName> {
 fn put_key<'a>(out: &mut Vec<u8>, key: &'a CellKey, before: &mut Written<'a>) {
     put_path(out, &key.path, before);
     match &key.element {
-        Element::Presence => out.put_u8(PRESENCE),
-        Element::Counter => out.put_u8(COUNTER),
-        Element::Register => out.put_u8(REGISTER),
-        Element::Flag => out.put_u8(FLAG),
-        Element::Hll => out.put_u8(HLL),
+        Element::Presence => out.push(PRESENCE),
+        Element::Counter => out.push(COUNTER),
+        Element::Register => out.push(REGISTER),
+        Element::Flag => out.push(FLAG),
+        Element::Hll => out.push(HLL),
         Element::Sibling(time) => {
-            out.put_u8(SIBLING);
+            out.push(SIBLING);
             out.put_u64(time.0);
         }
         Element::Member(member) => {
-            out.put_u8(MEMBER);
+            out.push(MEMBER);
             put_text(out, member);
         }
     }

@@ -193,7 +193,9 @@ impl<'a> Importer<'a> {
                 engine.sync(self.receipt.clone()).await?;
                 let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
                 let reason = match &error {
-                    EngineError::Store(error) if Cause::of(error) == Some(Cause::Standby) => error.to_string(),
+                    EngineError::Store(error) if matches!(Cause::of(error), Some(Cause::Standby | Cause::Replaced)) => {
+                        error.to_string()
+                    }
                     _ => {
                         format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}")
                     }

@@ -119,3 +119,12 @@ async fn a_key_lasts_for_its_retention_across_hours_and_then_leaves_no_row() {
     increment(&second, "a").await.unwrap();
     assert_eq!(count(&first).await, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_may_wait_for_a_busy_object_for_longer_than_a_write_deadline() {
+    let [front, _] = two(Network::Calm).await;
+    front.link.delay_writes(Duration::from_millis(100));
+    let keys: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    futures_util::future::try_join_all(keys.iter().map(|key| increment(&front, key))).await.unwrap();
+    assert_eq!(count(&front).await, 60);
+}

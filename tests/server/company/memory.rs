@@ -49,6 +49,25 @@ fn many_readers_of_large_objects_wait_for_their_memory() {
 }
 
 #[test]
+fn pages_with_values_read_ahead_only_within_the_budget() {
+    let server = Server::start_with(&[("OMBAK_BUFFERED_BYTES_MAX", "16MiB"), ("OMBAK_FRAME_SIZE_BYTES_MAX", "4MiB")]);
+    let members: Vec<_> = (0..5).map(|member| member.to_string().repeat(11_000)).collect();
+    let client = &mut Client::of(&server);
+    (0..100).for_each(|name| client.write("POST", &key("sets", &name.to_string()), json!({ "add": members })));
+    let before = server.memory("VmHWM").unwrap();
+    let ask = |_| {
+        let mut reader = std::net::TcpStream::connect(server.http.unwrap()).unwrap();
+        reader.write_all(b"GET /v1/types/sets/buckets/b/keys?values=true HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        reader
+    };
+    let _readers: Vec<_> = (0..400).map(ask).collect();
+    // These come after the first turn of each reader.
+    (0..50).for_each(|_| drop(Client::patient(&server).get(&key("sets", "0"))));
+    let grown = server.memory("VmHWM").unwrap() - before;
+    assert!(grown < 250 * MIB as u64, "{grown}");
+}
+
+#[test]
 fn zero_bytes_are_read_exported_and_imported() {
     let dir = tempfile::tempdir().unwrap();
     let server = capped(dir.path());

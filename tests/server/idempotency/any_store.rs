@@ -57,13 +57,23 @@ fn an_update_counts_once_through_every_front_end() {
     assert_eq!(increment(server, "b"), 2);
 
     let add = json!({ "key": "k", "increment": 1 });
-    let batch = json!({ "writes": [add, add, { "key": "k", "increment": 1, "idempotency_key": "b" }] }).to_string();
+    let batch =
+        json!({ "writes": [add, add, { "key": "k", "increment": 1, "idempotency_key": "\"b\"", "if_match": null }] })
+            .to_string();
     server.connect().ask(&crate::requests::allow_siblings("b"));
     for fields in [r#""a_counter":1,"b_counter":2"#, r#""b_counter":2,"a_counter":1"#] {
         assert_eq!(status(server, "POST", "/v1/types/counters/buckets/b/write", "c", &batch), 200);
         assert_eq!(status(server, "POST", "/buckets/b/counters/old", "a", "5"), 204);
         assert_eq!(status(server, "POST", &key("maps", "k"), "a", &format!(r#"{{"update":{{{fields}}}}}"#)), 204);
     }
+    let part = json!({ "writes": [add] }).to_string();
+    let answer =
+        Client::of(server).send("POST", "/v1/types/counters/buckets/b/write", &["Idempotency-Key: c"], &part).1;
+    assert!(answer.contains("idempotency_key_reused"), "{answer}");
+    assert_eq!(
+        [r#"{"add":[1,2]}"#, r#"{"add":[2,1]}"#].map(|body| status(server, "POST", &key("sets", "k"), "a", body)),
+        [204; 2]
+    );
     let values =
         [ours, &key("default", "old"), &key("maps", "k")].map(|path| Client::of(server).get(path)["value"].take());
     assert_eq!(values, [json!(4), json!(5), json!({ "a_counter": 1, "b_counter": 2 })]);
@@ -90,6 +100,13 @@ fn a_retry_succeeds_without_effect_whatever_has_happened_since() {
     }
 }
 
+fn restored(dir: &std::path::Path, dump: &[u8]) -> Server {
+    let mut command = embedded(dir);
+    command.envs(serve(dir).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    succeeded(restore(command, dump, &[]));
+    Server::start_on(dir, &[])
+}
+
 #[test]
 fn keys_survive_a_backup_and_a_full_table_forgets_none() {
     let dir = tempfile::tempdir().unwrap();
@@ -98,11 +115,32 @@ fn keys_survive_a_backup_and_a_full_table_forgets_none() {
     assert_eq!(["a", "b"].map(|name| increment(&server, name)), [1, 2]);
     assert_eq!((status(&server, "POST", &key("counters", "k"), "c", "1"), increment(&server, "a")), (503, 2));
     server.expect_warning("idempotency_keys_max");
-    let mut command = embedded(&second);
-    command.envs(serve(&second).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    succeeded(restore(command, &backup(embedded(&first), &[]), &[]));
-    let restored = Server::start_on(&second, &[]);
+    status(&server, "POST", "/v1/types/counters/buckets/b/write", "c", r#"{"writes":[{"key":"k","increment":1}]}"#);
+    assert!(server.warnings()[1].contains("a part of the batch"));
+    let restored = restored(&second, &backup(embedded(&first), &[]));
     assert_eq!(["a", "b", "c"].map(|name| increment(&restored, name)), [2, 2, 3]);
+}
+
+#[test]
+fn after_a_backup_under_load_a_retry_counts_once_or_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
+    let server = Server::start_on(&first, &[]);
+    let add = |server: &Server, number: usize| status(server, "POST", &key("counters", &number.to_string()), "a", "1");
+    let (count, dump) = thread::scope(|scope| {
+        let dump = scope.spawn(|| backup(embedded(&first), &[]));
+        (
+            (0..2000).take_while(|number| add(&server, *number) == 204 && !dump.is_finished()).count(),
+            dump.join().unwrap(),
+        )
+    });
+    let restored = restored(&second, &dump);
+    for number in 0..count {
+        match add(&restored, number) {
+            204 => assert_eq!(Client::of(&restored).get(&key("counters", &number.to_string()))["value"], 1),
+            status => assert_eq!((status, cluster_env().is_empty()), (409, false)),
+        }
+    }
 }
 
 /// The head of a request or an answer. `None` if the connection ends before.

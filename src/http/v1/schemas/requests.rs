@@ -94,8 +94,8 @@ fn bodies() -> Named {
 fn batches(items_max: usize) -> Named {
     let write = |body: Json| {
         let own = json!({
-            "key": schema("Bytes"), "if_match": schema("Tags"), "if_none_match": schema("Tags"),
-            "idempotency_key": schema("IdempotencyKey"),
+            "key": schema("Bytes"), "if_match": or_null(schema("Tags")), "if_none_match": or_null(schema("Tags")),
+            "idempotency_key": or_null(schema("IdempotencyKey")),
         });
         extended(&with_context(&body), own, &["if_match", "if_none_match", "idempotency_key"])
     };

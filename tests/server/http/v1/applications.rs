@@ -76,6 +76,23 @@ fn conditions_hold_for_every_method_and_nothing_is_ignored() {
 }
 
 #[test]
+fn a_put_replaces_the_state_that_its_condition_names() {
+    let server = Server::start_with(&[("OMBAK_DELETE_MODE", "keep")]);
+    let client = &mut Client::of(&server);
+    for (name, props) in [("strong", r#"{"consistent":true}"#), ("siblings", r#"{"allow_mult":true}"#)] {
+        server.create_type(name, props);
+        let path = &key(name, "k");
+        client.write("PUT", path, json!({ "value": "old" }));
+        let unchanged = format!("If-Match: {}", client.send("GET", path, &[], "").2);
+        for condition in [&unchanged, "If-None-Match: *"] {
+            assert_eq!([0; 2].map(|_| client.send("PUT", path, &[condition], r#"{"value":"new"}"#).0), [204, 412]);
+            assert_eq!(each(&client.get(path)["siblings"], "value"), json!(["new"]));
+            client.write("DELETE", path, Json::Null);
+        }
+    }
+}
+
+#[test]
 fn of_many_updates_with_one_tag_one_is_made() {
     let (server, map) = (Server::start(), &key("maps", "k"));
     let tag = Client::of(&server).send("POST", &format!("{map}?return_body=true"), &[], INCREMENT).2;
@@ -204,6 +221,8 @@ fn documents_numbers_and_booleans_keep_their_text() {
 
     let update = r#"{"update":{"p_register":9.90,"b_register":false,"s_set":{"add":[1,true,-2e3],"remove":7}},"remove":"x_map"}"#;
     assert_eq!(client.refused("POST", map, update), "409 not_present");
+    client.write("POST", &format!("{map}?ignore_absent=true"), json!({ "update": { "s_set": { "remove": 7 } } }));
+    assert_eq!(client.refused("GET", map, ""), "404 not_found");
     assert_eq!(client.text("POST", &format!("{map}?ignore_absent=true"), update).0, 204);
     for field in [r#""f_flag":0.5"#, r#""n_counter":0.5"#, r#""p_register":null"#] {
         assert_eq!(client.refused("POST", map, format!(r#"{{"update":{{{field}}}}}"#)), "422 invalid", "{field}");
