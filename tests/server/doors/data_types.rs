@@ -208,7 +208,7 @@ fn malformed_operations_are_refused_by_http_and_the_command() {
         ("counters", "1.5"),
         ("counters", "9223372036854775808"),
         ("counters", r#"{"increment":1,"decrement":1}"#),
-        ("sets", r#"{"add":1}"#),
+        ("sets", r#"{"add":null}"#),
         ("sets", r#"{"add":"a","context":"!"}"#),
         ("gsets", r#"{"remove":"a"}"#),
         ("hlls", r#"{"remove_all":["a"]}"#),
