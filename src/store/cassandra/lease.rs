@@ -55,6 +55,8 @@ pub(super) struct Leases {
     options: LeaseOptions,
     // Never held across an await.
     lease: Mutex<Option<Lease>>,
+    /// Whether the server has left. A renewal holds this, since the slot cannot be freed while its version changes.
+    has_left: tokio::sync::Mutex<bool>,
     clock_check: ClockCheck,
     /// The time of the last dot that the store has drawn for itself.
     drawn: AtomicU64,
@@ -63,7 +65,15 @@ pub(super) struct Leases {
 impl Leases {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, options: LeaseOptions) -> Self {
         let clock_check = ClockCheck::new(clock.clone(), options.clock_skew_max);
-        Self { database, clock, options, lease: Mutex::default(), clock_check, drawn: AtomicU64::new(0) }
+        Self {
+            database,
+            clock,
+            options,
+            lease: Mutex::default(),
+            has_left: false.into(),
+            clock_check,
+            drawn: AtomicU64::new(0),
+        }
     }
 
     fn lease(&self) -> MutexGuard<'_, Option<Lease>> {
@@ -139,6 +149,10 @@ impl Leases {
 
     /// Renews the lease, or takes a new one if it has ended.
     pub(super) async fn keep(&self, flights: &Flights) -> Result<(), DatabaseError> {
+        let has_left = self.has_left.lock().await;
+        if *has_left {
+            return Ok(());
+        }
         if !self.has_right_time() {
             // With a wrong clock, the server does not know which leases have ended.
             return Err(DatabaseError::Refused { reason: "the clock is off".to_owned() });
@@ -224,6 +238,7 @@ impl Leases {
 
     /// Frees the slot at once. `issued` is the last time of a request.
     pub(super) async fn end(&self, issued: Time) -> Result<(), DatabaseError> {
+        *self.has_left.lock().await = true;
         let lease = self.lease().take();
         let Some(lease) = lease else { return Ok(()) };
         let issued = issued.max(Time(self.drawn.load(Ordering::Acquire)));
