@@ -18,6 +18,8 @@ use crate::telemetry::task;
 
 /// A server relies on its claim for this time. The database deletes the claim ten seconds later.
 const RELIED_ON: Duration = Duration::from_secs(20);
+/// The longest deadline of a write under a claim. The rest of that time is for the read before it.
+pub(super) const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The first pause before a claim is tried again, and the longest.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
 

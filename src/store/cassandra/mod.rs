@@ -321,6 +321,11 @@ impl CassandraStore {
         time_to_read(demand).min(self.options.write_deadline)
     }
 
+    /// A write under a claim must end before the claim does.
+    fn write_deadline(&self, is_claimed: bool) -> Duration {
+        self.options.write_deadline.min(if is_claimed { claims::WRITE_TIME_MAX } else { Duration::MAX })
+    }
+
     fn database(&self) -> &dyn Database {
         &*self.reader.requests.database
     }
@@ -356,7 +361,7 @@ impl CassandraStore {
         let flight = self.begin(name).await;
         self.writer.doubts.settle(name, &self.reader.requests, effort).await?;
         let found = in_remote_store(self.reader.find(name, &selections, false, effort)).await?;
-        if claim.as_ref().is_some_and(|claim| !claim.lasts(self.options.write_deadline)) {
+        if claim.as_ref().is_some_and(|claim| !claim.lasts(self.write_deadline(true))) {
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
         }
         match resolve(LiveCells::new(found.cells.clone())) {
@@ -376,7 +381,8 @@ impl CassandraStore {
     ) -> Result<(), StoreError> {
         let ((flight, claim, mut key), skew) = (turn, self.options.clock_skew_max);
         let proof = key.as_mut().map(|key| key.prove(delta.dot.time)).transpose()?;
-        let writing = self.writer.clone().write(flight, name.clone(), delta, proof, found, effort.consistency);
+        let limits = (effort.consistency, self.write_deadline(claim.is_some()));
+        let writing = self.writer.clone().write(flight, name.clone(), delta, proof, found, limits);
         let writing = async move {
             let written = writing.await;
             if let Some(mut claim) = claim.filter(|_| written.as_ref().is_err_and(|error| !error.is_certain())) {

@@ -120,7 +120,7 @@ impl Writer {
         delta: Delta,
         proof: Option<Change>,
         found: Found,
-        consistency: Consistency,
+        (consistency, time_to_write): (Consistency, Duration),
     ) -> Result<(), StoreError> {
         let reader = &self.reader;
         let takes = |precaution| reader.bounds.precautions.include(precaution);
@@ -129,7 +129,7 @@ impl Writer {
         }
         let _running = self.unfinished.running.token();
         reader.flights.send(delta.dot.time);
-        let time_to_write = if takes(Precaution::Deadline) { reader.bounds.write_deadline } else { Duration::MAX };
+        let time_to_write = if takes(Precaution::Deadline) { time_to_write } else { Duration::MAX };
         let deadline = later(delta.dot.time, time_to_write);
         let effort = Effort { consistency, deadline, is_listing: false };
         // Names and index entries are in other partitions. A quorum is always necessary there, because reads of the
