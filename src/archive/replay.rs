@@ -132,7 +132,10 @@ impl Replay {
                     self.make_map(delta).await?;
                 }
                 LogEntry::UsedKeys(keys) => used_keys.extend(keys),
-                LogEntry::Record(..) | LogEntry::ClockBound(_) | LogEntry::ForgottenKeys(_) => {}
+                LogEntry::Record(..)
+                | LogEntry::ClockBound(_)
+                | LogEntry::ForgottenKeys(_)
+                | LogEntry::TrimmedChanges(_) => {}
             }
         }
         self.make_deltas(deltas).await?;

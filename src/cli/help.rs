@@ -21,7 +21,7 @@ Every key of the configuration can also be set in the environment, as OMBAK_ and
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Run a server", &["serve", "stop", "status", "ping", "test", "ringready", "wait-for-service"]),
     ("Set it up", &["config", "bucket-type", "props", "security", "cassandra"]),
-    ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "map"]),
+    ("Read and write data", &["get", "put", "del", "fetch", "update", "watch", "changes", "map"]),
     ("Find data", &["buckets", "keys", "index", "inspect"]),
     (
         "Copy and maintain data",

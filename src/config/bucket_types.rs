@@ -24,8 +24,8 @@ const SWITCHES: [&str; 9] = [
     "write_once",
 ];
 
-/// The property that takes a duration with units.
-const EXPIRY: &str = "expire_after_ms";
+/// The properties that take a duration with units.
+const DURATIONS: [&str; 2] = ["expire_after_ms", "changes_retention_ms"];
 
 const FORMS: &str = "must be a table, a list of texts, or a text such as \"carts=set,users=map\"";
 
@@ -97,9 +97,11 @@ fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), Stri
             props[switch] = parse_switch(text).map_err(|reason| format!("{switch} of {name:?}: {reason}"))?.into();
         }
     }
-    if let Some(text) = props[EXPIRY].as_str() {
-        props[EXPIRY] =
-            parse_duration_in(text, "ms").map_err(|reason| format!("{EXPIRY} of {name:?}: {reason}"))?.into();
+    for property in DURATIONS {
+        if let Some(text) = props[property].as_str() {
+            props[property] =
+                parse_duration_in(text, "ms").map_err(|reason| format!("{property} of {name:?}: {reason}"))?.into();
+        }
     }
     Ok((name, props))
 }

@@ -336,7 +336,7 @@ config_keys! {
     idempotency_keys_max: usize = 20_000_000,
         "Idempotency keys that a server may have stored. Beyond this, writes with new keys are refused.";
     watchers_max: usize = 8000,
-        "Watches over HTTP at once; further ones are refused. Over HTTP/1.1, each takes one of connections_max.";
+        "Watches, and streams and long polls of change feeds, at once; further ones are refused. Over HTTP/1.1, each takes one of connections_max.";
     watch_interval_ms: u32 = 1000,
         "How often a watched object is read to find changes by other servers over Cassandra, and its expiry. At least 50.";
     #[serde(deserialize_with = "deserialize_addresses")]

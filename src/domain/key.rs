@@ -58,6 +58,16 @@ pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(end)
 }
 
+/// The place after which the page with `following` begins: `last`, or a shorter name between the two that fits into a URL.
+pub(crate) fn separator(last: &Bytes, following: &[u8]) -> Bytes {
+    const KEPT_BYTES: usize = 512;
+    let common = last.iter().zip(following).take_while(|(a, b)| a == b).count();
+    match (KEPT_BYTES.max(common + 1)..last.len()).find(|at| last[*at] < u8::MAX) {
+        Some(at) => [&last[..at], &[last[at] + 1]].concat().into(),
+        None => last.clone(),
+    }
+}
+
 /// A name as an error text shows it. A long one is cut off.
 pub(crate) fn quoted(name: &[u8]) -> String {
     print::text(name)

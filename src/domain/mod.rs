@@ -12,6 +12,7 @@ pub mod datatype;
 pub mod delta;
 pub mod dot;
 pub(crate) mod expiry;
+pub(crate) mod feed;
 pub mod floor;
 pub mod hll;
 pub(crate) mod idempotency;

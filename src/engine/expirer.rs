@@ -1,5 +1,5 @@
-//! Searches the buckets whose objects expire, and removes the expired ones. No client waits for this: it only gives
-//! back their space. While no bucket has an expiry, the task does not run.
+//! Searches the buckets whose objects expire, and removes the expired ones. This gives back their space, and
+//! tells change feeds. While no bucket has an expiry, the task does not run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -14,6 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::ages::AGES_TOGETHER;
 use super::{DeleteMode, EngineError, Inner};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::props::BucketProps;
 use crate::receipt::{FailureKind, Receipt, StoreError};
 use crate::store::pacing::RemovalPacer;
 use crate::telemetry::task;
@@ -26,8 +27,45 @@ const MARGIN: Duration = Duration::from_secs(120);
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 
+/// The same if the readers of a change feed wait for the removals. It is also so many times as long as the last search.
+const FEED_PAUSES: [Duration; 2] = [Duration::from_secs(1), PAUSE_MIN];
+const FEED_PAUSE_TIMES: u32 = 4;
+
 /// The number of names in a page of a listing.
 const PAGE_NAMES: usize = 512;
+
+/// Buckets with the same schedule are searched together. So a short age does not make all others be read often.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Schedule {
+    age_max: Duration,
+    has_feed: bool,
+}
+
+impl Schedule {
+    fn of(inner: &Inner, props: &BucketProps) -> Option<Self> {
+        Some(Self { age_max: inner.age_max(props)?, has_feed: props.changes_retention().is_some() })
+    }
+
+    fn of_bucket(inner: &Inner, bucket: &BucketName) -> Option<Self> {
+        Self::of(inner, &*inner.buckets.props(bucket)?)
+    }
+
+    fn pause(self, searched_for: Duration) -> Duration {
+        match self.has_feed {
+            true => (self.age_max / 4)
+                .clamp(FEED_PAUSES[0], FEED_PAUSES[1])
+                .max(searched_for * FEED_PAUSE_TIMES)
+                .min(PAUSE_MAX),
+            false => (self.age_max / 4).clamp(PAUSE_MIN, PAUSE_MAX),
+        }
+    }
+
+    /// The age at which an object is removed. With a feed, the margin is only as long as this store needs it.
+    fn removed_after(self, inner: &Inner) -> Duration {
+        let log = inner.store.abilities().change_log.filter(|_| self.has_feed);
+        self.age_max.saturating_add(log.map_or(MARGIN, |log| log.delay() * 2))
+    }
+}
 
 /// Starts the task. It ends when the result is dropped.
 pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
@@ -38,25 +76,28 @@ pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
 }
 
 async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
-    // Buckets with the same greatest age are searched together. So a short one does not make all others be read often.
-    let mut due_at = BTreeMap::<Duration, Instant>::new();
+    let mut due_at = BTreeMap::<Schedule, Instant>::new();
     while let Some(inner) = inner.upgrade() {
-        let ages: BTreeSet<_> =
-            inner.buckets.all_props().iter().filter_map(|(_, props)| inner.age_max(props)).collect();
+        let schedules: BTreeSet<_> =
+            inner.buckets.all_props().iter().filter_map(|(_, props)| Schedule::of(&inner, props)).collect();
         let now = Instant::now();
-        due_at = ages.into_iter().map(|age| (age, due_at.get(&age).copied().unwrap_or(now + PAUSE_MIN))).collect();
-        let due: BTreeSet<_> = due_at.iter().filter(|(_, at)| **at <= now).map(|(age, _)| *age).collect();
+        let first = |schedule: Schedule| now + schedule.pause(Duration::ZERO).min(PAUSE_MIN);
+        due_at = schedules.into_iter().map(|it| (it, due_at.get(&it).copied().unwrap_or(first(it)))).collect();
+        let due: BTreeSet<_> = due_at.iter().filter(|(_, at)| **at <= now).map(|(schedule, _)| *schedule).collect();
+        let mut searched_for = Duration::ZERO;
         if !due.is_empty()
             && let Some(pacer) = inner.removers.begin().await
         {
             let mut search = Search { inner: &inner, due: &due, pacer, failure: None };
+            let began = Instant::now();
             search.all().await;
+            searched_for = began.elapsed();
             if let Some(error) = search.failure.filter(|error| !is_final(error)) {
                 tracing::warn!(%error, "some expired objects could not be removed");
             }
         }
         drop(inner);
-        due_at.extend(due.into_iter().map(|age| (age, Instant::now() + (age / 4).clamp(PAUSE_MIN, PAUSE_MAX))));
+        due_at.extend(due.into_iter().map(|schedule| (schedule, Instant::now() + schedule.pause(searched_for))));
         // If the engine is gone, this ends at once.
         match due_at.values().min() {
             Some(&next) => drop(timeout_at(next, changes.changed()).await),
@@ -73,18 +114,17 @@ fn is_final(error: &EngineError) -> bool {
 /// One search. It goes on behind an object or a bucket that fails, since that may be damaged for good.
 struct Search<'a> {
     inner: &'a Inner,
-    /// The greatest ages of the buckets that are searched.
-    due: &'a BTreeSet<Duration>,
+    /// The schedules of the buckets that are searched.
+    due: &'a BTreeSet<Schedule>,
     pacer: RemovalPacer,
     failure: Option<EngineError>,
 }
 
 impl Search<'_> {
     async fn all(&mut self) {
-        let is_due = |age: Option<Duration>| age.is_some_and(|age| self.due.contains(&age));
+        let is_due = |props: &BucketProps| Schedule::of(self.inner, props).is_some_and(|it| self.due.contains(&it));
         let all = self.inner.buckets.all_props().into_iter();
-        let types: BTreeSet<_> =
-            all.filter(|(_, props)| is_due(self.inner.age_max(props))).map(|(name, _)| name).collect();
+        let types: BTreeSet<_> = all.filter(|(_, props)| is_due(props)).map(|(name, _)| name).collect();
         for bucket_type in types {
             let searched = self.bucket_type(&bucket_type).await;
             self.note(searched);
@@ -153,7 +193,7 @@ impl Search<'_> {
         // Another server may have turned the expiry off.
         self.inner.store.knows_records()
             && !self.failure.as_ref().is_some_and(is_final)
-            && self.inner.age_max_in(bucket).is_some_and(|age| self.due.contains(&age))
+            && Schedule::of_bucket(self.inner, bucket).is_some_and(|schedule| self.due.contains(&schedule))
     }
 
     fn note(&mut self, outcome: Result<(), EngineError>) {
@@ -163,7 +203,7 @@ impl Search<'_> {
 
 /// Removes an object if it has been expired for longer than the margin. Returns whether it had been.
 async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
-    let age_max = || inner.age_max_in(&name.bucket).map(|age| age.saturating_add(MARGIN));
+    let age_max = || Schedule::of_bucket(inner, &name.bucket).map(|schedule| schedule.removed_after(inner));
     let Some(before) = age_max() else { return Ok(false) };
     if inner.is_younger(name, before, &mut Receipt::default()).await? {
         return Ok(false);

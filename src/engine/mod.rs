@@ -7,6 +7,7 @@ mod ages;
 pub mod atomix;
 #[doc(hidden)]
 pub mod buckets;
+mod changes;
 mod clock;
 mod conditions;
 mod consistent;
@@ -38,6 +39,7 @@ mod requests;
 mod riak_contexts;
 mod scan;
 mod start;
+mod trimmer;
 mod watch;
 mod watched;
 mod watched_state;
@@ -73,6 +75,7 @@ use crate::telemetry::metrics;
 pub(crate) use self::buckets::DeclaredType;
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{decode_bucket_record, is_initial_record};
+pub(crate) use self::changes::{ChangeFeed, FeedError, Page, Since};
 pub use self::datatypes::{DataTypeBucket, Fetched, Update};
 pub use self::error::EngineError;
 pub use self::expiry::ExpiryOptions;
@@ -118,12 +121,8 @@ pub struct Engine {
     reaper: Option<Reaper>,
     /// Resolves the [races] that requests have left. Only a store that other servers write too has this.
     late_races: Option<Reaper>,
-    /// The task that removes expired objects. It ends with the last handle.
-    _expirer: Option<Arc<AbortOnDropHandle<()>>>,
-    /// The same for the task that cleans up after crashed servers.
-    _recovery: Option<Arc<AbortOnDropHandle<()>>>,
-    /// And for the one that deletes old idempotency keys.
-    _forgetting: Option<Arc<AbortOnDropHandle<()>>>,
+    /// The tasks that remove what is old, and clean up after crashed servers. They end with the last handle.
+    _tasks: Arc<[AbortOnDropHandle<()>]>,
 }
 
 /// The state that all operations share.

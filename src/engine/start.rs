@@ -8,7 +8,9 @@ use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;
-use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer, idempotency};
+use super::{
+    Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer, idempotency, trimmer,
+};
 use crate::budget::MemoryBudget;
 use crate::store::Store;
 use crate::store::used_keys::KeyLimits;
@@ -72,9 +74,14 @@ impl Engine {
                 Some(Reaper::start(inner.removers.clone(), delay, inner.options.tombstones_waiting_bytes_max, remove))
             }
         };
-        let _recovery = inner.start_recovery().await?.map(Arc::new);
-        let _expirer = expiry.sweeps.then(|| Arc::new(expirer::start(&inner)));
-        let _forgetting = expiry.sweeps.then(|| Arc::new(idempotency::start_forgetting(&inner.store, key_limits)));
-        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _expirer, _recovery, _forgetting })
+        let mut tasks = Vec::from_iter(inner.start_recovery().await?);
+        if expiry.sweeps {
+            tasks.extend([
+                expirer::start(&inner),
+                idempotency::start_forgetting(&inner.store, key_limits),
+                trimmer::start(&inner),
+            ]);
+        }
+        Ok(Self { late_races: inner.start_late_races(), inner, reaper, _tasks: tasks.into() })
     }
 }

@@ -34,6 +34,11 @@ impl WatchOptions {
     pub(crate) fn new(interval: Duration, watchers_max: usize) -> Self {
         Self { interval, watchers: Arc::new(Semaphore::new(watchers_max.min(Semaphore::MAX_PERMITS))) }
     }
+
+    /// Counts a client that waits for changes, until the result is dropped.
+    pub(crate) fn admit(&self) -> Result<OwnedSemaphorePermit, WatchError> {
+        self.watchers.clone().try_acquire_owned().map_err(|_| WatchError::Crowded)
+    }
 }
 
 /// Encodes a state, once for all watchers.
@@ -68,7 +73,7 @@ impl Engine {
         options: &WatchOptions,
         encode: Encode,
     ) -> Result<Watch, WatchError> {
-        let _permit = options.watchers.clone().try_acquire_owned().map_err(|_| WatchError::Crowded)?;
+        let _permit = options.admit()?;
         let (join, joined) = oneshot::channel();
         if let Some(mailbox) = self.inner.watched.join(name, join) {
             let feed =

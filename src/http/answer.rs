@@ -40,7 +40,6 @@ pub(super) async fn answer<A: Api>(
     let info = || info(server, &head, &label);
     let log = RequestLog { slow: server.options.slow_request, all: server.options.access_log };
     let trace = RequestTrace::begin(log, 0, info);
-    let meter = Meter::begin(label.kind, trace.began());
     let (mut held, mut receipt) = (Held::new(&head, body), Receipt::default());
     let (answered, work) = {
         // The future is large. Pinning it here avoids a move.
@@ -80,7 +79,8 @@ pub(super) async fn answer<A: Api>(
         Reservation::default()
     };
     let now = Instant::now();
-    let mut answered = meter.answered(now, outcome, &work);
+    let trace = trace.without(held.idle);
+    let mut answered = Meter::begin(label.kind, trace.began()).answered(now, outcome, &work);
     let mut traced = trace.answered(now, bytes, outcome.name(), work, info);
     traced.show(|| {
         let bucket = label.bucket.map(|name| (&name.bucket_type[..], &name.bucket[..]));

@@ -71,6 +71,10 @@ struct Afforded {
     _memory: Reservation,
 }
 
+pub(super) fn afforded(bytes: Bytes, memory: Reservation) -> Bytes {
+    Bytes::from_owner(Afforded { bytes, _memory: memory })
+}
+
 impl AsRef<[u8]> for Afforded {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
@@ -106,9 +110,7 @@ impl Body {
     /// The same body with its part of the budget, which is given back when the body is written.
     pub(super) fn with(self, memory: Reservation) -> Self {
         let content = match self.content {
-            Content::Whole(bytes) if memory.bytes() > 0 => {
-                Content::Whole(Bytes::from_owner(Afforded { bytes, _memory: memory }))
-            }
+            Content::Whole(bytes) if memory.bytes() > 0 => Content::Whole(afforded(bytes, memory)),
             other => other,
         };
         Self { content, ..self }

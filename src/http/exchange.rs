@@ -42,6 +42,8 @@ pub(super) struct Held {
     pub(super) closes: bool,
     /// The beginning of the body, while there are monitors.
     pub(super) excerpt: Option<String>,
+    /// The time for which the request has [waited](Exchange::idle).
+    pub(super) idle: Duration,
     /// Why a part of a batch has failed, for the log and monitors.
     pub(super) failed_part: Option<(String, Severity)>,
 }
@@ -73,6 +75,15 @@ impl Exchange<'_> {
     /// Waits until the server can take one more request. An API calls this after the login.
     pub(super) async fn admit(&mut self) {
         self.held.in_flight = self.server.budget.request().await;
+    }
+
+    /// Waits as the client has asked. Meanwhile the request takes no room, and its duration does not grow.
+    pub(super) async fn idle<T>(&mut self, waiting: impl Future<Output = T>) -> T {
+        self.held.in_flight = Share::default();
+        let (began, waited) = (Instant::now(), waiting.await);
+        self.held.idle += began.elapsed();
+        self.admit().await;
+        waited
     }
 
     /// Reads the body of a client that may make the request.

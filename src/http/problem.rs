@@ -16,7 +16,7 @@ use crate::domain::key::quoted;
 use crate::domain::object::ObjectError;
 use crate::domain::part::PartError;
 use crate::domain::precondition::Unmet;
-use crate::engine::{EngineError, InspectError, WatchError};
+use crate::engine::{EngineError, FeedError, InspectError, WatchError};
 use crate::json::error::{Fault, OperationError};
 use crate::json::shape::Mismatch;
 use crate::receipt::{Cause, StoreError};
@@ -57,6 +57,8 @@ codes! {
     NOT_PRESENT "not_present" CONFLICT;
     OUT_OF_SCOPE "out_of_scope" CONFLICT;
     CONFLICT "conflict" CONFLICT;
+    NO_FEED "no_feed" CONFLICT;
+    GONE "gone" GONE;
     PRECONDITION_FAILED "precondition_failed" PRECONDITION_FAILED;
     OVER_LIMIT "over_limit" PAYLOAD_TOO_LARGE;
     NOT_JSON "not_json" UNSUPPORTED_MEDIA_TYPE;
@@ -229,6 +231,16 @@ impl From<WatchError> for Problem {
             WatchError::Engine(error) => Self::of_engine(error),
             WatchError::Crowded => Self { severity: Severity::Limit, ..Self::new(Code::UNAVAILABLE, error) },
             WatchError::Ended => Self::new(Code::FAULT, error),
+        }
+    }
+}
+
+impl From<FeedError> for Problem {
+    fn from(error: FeedError) -> Self {
+        match error {
+            FeedError::Engine(error) => error.into(),
+            FeedError::Off => Self::new(Code::NO_FEED, error),
+            FeedError::Gone(_) => Self::new(Code::GONE, error),
         }
     }
 }

@@ -11,8 +11,8 @@ use super::serve::{BeforeServing, serve};
 use crate::cli::completions::CompletionsArgs;
 use crate::cli::pbc::PbcCommand;
 use crate::cli::{
-    self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, del, fetch, get, help, inspect,
-    list, map, monitor, node, pbc, props, put, riak_output, security, status, update, watch,
+    self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help,
+    inspect, list, map, monitor, node, pbc, props, put, riak_output, security, status, update, watch,
 };
 use crate::config::{Flags, Settings, Sources};
 use crate::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -82,6 +82,8 @@ enum Command {
     Update(update::UpdateArgs),
     /// Print the state of an object, again after each change
     Watch(watch::WatchArgs),
+    /// Print the keys of a bucket that change
+    Changes(changes::ChangesArgs),
     /// Read, change and replicate Atomix maps: for Riak's maps, use `fetch` and `update`
     #[command(subcommand)]
     Map(map::MapCommand),
@@ -204,6 +206,7 @@ impl Arguments {
             Command::Fetch(args) => wait(fetch::run(args, &config()?))?,
             Command::Update(args) => wait(update::run(args, &config()?))?,
             Command::Watch(args) => wait(watch::run(args, &config()?))?,
+            Command::Changes(args) => wait(changes::run(args, &config()?))?,
             Command::Map(command) => wait(map::run(command, &config()?))?,
             Command::Buckets(args) => wait(list::buckets(args, &config()?))?,
             Command::Keys(args) => wait(list::keys(args, &config()?))?,

@@ -239,6 +239,10 @@ impl Mark {
                 );
             }
         };
+        store
+            .put_record(records::HISTORY.into(), Some(records::new_history()), None, &mut Receipt::default())
+            .await
+            .map_err(text)?;
         let mut mark = Self { store, id, version: present.version, has_log };
         let value = begun.cloned().unwrap_or_else(|| Bytes::copy_from_slice(&id));
         mark.put(Some(value)).await.map(|()| mark)

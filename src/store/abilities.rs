@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::StoreFuture;
+use super::change_log::ChangeLog;
 use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
 use super::used_keys::UsedKeys;
@@ -23,6 +24,7 @@ pub(crate) struct Abilities<'a> {
     pub(crate) shared_records: Option<&'a dyn SharedRecords>,
     pub(crate) recovery: Option<&'a dyn Recovery>,
     pub(crate) used_keys: Option<&'a dyn UsedKeys>,
+    pub(crate) change_log: Option<&'a dyn ChangeLog>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
     /// Whether other servers write too, and the condition of a write does not exclude theirs.

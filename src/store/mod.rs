@@ -52,6 +52,7 @@
 mod abilities;
 mod backoff;
 pub mod cassandra;
+pub(crate) mod change_log;
 pub mod embedded;
 mod encoding;
 mod fence;

@@ -29,10 +29,18 @@ pub(crate) const MAP_LEFT_OUT: &str = "map_left_out";
 pub(crate) const RESTORE: &str = "restore";
 /// The archive that this store follows or has followed, and how far.
 pub(crate) const STANDBY: &str = "standby_of_archive";
+/// A random u64, which a repair and a restore into Cassandra change. It ends the tokens of all change feeds.
+pub(crate) const HISTORY: &str = "history";
+
+/// A new value for the record [`HISTORY`].
+pub(crate) fn new_history() -> Bytes {
+    Bytes::copy_from_slice(&fastrand::u64(..).to_be_bytes())
+}
 
 /// Whether a backup and a restore copy a record.
 pub(crate) fn is_dumped(name: &[u8]) -> bool {
-    let own = [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT, RESTORE, STANDBY];
+    let own =
+        [MAP_PARTITIONS, MAP_RETENTION, MAP_STANDBYS, MAP_COPY, MAP_GROUP, MAP_LEFT_OUT, RESTORE, STANDBY, HISTORY];
     !own.iter().any(|own| name.starts_with(own.as_bytes()))
 }
 

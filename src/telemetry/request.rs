@@ -123,6 +123,11 @@ impl RequestTrace {
         Self { log, began: Instant::now(), span }
     }
 
+    /// The same trace without a time for which the client has asked to wait.
+    pub(crate) fn without(self, idle: Duration) -> Self {
+        Self { began: self.began + idle, ..self }
+    }
+
     /// The time at which the request began.
     pub(crate) fn began(&self) -> Instant {
         self.began

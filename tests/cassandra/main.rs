@@ -4,6 +4,8 @@
 #[path = "../support/archives.rs"]
 mod archives;
 mod backup;
+#[path = "../server/changes/any_store.rs"]
+mod changes;
 mod cluster;
 #[path = "../server/consistent.rs"]
 mod consistent;

@@ -65,6 +65,23 @@ impl Client {
         (status, String::from_utf8(body).unwrap(), tag)
     }
 
+    /// The lines of server-sent events.
+    pub fn events(mut self, path: &str, last_id: &str) -> impl Iterator<Item = String> + use<> {
+        assert_eq!(
+            self.begin("GET", path, &["Accept: text/event-stream", &format!("Last-Event-ID: {last_id}")], "").0,
+            200
+        );
+        std::iter::from_fn(move || self.chunk()).flat_map(|chunk| chunk.lines().map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    /// The next chunk of a body. `None` at its end.
+    fn chunk(&mut self) -> Option<String> {
+        let length = usize::from_str_radix(&self.line(), 16).unwrap();
+        let mut chunk = vec![0; length + 2];
+        self.0.read_exact(&mut chunk).unwrap();
+        (length > 0).then(|| String::from_utf8(chunk[..length].to_vec()).unwrap())
+    }
+
     #[track_caller]
     pub fn get(&mut self, path: &str) -> Json {
         let (status, body) = self.text("GET", path, "");
@@ -102,15 +119,9 @@ impl Watcher {
     pub fn event(&mut self) -> Option<(String, Json)> {
         // Comments keep the socket's own timeout from ending the wait.
         for _ in 0..12 {
-            let length = usize::from_str_radix(&self.0.line(), 16).unwrap();
-            let mut chunk = vec![0; length + 2];
-            self.0.0.read_exact(&mut chunk).unwrap();
-            let chunk = String::from_utf8(chunk).unwrap();
-            if length == 0 {
-                return None;
-            }
+            let chunk = self.0.chunk()?;
             if let Some((name, data)) = chunk.strip_prefix("event: ").and_then(|rest| rest.split_once("\ndata: ")) {
-                assert!(length <= 256 * 1024 && data.matches('\n').count() == 3, "{length}");
+                assert!(chunk.len() <= 256 * 1024 && data.matches('\n').count() == 2, "{}", chunk.len());
                 return Some((name.to_owned(), serde_json::from_str(data).unwrap()));
             }
         }

@@ -28,6 +28,9 @@ pub const HLL_PRECISION_DEFAULT: u32 = 14;
 /// [`Property`], so it is kept among the others.
 pub(crate) const EXPIRE_AFTER_MS: &str = "expire_after_ms";
 
+/// The same for the property that turns the change feed on.
+pub(crate) const CHANGES_RETENTION_MS: &str = "changes_retention_ms";
+
 /// The name of a property of Riak 3.4 that is kept there too. It has no effect, since there is no anti-entropy.
 pub(crate) const AAE_TREE_EXCLUDE: &str = "aae_tree_exclude";
 
@@ -105,7 +108,7 @@ pub struct BucketProps {
     pub sync_on_write: SyncOnWrite,
     /// Whether Riak would count the bucket's requests. It has no effect.
     pub stat_tracked: Option<bool>,
-    /// Further properties, as JSON. Only `expire_after_ms` has an effect.
+    /// Further properties, as JSON. Only `expire_after_ms` and `changes_retention_ms` have an effect.
     pub others: BTreeMap<String, String>,
 }
 
@@ -200,6 +203,11 @@ impl BucketProps {
     /// The age after which objects expire, if it is set. Zero means never.
     pub(crate) fn expire_after(&self) -> Option<Duration> {
         self.others.get(EXPIRE_AFTER_MS)?.parse().ok().map(Duration::from_millis)
+    }
+
+    /// How long the change feed keeps its entries, if there is to be one.
+    pub(crate) fn changes_retention(&self) -> Option<Duration> {
+        self.others.get(CHANGES_RETENTION_MS)?.parse().ok().filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
     /// The first precommit hook that would have to run for a write. Consistent buckets, and those that are written

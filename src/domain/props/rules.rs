@@ -1,7 +1,7 @@
 //! Which changes of properties are refused, and for which reason.
 
 use super::error::{PropertyError, PropsError, Reason};
-use super::{BucketProps, EXPIRE_AFTER_MS, HLL_PRECISION_DEFAULT, Property};
+use super::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, HLL_PRECISION_DEFAULT, Property};
 use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
@@ -9,6 +9,8 @@ use crate::erlang::print;
 
 /// The greatest size of a new value of a property, in bytes. The properties of all buckets stay in memory.
 const PROPERTY_BYTES_MAX: usize = 256 * 1024;
+/// A year. Over Cassandra, one partition has a row for each minute of the retention.
+const CHANGES_RETENTION_MS_MAX: u64 = 366 * 24 * 3_600_000;
 
 /// A change of a bucket or bucket type. Properties that it does not name keep their values.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -179,6 +181,11 @@ fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
         }
         Property::Other(name, value) if name == EXPIRE_AFTER_MS && value.parse::<u64>().is_err() => {
             Reason::Text(format!("{name} must be a whole number of milliseconds, or 0 for never"))
+        }
+        Property::Other(name, value)
+            if name == CHANGES_RETENTION_MS && !value.parse().is_ok_and(|ms: u64| ms <= CHANGES_RETENTION_MS_MAX) =>
+        {
+            Reason::Text(format!("{name} must be a whole number of milliseconds, up to a year, or 0 for no feed"))
         }
         Property::R(quorum) | Property::W(quorum) | Property::Rw(quorum)
             if *quorum == Quorum::DEFAULT || quorum.0 == 0 =>

@@ -2,10 +2,11 @@
 //! store before it takes effect.
 
 mod creation;
+mod epochs;
 mod ready_made;
 mod records;
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,8 +16,9 @@ use tokio::time::{sleep, timeout_at};
 
 use self::records::{Change, Known, TypeRecord};
 use super::error::EngineError;
+use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{BucketProps, PropsChange, PropsError};
+use crate::domain::props::{BucketProps, CHANGES_RETENTION_MS, PropertyError, PropsChange, PropsError, Reason};
 use crate::receipt::{Receipt, StoreError};
 use crate::store::{Backoff, Store};
 use crate::telemetry::task;
@@ -95,15 +97,21 @@ struct Shared {
 
 /// The pause after a failure to read what others have changed.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
+const OLD_WRITERS: &str =
+    "a server of an earlier release runs, whose writes the change feed would miss: upgrade all servers first";
 
 impl Shared {
     fn known(&self) -> RwLockReadGuard<'_, Known> {
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn known_mut(&self) -> RwLockWriteGuard<'_, Known> {
+    fn update(&self, change: impl FnOnce(&mut Known)) {
         // The data is sound after a panic, because every change is a single assignment, insertion or removal.
-        self.known.write().unwrap_or_else(PoisonError::into_inner)
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut known);
+        known.publish_feeds(&*self.store);
+        drop(known);
+        self.changed.send_replace(());
     }
 
     /// Waits until no other change is under way.
@@ -121,8 +129,7 @@ impl Shared {
             EngineError::Store(error) => error,
             error => StoreError::failed(error.to_string()),
         })?;
-        *self.known_mut() = known;
-        self.changed.send_replace(());
+        self.update(|old| *old = known);
         Ok(())
     }
 
@@ -132,20 +139,19 @@ impl Shared {
     }
 
     /// Writes a record. When it is durable, it takes effect for all requests at once.
-    async fn write(&self, change: Change) -> Result<(), StoreError> {
+    async fn write(&self, change: Change, epoch: Option<u64>) -> Result<(), StoreError> {
         let _entered = self.store.abilities().enter()?;
         if let Change::Type(name, TypeRecord { props, active: true, .. }) = &change {
             self.store.settle_type(name, props.n_val).await?;
         }
         let since = self.known().version;
         let mut receipt = Receipt::default();
-        let version = self.store.put_record(change.key(), change.value(), Some(since), &mut receipt).await?;
+        let version = self.store.put_record(change.key(), change.value(epoch), Some(since), &mut receipt).await?;
         receipt.await?;
-        let mut known = self.known_mut();
-        known.take_in(change);
-        known.version = version;
-        drop(known);
-        self.changed.send_replace(());
+        self.update(|known| {
+            known.take_in(change, epoch);
+            known.version = version;
+        });
         Ok(())
     }
 }
@@ -180,7 +186,9 @@ impl Buckets {
     ) -> Result<Self, EngineError> {
         // This comes before the records are read, so that no change in between is missed.
         let changes = store.record_changes();
-        let known = RwLock::new(Known::load(&*store).await?);
+        let mut known = Known::load(&*store).await?;
+        known.publish_feeds(&*store);
+        let known = RwLock::new(known);
         let shared = Arc::new(Shared { store, known, changing: Arc::default(), changed: watch::Sender::new(()) });
         if let Some(changes) = changes {
             task::spawn("what follows the records", follow(changes, Arc::downgrade(&shared)));
@@ -210,7 +218,10 @@ impl Buckets {
     }
 
     /// Makes a change, and waits until all servers go by it.
-    async fn change<E: From<StoreError>>(&self, decide: impl FnMut() -> Result<Option<Change>, E>) -> Result<(), E> {
+    async fn change<E: From<StoreError> + From<PropsError>>(
+        &self,
+        decide: impl FnMut() -> Result<Option<Change>, E>,
+    ) -> Result<(), E> {
         self.change_here(decide).await?;
         if let Some(records) = self.shared.store.abilities().shared_records {
             records.propagate().await;
@@ -223,7 +234,7 @@ impl Buckets {
     ///
     /// The write is a task of its own. So it takes effect here even if the caller's future is dropped, and not only
     /// after a restart.
-    async fn change_here<E: From<StoreError>>(
+    async fn change_here<E: From<StoreError> + From<PropsError>>(
         &self,
         mut decide: impl FnMut() -> Result<Option<Change>, E>,
     ) -> Result<(), E> {
@@ -241,9 +252,19 @@ impl Buckets {
                     continue;
                 }
             };
+            let epoch = self.shared.known().epoch_after(&change);
+            if let Some(log) = epoch.and(self.shared.store.abilities().change_log)
+                && log.has_old_writers().await?
+            {
+                return Err(PropsError(vec![PropertyError::new(
+                    CHANGES_RETENTION_MS,
+                    Reason::Text(OLD_WRITERS.to_owned()),
+                )])
+                .into());
+            }
             let shared = self.shared.clone();
             let writing = task::spawn("a change of bucket properties", async move {
-                let written = shared.write(change).await;
+                let written = shared.write(change, epoch).await;
                 drop(turn);
                 written
             });
@@ -282,6 +303,15 @@ impl Buckets {
         let buckets = known.buckets.iter().map(|(name, props)| (&name.bucket_type, props));
         let default = (Bytes::from_static(DEFAULT_TYPE), self.default_props.clone());
         types.chain(buckets).map(|(name, props)| (name.clone(), props.clone())).chain([default]).collect()
+    }
+
+    pub(super) fn feeds(&self) -> Arc<Feeds> {
+        self.shared.known().feeds.clone()
+    }
+
+    /// A number that changes when the store loses or gets objects behind the back of its change feeds.
+    pub(super) fn history(&self) -> u64 {
+        self.shared.known().history ^ self.shared.store.identity()
     }
 
     /// Receives a note after each change.
@@ -326,8 +356,9 @@ impl Buckets {
     /// When the change cannot be written.
     pub async fn reset_props(&self, bucket: &BucketName) -> Result<(), EngineError> {
         self.change(|| {
-            let has_own = self.shared.known().buckets.contains_key(bucket);
-            Ok(has_own.then(|| Change::Bucket(bucket.clone(), None)))
+            let known = self.shared.known();
+            let has_record = known.buckets.contains_key(bucket) || known.bucket_epochs.contains_key(bucket);
+            Ok(has_record.then(|| Change::Bucket(bucket.clone(), None)))
         })
         .await
     }

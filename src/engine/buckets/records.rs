@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::ready_made::looks_ready_made;
+use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
 use crate::engine::error::EngineError;
@@ -17,6 +19,8 @@ use crate::store::{Records, Store, records};
 /// The version of the records. A release that changes their meaning raises it, and can read all earlier versions. The
 /// first records had no version. They count as version 0, and lack some properties.
 const RECORD_VERSION: u32 = 1;
+/// That of a record with the epoch of a change feed. Releases that would write without entries refuse it.
+const FEED_RECORD_VERSION: u32 = 2;
 
 /// 1b90bd7 stored any property without effect. If it had the name of the expiry, it gets this one, so that an upgrade
 /// removes no objects.
@@ -78,7 +82,8 @@ impl TypeRecord {
 struct BucketRecord {
     bucket_type: Bytes,
     bucket: Bytes,
-    props: BucketProps,
+    /// A bucket that follows its type has a record only for the sake of its epoch.
+    props: Option<BucketProps>,
 }
 
 /// The content of the records.
@@ -88,6 +93,13 @@ pub(super) struct Known {
     pub(super) version: u64,
     pub(super) types: BTreeMap<Bytes, TypeRecord>,
     pub(super) buckets: HashMap<BucketName, Arc<BucketProps>>,
+    /// The [epochs](super::epochs) in the records of types and buckets.
+    pub(super) type_epochs: HashMap<Bytes, u64>,
+    pub(super) bucket_epochs: HashMap<BucketName, u64>,
+    /// The record [`records::HISTORY`].
+    pub(super) history: u64,
+    /// What follows from all this.
+    pub(super) feeds: Arc<Feeds>,
 }
 
 /// The new content of a record.
@@ -101,7 +113,7 @@ pub(super) enum Change {
 /// Checks a record if it is that of a bucket type or a bucket. Returns a bucket type with its name.
 pub(crate) fn decode_bucket_record(key: &Bytes, value: &[u8]) -> Result<Option<(Bytes, BucketType)>, EngineError> {
     Ok(match Change::of_record(key, value)? {
-        Some(Change::Type(name, record)) => {
+        Some((Change::Type(name, record), _)) => {
             Some((name, BucketType { props: (*record.props).clone(), active: record.active }))
         }
         _ => None,
@@ -114,15 +126,15 @@ pub(crate) fn is_initial_record(key: &Bytes, value: &[u8]) -> bool {
 }
 
 impl Change {
-    /// What a record says; `None` if it is of another kind.
-    fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<Self>, EngineError> {
+    /// What a record says, with its epoch; `None` if it is of another kind.
+    fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<(Self, Option<u64>)>, EngineError> {
         Ok(if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
-            let stored = decode(value, |stored: &mut StoredType| &mut stored.props)?;
-            Some(Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, stored)))
+            let (stored, epoch) = decode(value, |stored: &mut StoredType| Some(&mut stored.props))?;
+            Some((Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, stored)), epoch))
         } else if key.starts_with(BUCKET_RECORDS) {
-            let BucketRecord { bucket_type, bucket, props } =
-                decode(value, |stored: &mut BucketRecord| &mut stored.props)?;
-            Some(Self::Bucket(BucketName { bucket_type, bucket }, Some(props.into())))
+            let (BucketRecord { bucket_type, bucket, props }, epoch) =
+                decode(value, |stored: &mut BucketRecord| stored.props.as_mut())?;
+            Some((Self::Bucket(BucketName { bucket_type, bucket }, props.map(Arc::new)), epoch))
         } else {
             None
         })
@@ -137,13 +149,14 @@ impl Change {
     }
 
     /// The content of the record; `None` if it is removed.
-    pub(super) fn value(&self) -> Option<Bytes> {
+    pub(super) fn value(&self, epoch: Option<u64>) -> Option<Bytes> {
         match self {
-            Self::Type(_, record) => Some(encode(record.stored())),
-            Self::Bucket(BucketName { bucket_type, bucket }, props) => props
-                .as_deref()
-                .cloned()
-                .map(|props| encode(BucketRecord { bucket_type: bucket_type.clone(), bucket: bucket.clone(), props })),
+            Self::Type(_, record) => Some(encode(record.stored(), epoch)),
+            Self::Bucket(_, None) if epoch.is_none() => None,
+            Self::Bucket(name, props) => {
+                let BucketName { bucket_type, bucket } = name.clone();
+                Some(encode(BucketRecord { bucket_type, bucket, props: props.as_deref().cloned() }, epoch))
+            }
         }
     }
 }
@@ -168,17 +181,24 @@ impl Known {
     /// When they cannot be read.
     pub(super) async fn load(store: &dyn Store) -> Result<Self, EngineError> {
         let Records { version, records } = store.records().await?;
-        let mut known = Self { version, ..Self::default() };
+        let history = records::find(&records, records::HISTORY).map_or(0, |history| xxh3_64(history));
+        let mut known = Self { version, history, ..Self::default() };
         for (key, value) in records {
-            if let Some(change) = Change::of_record(&key, &value)? {
-                known.take_in(change);
+            if let Some((change, epoch)) = Change::of_record(&key, &value)? {
+                known.take_in(change, epoch);
             }
         }
         Ok(known)
     }
 
     /// Makes a change, which is in the store already.
-    pub(super) fn take_in(&mut self, change: Change) {
+    pub(super) fn take_in(&mut self, change: Change, epoch: Option<u64>) {
+        match (&change, epoch) {
+            (Change::Type(name, _), Some(epoch)) => self.type_epochs.insert(name.clone(), epoch),
+            (Change::Type(name, _), None) => self.type_epochs.remove(name),
+            (Change::Bucket(name, _), Some(epoch)) => self.bucket_epochs.insert(name.clone(), epoch),
+            (Change::Bucket(name, _), None) => self.bucket_epochs.remove(name),
+        };
         match change {
             Change::Type(name, record) => drop(self.types.insert(name, record)),
             Change::Bucket(name, Some(props)) => drop(self.buckets.insert(name, props)),
@@ -198,6 +218,8 @@ fn bucket_key(bucket: &BucketName) -> Bytes {
 struct Versioned<T> {
     version: u32,
     knows_expiry: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed_epoch: Option<u64>,
     #[serde(flatten)]
     record: T,
 }
@@ -210,24 +232,31 @@ struct VersionOnly {
     /// Earlier releases pass over this field, and so can share a cluster with this one.
     #[serde(default)]
     knows_expiry: bool,
+    feed_epoch: Option<u64>,
 }
 
 #[expect(clippy::expect_used, reason = "JSON can express all that records hold")]
-fn encode(record: impl Serialize) -> Bytes {
-    let record = Versioned { version: RECORD_VERSION, knows_expiry: true, record };
+fn encode(record: impl Serialize, feed_epoch: Option<u64>) -> Bytes {
+    let version = if feed_epoch.is_some() { FEED_RECORD_VERSION } else { RECORD_VERSION };
+    let record = Versioned { version, knows_expiry: true, feed_epoch, record };
     serde_json::to_vec(&record).expect("records hold nothing that JSON cannot").into()
 }
 
-fn decode<T: DeserializeOwned>(stored: &[u8], props_of: fn(&mut T) -> &mut BucketProps) -> Result<T, EngineError> {
+fn decode<T: DeserializeOwned>(
+    stored: &[u8],
+    props_of: fn(&mut T) -> Option<&mut BucketProps>,
+) -> Result<(T, Option<u64>), EngineError> {
     let damaged = |_| StoreError::Damaged { what: "bucket properties" };
-    let VersionOnly { version, knows_expiry } = serde_json::from_slice(stored).map_err(damaged)?;
-    if version > RECORD_VERSION {
+    let VersionOnly { version, knows_expiry, feed_epoch } = serde_json::from_slice(stored).map_err(damaged)?;
+    if version > FEED_RECORD_VERSION {
         return Err(EngineError::LaterRelease { what: "bucket properties" });
     }
     let mut record = serde_json::from_slice(stored).map_err(damaged)?;
-    let others = &mut props_of(&mut record).others;
-    if !knows_expiry && let Some(value) = others.remove(EXPIRE_AFTER_MS) {
+    if !knows_expiry
+        && let Some(BucketProps { others, .. }) = props_of(&mut record)
+        && let Some(value) = others.remove(EXPIRE_AFTER_MS)
+    {
         others.insert(UNUSED_EXPIRY.to_owned(), value);
     }
-    Ok(record)
+    Ok((record, feed_epoch))
 }

@@ -4,7 +4,7 @@ use hyper::Method;
 
 use super::parameters::Parameter::{
     self, After, AfterField, Context, Documents, Etags, Events, Field, From, IgnoreAbsent, Limit, Prefix, ReturnBody,
-    Term, To, ValueBytesMax, Values,
+    Since, Term, To, ValueBytesMax, Values, Wait,
 };
 use crate::security::Permission;
 
@@ -16,6 +16,7 @@ pub(super) enum Action {
     Buckets,
     Keys,
     Index,
+    Changes,
     Props,
     GetMany,
     WriteMany,
@@ -42,6 +43,7 @@ pub(super) enum Need {
     AnyWrite,
 }
 
+pub(super) const LIST: Need = Need::OnBucket(Permission::LIST_KEYS);
 pub(super) const READ: Need = Need::OnBucket(Permission::GET);
 
 #[derive(Debug)]
@@ -81,7 +83,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 19] = [
+pub(super) static ENDPOINTS: [Endpoint; 20] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -131,7 +133,7 @@ pub(super) static ENDPOINTS: [Endpoint; 19] = [
         name: "v1_keys",
         method: Method::GET,
         path: "/v1/types/{type}/buckets/{bucket}/keys",
-        need: Need::OnBucket(Permission::LIST_KEYS),
+        need: LIST,
         parameters: &[Prefix, After, Limit, Values, ValueBytesMax, Etags, Documents],
         body: None,
         answer: Some("Keys"),
@@ -147,6 +149,17 @@ pub(super) static ENDPOINTS: [Endpoint; 19] = [
         body: None,
         answer: Some("Hits"),
         summary: "Query a secondary index, in the order of terms and then of keys",
+    },
+    Endpoint {
+        action: Action::Changes,
+        name: "v1_changes",
+        method: Method::GET,
+        path: "/v1/types/{type}/buckets/{bucket}/changes",
+        need: LIST,
+        parameters: &[Since, Prefix, Limit, Wait, Values, ValueBytesMax, Etags, Documents],
+        body: None,
+        answer: Some("Changes"),
+        summary: "Follow the changes of a bucket that has the property changes_retention_ms",
     },
     Endpoint {
         action: Action::Props,

@@ -12,7 +12,7 @@ use super::parameters::with_pluses;
 use super::values::Values;
 use crate::domain::datatype::DataType;
 use crate::domain::index::{IndexFailure, IndexRange, Posting, TermKind, lower_case};
-use crate::domain::key::DEFAULT_TYPE;
+use crate::domain::key::{DEFAULT_TYPE, separator};
 use crate::engine::{IndexQuery, NamesRequest};
 use crate::http::problem::{Code, Problem};
 use crate::http::response::{self, Response};
@@ -20,10 +20,8 @@ use crate::json::value::bytes;
 use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch, continuation};
 use crate::security::{NoAccess, Permission, Place};
 
-/// A longer name is shortened in `next`, so that it fits into a URL.
-const NEXT_BYTES: usize = 512;
 /// A page ends with the objects or index entries that reach this size.
-const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub(super) const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const POSTINGS_TOGETHER: usize = 128;
 
 pub(super) fn types(call: &Call<'_, '_>) -> Result<Response, Problem> {
@@ -131,12 +129,7 @@ fn list(names: &[Bytes]) -> Json {
     names.iter().map(|name| bytes(name)).collect()
 }
 
-/// The place after which the next page begins: the last name of this page, or a shorter one before the following.
+/// The place after which the next page begins.
 pub(super) fn next(page: &[Bytes], following: Option<&Bytes>) -> Option<Json> {
-    let (last, following) = (page.last()?, following?);
-    let common = last.iter().zip(following).take_while(|(a, b)| a == b).count();
-    Some(match (NEXT_BYTES.max(common + 1)..last.len()).find(|at| last[*at] < u8::MAX) {
-        Some(at) => bytes(&[&last[..at], &[last[at] + 1]].concat()),
-        None => bytes(last),
-    })
+    Some(bytes(&separator(page.last()?, following?)))
 }

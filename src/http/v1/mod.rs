@@ -3,7 +3,9 @@
 
 mod batches;
 mod call;
+mod changes;
 mod endpoints;
+mod events;
 mod headers;
 mod lists;
 mod objects;
@@ -111,6 +113,7 @@ impl V1 {
             Action::Buckets => lists::buckets(call).await,
             Action::Keys => lists::keys(call).await,
             Action::Index => Box::pin(lists::index(call)).await,
+            Action::Changes => Box::pin(changes::changes(call)).await,
             Action::Props => props::props(&call),
             Action::GetMany => Box::pin(batches::get(call)).await,
             Action::WriteMany => Box::pin(batches::write(call)).await,

@@ -8,9 +8,9 @@ use hyper::StatusCode;
 use serde_json::{Value as Json, json};
 
 use super::endpoints::{Action, ENDPOINTS, Endpoint, Need};
+use super::events::EVENT_STREAM;
 use super::parameters::{LIMIT_MAX, Parameter};
 use super::schemas::{schema, schemas};
-use super::watch::EVENT_STREAM;
 use crate::http::problem::{Code, PROBLEM};
 use crate::http::response::JSON;
 
@@ -106,6 +106,7 @@ fn responses(endpoint: &Endpoint) -> Json {
     let is_possible = |status: &u16| match StatusCode::from_u16(*status) {
         Ok(StatusCode::REQUEST_TIMEOUT | StatusCode::UNSUPPORTED_MEDIA_TYPE) => endpoint.body.is_some(),
         Ok(StatusCode::PRECONDITION_FAILED) => endpoint.is_of_object(),
+        Ok(StatusCode::GONE) => endpoint.action == Action::Changes,
         _ => true,
     };
     let problem = |status: u16| (status.to_string(), json!({ "$ref": format!("#/components/responses/{status}") }));
@@ -118,6 +119,12 @@ fn responses(endpoint: &Endpoint) -> Json {
         } else {
             json!({ "description": "The answer.", "content": { JSON: { "schema": schema(answer) } } })
         };
+    }
+    if endpoint.action == Action::Changes {
+        responses["200"]["description"] =
+            "A page. With `Accept: text/event-stream`, an event `change` for each Change, \
+            whose id resumes as `Last-Event-ID`."
+                .into();
     }
     let description = "The tag of the object, for If-Match and If-None-Match.";
     let etag = json!({ "ETag": { "description": description, "required": true, "schema": { "type": "string" } } });

@@ -1,5 +1,7 @@
 //! The parameters in a query: how they are read, and how the OpenAPI document describes them.
 
+use std::time::Duration;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
@@ -15,6 +17,7 @@ use crate::json::{Dialect, field};
 const LIMIT_DEFAULT: usize = 100;
 pub(super) const LIMIT_MAX: usize = 1000;
 const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
+const WAIT_MS_MAX: usize = 300_000;
 const EVENTS_MAX: usize = u32::MAX as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +38,8 @@ pub(super) enum Parameter {
     Term,
     From,
     To,
+    Since,
+    Wait,
 }
 
 impl Parameter {
@@ -55,6 +60,8 @@ impl Parameter {
             Self::Term => "term",
             Self::From => "from",
             Self::To => "to",
+            Self::Since => "since",
+            Self::Wait => "wait_ms",
         }
     }
 
@@ -79,7 +86,7 @@ impl Parameter {
             Self::ReturnBody => {
                 (switch, "Answer with the object as it is afterwards. This also needs the permission riak_kv.get.")
             }
-            Self::Values => (switch, "Add `objects`, one for each key. This also needs the permission riak_kv.get."),
+            Self::Values => (switch, "Add the object of each key. This also needs the permission riak_kv.get."),
             Self::ValueBytesMax => (
                 json!({ "type": "integer", "minimum": 1, "maximum": VALUE_BYTES_MAX, "default": VALUE_BYTES_MAX }),
                 "A larger one of the `objects` has `too_large` instead of its value.",
@@ -90,6 +97,11 @@ impl Parameter {
             Self::Term => (text, "Only this term. A query needs it, or else `from` and `to`."),
             Self::From => (text, "The first term of a range."),
             Self::To => (text, "The last term of a range."),
+            Self::Since => (text, "The `next` of the last answer, or `now`. Without it, all present keys come first."),
+            Self::Wait => (
+                json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX, "default": 0 }),
+                "Wait for up to so many milliseconds while there is no change.",
+            ),
             Self::Events => {
                 (json!({ "type": "integer", "minimum": 1, "maximum": EVENTS_MAX }), "End after so many events.")
             }
@@ -117,6 +129,8 @@ pub(super) struct Parameters {
     pub(super) term: Option<Bytes>,
     pub(super) from: Option<Bytes>,
     pub(super) to: Option<Bytes>,
+    pub(super) since: Option<Bytes>,
+    pub(super) wait: Duration,
 }
 
 impl Parameters {
@@ -136,9 +150,11 @@ impl Parameters {
                 return Err(refuse("is there twice"));
             }
             given.push(parameter);
-            let number = |max: usize| {
+            let number = |min: usize, max: usize| {
                 let number = std::str::from_utf8(value).ok().and_then(|digits| digits.parse().ok());
-                number.filter(|number| (1..=max).contains(number)).ok_or_else(|| refuse(&format!("must be 1 to {max}")))
+                number
+                    .filter(|number| (min..=max).contains(number))
+                    .ok_or_else(|| refuse(&format!("must be {min} to {max}")))
             };
             let field =
                 || field::parse(value, Dialect::Web).map_err(|error| refuse(&format!("is no field: {}", error.fault)));
@@ -151,19 +167,21 @@ impl Parameters {
                 Parameter::Prefix => read.prefix = value.clone(),
                 Parameter::After => read.after = Some(value.clone()),
                 Parameter::AfterField => read.after_field = Some(field()?),
-                Parameter::Limit => read.limit = number(LIMIT_MAX)?,
-                Parameter::Events => read.events = Some(number(EVENTS_MAX)?),
+                Parameter::Limit => read.limit = number(1, LIMIT_MAX)?,
+                Parameter::Events => read.events = Some(number(1, EVENTS_MAX)?),
                 Parameter::Field if read.path.fields().len() == DEPTH_MAX => return Err(refuse("is there too often")),
                 Parameter::Field => read.path = read.path.child(field()?),
                 Parameter::Context => read.context = Some(context(value)?),
                 Parameter::ReturnBody => read.returns_body = switch()?,
                 Parameter::Values => read.values = switch()?,
-                Parameter::ValueBytesMax => read.value_bytes_max = number(VALUE_BYTES_MAX)?,
+                Parameter::ValueBytesMax => read.value_bytes_max = number(1, VALUE_BYTES_MAX)?,
                 Parameter::Etags => read.etags = switch()?,
                 Parameter::Documents => read.documents = switch()?,
                 Parameter::IgnoreAbsent => read.ignores_absent = switch()?,
                 Parameter::Term => read.term = Some(value.clone()),
                 Parameter::From => read.from = Some(value.clone()),
+                Parameter::Since => read.since = Some(value.clone()),
+                Parameter::Wait => read.wait = Duration::from_millis(number(0, WAIT_MS_MAX)? as u64),
                 Parameter::To => read.to = Some(value.clone()),
             }
         }

@@ -11,7 +11,7 @@ use crate::riak::property_json;
 pub(super) fn props(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let props = call.engine.buckets().props(&call.name.bucket).ok_or(EngineError::NoSuchType)?;
     let shown: Json = props.properties().iter().map(|property| (property.name(), property_json(property))).collect();
-    Ok(answer(
-        &json!({ "props": shown, "expire_after_ms": call.engine.age_max(&props).map(|age| age.as_millis() as u64) }),
-    ))
+    let [expiry, retention] = [call.engine.age_max(&props), call.engine.changes_retention(&call.name.bucket)]
+        .map(|time| time.map(|time| time.as_millis() as u64));
+    Ok(answer(&json!({ "props": shown, "expire_after_ms": expiry, "changes_retention_ms": retention })))
 }

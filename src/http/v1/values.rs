@@ -1,9 +1,11 @@
 //! Reads many objects of a bucket for one answer, which has a bounded size.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::call::Call;
+use super::call::{Call, Shared};
 use super::objects::object_json;
 use super::parameters::Parameters;
 use super::schemas::PLAIN;
@@ -11,7 +13,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::engine::{EngineError, ObjectView, decode_aside};
+use crate::engine::{Engine, EngineError, ObjectView, decode_aside};
 use crate::http::problem::Problem;
 use crate::json::Dialect;
 use crate::json::text::{push_bytes, push_text};
@@ -27,6 +29,8 @@ const PER_TURN: usize = 4 * TOGETHER;
 pub(super) struct Values {
     pub(super) json: Vec<u8>,
     pub(super) count: usize,
+    /// Where each of them is in `json`, and whether its key has no object.
+    pub(super) items: Vec<(Range<usize>, bool)>,
     /// What was read of data types that were too large.
     dropped_bytes: usize,
     data_type: DataType,
@@ -36,35 +40,52 @@ pub(super) struct Values {
 impl Values {
     /// Reads the objects of keys in their order, until they have `bytes_max`.
     pub(super) async fn read(call: &mut Call<'_, '_>, keys: &[Bytes], bytes_max: usize) -> Result<Self, Problem> {
-        let (engine, reply_bytes_max) = (call.engine, call.api.shared.service.reply_size_bytes_max);
-        let data_type = engine.content_data_type(call.name)?;
-        let value_bytes_max = call.parameters.value_bytes_max.min(reply_bytes_max);
+        Self::read_for(&call.api.shared, (call.name, &call.parameters), keys, bytes_max, call.receipt).await
+    }
+
+    /// The same without a request, for the bucket of `place`.
+    pub(super) async fn read_for(
+        shared: &Shared,
+        (place, asked): (&ObjectName, &Parameters),
+        keys: &[Bytes],
+        bytes_max: usize,
+        receipt: &mut Receipt,
+    ) -> Result<Self, Problem> {
+        let (engine, reply_bytes_max) = (&shared.engine, shared.service.reply_size_bytes_max);
+        let data_type = engine.content_data_type(place)?;
+        let value_bytes_max = asked.value_bytes_max.min(reply_bytes_max);
         let sink = || JsonValue::new(Kind::Root(data_type), Dialect::Web, value_bytes_max);
-        let mut values =
-            Self { json: b"{\"objects\":[".to_vec(), count: 0, dropped_bytes: 0, data_type, value_bytes_max };
-        let bucket = &call.name.bucket;
+        let mut values = Self {
+            json: b"{\"objects\":[".to_vec(),
+            count: 0,
+            items: Vec::new(),
+            dropped_bytes: 0,
+            data_type,
+            value_bytes_max,
+        };
+        let bucket = &place.bucket;
         'all: while values.count < keys.len() {
             let keys = &keys[values.count..];
-            let keys = &keys[..engine.small_reads(keys.len().min(TOGETHER), call.receipt)];
+            let keys = &keys[..engine.small_reads(keys.len().min(TOGETHER), receipt)];
             let name = |key: &Bytes| ObjectName { bucket: bucket.clone(), key: key.clone() };
             let mut reads: Vec<_> = keys.iter().map(|key| (name(key), sink(), Receipt::default())).collect();
             let small =
                 join_all(reads.iter_mut().map(|(name, value, receipt)| engine.get_small(name, value, receipt))).await;
-            for ((name, mut value, receipt), small) in reads.into_iter().zip(small) {
+            for ((name, mut value, of_read), small) in reads.into_iter().zip(small) {
                 if values.count > 0 && values.json.len() + values.dropped_bytes >= bytes_max.min(reply_bytes_max) {
                     break 'all;
                 }
-                call.receipt.absorb(receipt);
+                receipt.absorb(of_read);
                 let view = match small.transpose() {
                     Some(view) => view,
                     None => {
                         value = sink();
-                        Box::pin(values.read_large(call, &name, &mut value)).await
+                        Box::pin(values.read_large(engine, &name, &mut value, receipt)).await
                     }
                 };
-                values.push(&name, view, value, &call.parameters)?;
-                call.receipt.memory.recount();
-                engine.afford(values.json.len(), call.receipt).await?;
+                values.push(&name, view, value, asked)?;
+                receipt.memory.recount();
+                engine.afford(values.json.len(), receipt).await?;
             }
             if values.count % PER_TURN < keys.len() {
                 tokio::task::yield_now().await;
@@ -77,16 +98,17 @@ impl Values {
     /// Plain values that the answer will leave out are not loaded.
     async fn read_large(
         &self,
-        call: &mut Call<'_, '_>,
+        engine: &Engine,
         name: &ObjectName,
         value: &mut JsonValue,
+        receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
-        let head = call.engine.get_head(name, call.receipt).await?;
+        let head = engine.get_head(name, receipt).await?;
         if plain_bytes(&head) > self.value_bytes_max {
             return Ok(head);
         }
         drop(head);
-        call.engine.get_whole(name, value, call.receipt).await
+        engine.get_whole(name, value, receipt).await
     }
 
     fn push(
@@ -97,12 +119,14 @@ impl Values {
         asked: &Parameters,
     ) -> Result<(), Problem> {
         let json = &mut self.json;
-        json.extend_from_slice(if self.count == 0 { b"{\"key\":" } else { b",{\"key\":" });
+        json.extend((self.count > 0).then_some(b','));
+        let (start, is_deleted) = (json.len(), view.as_ref().is_ok_and(ObjectView::is_deleted));
+        json.extend(b"{\"key\":");
         self.count += 1;
         push_bytes(json, &name.key);
         let too_large = |type_name: &str| format!(",\"type\":\"{type_name}\",\"too_large\":true}}").into_bytes();
         match view {
-            Ok(view) if view.is_deleted() => json.extend(b",\"type\":null}"),
+            Ok(_) if is_deleted => json.extend(b",\"type\":null}"),
             Ok(view) if plain_bytes(&view) > self.value_bytes_max => {
                 json.extend(too_large(view.typed.map_or(PLAIN, |typed| typed.data_type.name())));
             }
@@ -126,6 +150,7 @@ impl Values {
             }
             Err(error) => return Err(error.into()),
         }
+        self.items.push((start..json.len(), is_deleted));
         Ok(())
     }
 }

@@ -1,35 +1,28 @@
 //! The states of an object as server-sent events.
 
 use std::io;
-use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::StatusCode;
 use serde_json::json;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::call::{Call, require};
+use super::call::Call;
 use super::endpoints::READ;
+use super::events::{self, CHECK_INTERVAL, Rights, event};
 use super::objects::object_json;
 use super::schemas::PLAIN;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::engine::{State, Watch};
-use crate::http::body::{Body, Source};
-use crate::http::login::NoLogin;
+use crate::http::body::Source;
 use crate::http::problem::Problem;
-use crate::http::response::{self, Response, set};
+use crate::http::response::Response;
 use crate::json::Dialect;
 use crate::json::value::JsonValue;
-use crate::security::{Access, Logins};
 
-pub(super) const EVENT_STREAM: &str = "text/event-stream";
-
-/// How often the rights of an idle watcher are checked.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// After so many checks it gets a comment. So proxies keep the connection, and both sides notice when it breaks.
+/// After so many checks of its rights, an idle watcher gets a comment. So proxies keep the connection, and both sides notice when it breaks.
 const CHECKS_PER_COMMENT: usize = 5;
 
 pub(super) async fn watch(call: Call<'_, '_>) -> Result<Response, Problem> {
@@ -38,19 +31,10 @@ pub(super) async fn watch(call: Call<'_, '_>) -> Result<Response, Problem> {
         first: Some(watch.next().await?),
         watch,
         left: call.parameters.events.unwrap_or(usize::MAX),
-        name: call.name.detached(),
-        access: call.access,
-        logins: call.exchange.server.logins.clone(),
+        rights: Rights { name: call.name.detached(), access: call.access, logins: call.exchange.server.logins.clone() },
         stopping: call.api.stopping.clone(),
     };
-    let mut response = response::with_body(StatusCode::OK, EVENT_STREAM, Body::of(events));
-    // Nginx would hold the events back.
-    set(response.headers_mut(), "x-accel-buffering", "no");
-    Ok(response)
-}
-
-fn event(name: &str, json: &[u8]) -> Bytes {
-    [b"event: ", name.as_bytes(), b"\ndata: ", json, b"\n\n"].concat().into()
+    Ok(events::stream(events))
 }
 
 fn encode(name: &ObjectName, state: &State) -> Bytes {
@@ -75,21 +59,11 @@ struct Events {
     watch: Watch,
     /// The number of events until the end.
     left: usize,
-    name: ObjectName,
-    access: Access,
-    logins: Option<Logins>,
+    rights: Rights,
     stopping: CancellationToken,
 }
 
 impl Events {
-    fn check_rights(&self) -> Result<(), Problem> {
-        // Security may have been enabled since the watch began.
-        if self.access.is_unlimited() && self.logins.as_ref().is_some_and(Logins::are_asked_for) {
-            return Err(NoLogin::Refused.into());
-        }
-        require(&self.access, READ, &self.name)
-    }
-
     /// The next event or comment. `None` when the server stops.
     async fn piece(&mut self) -> Result<Option<Bytes>, Problem> {
         for _ in 0..CHECKS_PER_COMMENT {
@@ -102,7 +76,7 @@ impl Events {
                     () = sleep(CHECK_INTERVAL) => None,
                 },
             };
-            self.check_rights()?;
+            self.rights.check(READ)?;
             if state.is_some() {
                 self.left -= 1;
                 return Ok(state);
@@ -119,8 +93,7 @@ impl Source for Events {
         }
         Ok(self.piece().await.unwrap_or_else(|problem| {
             self.left = 0;
-            *failure = Some(problem.to_string());
-            Some(event("error", problem.json().as_bytes()))
+            Some(events::error(&problem, failure))
         }))
     }
 }

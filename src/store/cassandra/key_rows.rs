@@ -1,12 +1,13 @@
 //! The rows of idempotency keys. Each hour has partitions of its own, which are deleted whole. So no read passes
 //! tombstones. A key has a row for each server that has tried to use it.
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut};
 
 use super::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
 use super::rows::own_partition;
 use super::sections::{KEYS, PROOFS};
 use crate::domain::dot::Time;
+use crate::domain::feed::take_name;
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::receipt::StoreError;
 
@@ -115,7 +116,7 @@ impl KeyRow {
         let state = match state {
             BEGUN => {
                 let slot = value.try_get_i64().ok()?;
-                let key = (0..3).map(|_| take_name(&mut value)).collect::<Option<_>>()?;
+                let key = (0..3).map(|_| take_name(&mut value).map(Part::Blob)).collect::<Option<_>>()?;
                 State::Begun(Proof { object: Partition { table: Table::Objects, key }, slot })
             }
             WITHDRAWN => State::Withdrawn,
@@ -124,9 +125,4 @@ impl KeyRow {
         };
         Some(Self { key, holder, begun, state })
     }
-}
-
-fn take_name(value: &mut Bytes) -> Option<Part> {
-    let length = value.try_get_u32().ok()? as usize;
-    (length <= value.len()).then(|| Part::Blob(value.split_to(length)))
 }

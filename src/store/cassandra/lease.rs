@@ -25,6 +25,10 @@ const LAST_PART: u32 = 15;
 /// The holder of a retired slot. The numbers of processes are random, so none has this one.
 pub(super) const RETIRED: u128 = 0;
 
+/// The first bytes of a holder that makes the entries of change feeds. Those of 0.2.0 are all random.
+const KNOWS_FEEDS: u128 = (u32::from_be_bytes(*b"feed") as u128) << 96;
+const RANDOM_BITS: u128 = u128::MAX >> 32;
+
 /// The settings for leases.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaseOptions {
@@ -183,7 +187,7 @@ impl Leases {
     }
 
     fn slot(&self, actor: ActorId, version: u64, bound: Time) -> Slot {
-        Slot { actor, holder: Some(self.options.holder), version, bound }
+        Slot { actor, holder: Some(KNOWS_FEEDS | self.options.holder & RANDOM_BITS), version, bound }
     }
 
     /// Changes a slot, and returns whether that succeeded. If the answer is lost, it reads the slot to find out.
@@ -228,6 +232,18 @@ impl Leases {
             }
         }
         Err(DatabaseError::Refused { reason: format!("all {} slots are taken", self.options.slots_max) })
+    }
+
+    /// Whether a server that does not know change feeds has a lease.
+    pub(super) async fn has_old_holders(&self) -> Result<bool, DatabaseError> {
+        for number in 0..self.options.slots_max {
+            let Some(Slot { holder, bound, .. }) = self.database.slot(number).await? else { break };
+            let is_old = holder.is_some_and(|holder| holder != RETIRED && holder & !RANDOM_BITS != KNOWS_FEEDS);
+            if is_old && self.clock.wall() <= later(bound, self.options.clock_skew_max) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// A new actor. It is made of the number of the process, which is random, and of the slot.

@@ -15,6 +15,7 @@
 //! - `requests`, `reads`, `writes`: requests to the database, and what happens when they fail
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
+//! - `change_log`, `change_rows`: change feeds
 //! - `record_checks`: when a change of bucket types or users holds at all servers
 //! - `unfinished`, `recovery`, `sweep`: the removal of what a crashed server has left in lists of keys and indexes
 //! - `replaced_chunks`: when the chunks of a large value are deleted
@@ -24,6 +25,8 @@
 mod admin_statements;
 #[doc(hidden)]
 pub mod attempts;
+mod change_log;
+mod change_rows;
 mod check;
 mod claims;
 mod cleaner;
@@ -80,6 +83,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::change_log::SharedLog;
 use self::claims::{Claim, Claims};
 use self::complete_writes::Known;
 use self::database::Database;
@@ -256,9 +260,11 @@ impl CassandraStore {
                 remembered_max: options.known_objects_max,
             },
         );
+        let records = Arc::new(RecordKeeper::new(database.clone()));
         let writer = Arc::new(Writer::new(
             reader.clone(),
             names,
+            SharedLog::new(reader.clone(), records.clone()),
             WriteOptions {
                 entry_shards: options.entry_shards,
                 name_cleaned_after: options.name_cleaned_after,
@@ -270,7 +276,6 @@ impl CassandraStore {
         let claims = Claims::new(database.clone(), clock, options.holder);
         let keys = KeyTable::new(reader.clone(), options.holder);
         let identity = database.identity().await.map_err(|error| error.told(true))?;
-        let records = Arc::new(RecordKeeper::new(database));
         let is_closed = Arc::new(AtomicBool::new(false));
         let heartbeat = Heartbeat::new(writer.clone(), options.holder, options.lease, is_closed.clone());
         task::spawn("what keeps the lease", keep_lease(Arc::downgrade(&reader), options.lease / 5));
@@ -496,6 +501,7 @@ impl StoreBase for CassandraStore {
             fence: self.fence.as_ref(),
             ages: None,
             used_keys: Some(self),
+            change_log: Some(&self.writer.changes),
             has_local_conditions: !self.options.claims,
         }
     }

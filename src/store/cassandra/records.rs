@@ -73,6 +73,11 @@ impl RecordKeeper {
         self.known().held.elapsed() < KNOWN_FOR
     }
 
+    /// The last time at which the database had a version, unless this server has read a later one.
+    pub(super) fn last_held(&self, version: u64) -> Option<Instant> {
+        Some(self.known()).filter(|known| known.version == version).map(|known| known.held)
+    }
+
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.version.subscribe()
     }

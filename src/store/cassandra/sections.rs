@@ -16,3 +16,5 @@ pub(super) const SERVERS: i64 = 5;
 pub(super) const PROOFS: i64 = 6;
 /// Not a part of an object: idempotency keys, and the hours that have any.
 pub(super) const KEYS: i64 = 7;
+/// Not a part of an object: the entries of change feeds, and the buckets and minutes that have any.
+pub(super) const CHANGES: i64 = 8;

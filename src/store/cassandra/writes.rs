@@ -1,5 +1,5 @@
 //! Writes objects in four steps: the name, the new index entries, the object itself, and the removal of old index
-//! entries. Each step is complete before the next one begins.
+//! entries. Each step is complete before the next one begins. The entry of a change feed comes before them all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use super::change_log::SharedLog;
 use super::cleaner::Cleaner;
 use super::clock::later;
 use super::database::{Change, Consistency, Mutation, Part, Partition};
@@ -67,6 +68,7 @@ pub(super) struct Writer {
     pub(super) replaced_chunks: ReplacedChunks,
     pub(super) unfinished: Unfinished,
     pub(super) doubts: Doubts,
+    pub(super) changes: SharedLog,
     places: Places,
     cleaner: Cleaner,
     tidying: Arc<Semaphore>,
@@ -89,7 +91,7 @@ struct Traces {
 }
 
 impl Writer {
-    pub(super) fn new(reader: Arc<Reader>, names: Names, options: WriteOptions) -> Self {
+    pub(super) fn new(reader: Arc<Reader>, names: Names, changes: SharedLog, options: WriteOptions) -> Self {
         let names = Arc::new(names);
         // By then, no server relies on an old name any more.
         let cleaned_after = options.name_cleaned_after + reader.bounds.clock_skew_max * 2;
@@ -101,6 +103,7 @@ impl Writer {
             replaced_chunks: ReplacedChunks::default(),
             unfinished: Unfinished::new(),
             doubts: Doubts::default(),
+            changes,
             places: Places::new(options.remembered_max),
             tidying: Arc::new(Semaphore::new(TIDIED_MAX)),
         }
@@ -131,6 +134,9 @@ impl Writer {
         reader.flights.send(delta.dot.time);
         let time_to_write = if takes(Precaution::Deadline) { time_to_write } else { Duration::MAX };
         let deadline = later(delta.dot.time, time_to_write);
+        let is_in_feed = self.changes.covers(&name.bucket);
+        // A reader of the feed looks at the object only once.
+        let consistency = if is_in_feed { consistency.max(Consistency::Quorum) } else { consistency };
         let effort = Effort { consistency, deadline, is_listing: false };
         // Names and index entries are in other partitions. A quorum is always necessary there, because reads of the
         // object do not repair them.
@@ -146,6 +152,9 @@ impl Writer {
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
         let Steps { mut object, mut entries } =
             self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
+        if is_in_feed {
+            Box::pin(self.changes.append(&name, delta.dot.time, elsewhere)).await?;
+        }
         let has_key = proof.is_some();
         object.changes.extend(proof);
         let (own_place, replaced) = (object.own_place.take(), std::mem::take(&mut object.later));
@@ -193,6 +202,9 @@ impl Writer {
         if let Err(error) = acknowledged {
             if !error.is_certain() {
                 reader.requests.counters.writes_unknown.count();
+                if is_in_feed {
+                    self.append_again(name.detached(), delta.dot.time);
+                }
             }
             self.tidy_up(name, traces, undone_after);
             return Err(error);
@@ -299,6 +311,22 @@ impl Writer {
         self.reader.requests.write_all(&undone, effort).await?;
         // A listing then checks whether the object exists.
         if is_lost && traces.is_named { self.names.mark(name, effort).await } else { Ok(()) }
+    }
+
+    /// Makes a second entry in the feed for a write whose outcome is unknown, once it can no longer appear.
+    fn append_again(self: &Arc<Self>, name: ObjectName, write: Time) {
+        let Some(tidying) = self.begin_tidying(write) else { return };
+        let writer = self.clone();
+        task::spawn("what repeats an entry of a change feed", async move {
+            sleep(writer.settling_time()).await;
+            let Reader { requests, bounds, .. } = &*writer.reader;
+            let append = |_| {
+                let effort = requests.quorum_within(bounds.write_deadline);
+                writer.changes.append(&name, requests.clock.wall(), effort)
+            };
+            writer.keep_trying(write, append).await;
+            drop(tidying);
+        });
     }
 
     /// Repeats the removal of old index entries by the write with this time.

@@ -19,6 +19,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::backlog::Backlog;
+use super::change_rows::{OpenChunks, Signals};
 use super::disk_space::{DiskSpace, Shortages, Work, space_needed};
 use super::log::{FrameBuilder, FrameLimits};
 use super::log_entry::{self, LogEntry};
@@ -34,6 +35,7 @@ use super::tree::layers::TreeView;
 use super::tree::memtable::{Memtable, SequenceNumber};
 use super::tree::{MemoryUse, Tree};
 use super::{prepare, row_key};
+use crate::domain::feed::Feeds;
 use crate::receipt::watermark::{LogPosition, Watermark, Watermarks};
 use crate::receipt::{FailureKind, StoreError};
 use crate::store::pacing::{self, SLACK_IF_AWAITED};
@@ -107,6 +109,7 @@ pub(super) struct Commits {
     pub(super) watermarks: Arc<Watermarks>,
     /// Gets all that the log gets, if the server has an archive.
     pub(super) backlog: Option<Arc<Backlog>>,
+    pub(super) feed_signals: Signals,
     /// Makes the flusher panic.
     #[cfg(test)]
     pub(super) flusher_panics: AtomicBool,
@@ -120,6 +123,11 @@ pub(super) struct Queue {
     pub(super) active: Arc<Memtable>,
     /// The entries that are not in the log yet.
     pub(super) frame: FrameBuilder,
+    /// The change feeds, if there are any.
+    pub(super) feeds: Option<Arc<Feeds>>,
+    pub(super) chunks: OpenChunks,
+    /// No bucket with a feed has a write after this position.
+    pub(super) feed_head: LogPosition,
     /// Sweeps that have not begun.
     pub(super) sweeps: VecDeque<Queued>,
     /// The sequence number at which a sweep last wrote the header of an object.
@@ -186,6 +194,9 @@ impl Commits {
             position,
             active,
             frame: FrameBuilder::default(),
+            feeds: None,
+            chunks: OpenChunks::default(),
+            feed_head: position,
             sweeps,
             swept_at: SequenceNumber::default(),
             frozen_at: SequenceNumber::default(),
@@ -235,6 +246,7 @@ impl Commits {
             merge_signal: MergeSignal::default(),
             watermarks: Arc::new(Watermarks::new(position, false)),
             backlog: None,
+            feed_signals: Signals::new(),
             #[cfg(test)]
             flusher_panics: AtomicBool::new(false),
         })
@@ -334,7 +346,12 @@ impl Commits {
 
     /// Makes a prepared write. The engine makes sure that nobody else writes the object in the meantime. But a sweep
     /// may have ended since then, and may have written the header of the object. If so, this prepares the write again.
-    fn apply(&self, entry: &mut LogEntry, encoded: Vec<u8>, mut prepared: Prepared) -> Result<LogPosition, StoreError> {
+    fn apply(
+        &self,
+        entry: &mut LogEntry,
+        mut encoded: Vec<u8>,
+        mut prepared: Prepared,
+    ) -> Result<LogPosition, StoreError> {
         let mut overtaken = None;
         let mut queue = loop {
             let queue = self.queue();
@@ -352,12 +369,21 @@ impl Commits {
             let base = self.find(None, entry)?;
             prepared = self.prepare(base, entry)?;
         };
+        let in_feed =
+            queue.feeds.as_ref().and_then(|feeds| entry.object().filter(|name| feeds.of(&name.bucket).is_some()));
+        if in_feed.is_some() {
+            log_entry::mark_in_feed(&mut encoded);
+        }
         match encoded.len() {
             ..=COPIED_ENTRY_BYTES_MAX => queue.frame.add(&encoded)?,
             _ => queue.frame.add_whole(encoded)?,
         }
         let position = LogPosition(queue.position.0 + 1);
         queue.position = position;
+        if let Some(name) = in_feed {
+            queue.chunks.add(name, position, &mut prepared.changes);
+            queue.feed_head = position;
+        }
         queue.sweeps.extend(prepared.queued);
         self.tree.write(&queue.active, prepared.changes, position);
         drop(overtaken);
@@ -369,6 +395,9 @@ impl Commits {
             && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&queue, &memory_use));
         queue.flusher_waits &= !wake_flusher;
         drop(queue);
+        if let Some(name) = in_feed {
+            self.feed_signals.raise(&name.bucket, position);
+        }
         if wake_committer {
             self.wake_committer.notify_one();
         }

@@ -16,6 +16,7 @@ use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::domain::feed::BucketId;
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::{BucketName, ObjectName};
@@ -42,6 +43,17 @@ pub(crate) enum LogEntry {
     UsedKeys(Vec<UsedKey>),
     /// The removal of idempotency keys.
     ForgottenKeys(Vec<KeyId>),
+    TrimmedChanges(Trim),
+}
+
+/// The deletion of the oldest chunks of a change feed.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Trim {
+    pub(super) id: BucketId,
+    /// The position of their last entry.
+    pub(super) through: u64,
+    /// The position at which each begins.
+    pub(super) chunks: Vec<u64>,
 }
 
 /// A delta of earlier releases, in which every path and every context is complete.
@@ -61,6 +73,9 @@ const COMPRESSED: u8 = 8;
 const KEYED: u8 = 9;
 const USED_KEYS: u8 = 10;
 const FORGOTTEN_KEYS: u8 = 11;
+const TRIMMED_CHANGES: u8 = 12;
+/// This bit in the first byte of a write to an object says that its change feed has an entry for it.
+const IN_FEED: u8 = 0x80;
 
 /// Entries from this size on are compressed, in bytes. All other writes wait while the log writes an entry of some
 /// megabytes.
@@ -98,7 +113,11 @@ impl LogEntry {
         match self {
             Self::Delta(_, delta) | Self::Keyed(_, _, delta) => delta.puts.iter().map(payload_bytes).sum(),
             Self::Record(_, value) => value.as_ref().map_or(0, Bytes::len),
-            Self::Map(_) | Self::ClockBound(_) | Self::UsedKeys(_) | Self::ForgottenKeys(_) => 0,
+            Self::Map(_)
+            | Self::ClockBound(_)
+            | Self::UsedKeys(_)
+            | Self::ForgottenKeys(_)
+            | Self::TrimmedChanges(_) => 0,
         }
     }
 
@@ -123,6 +142,13 @@ impl LogEntry {
                 out.push(FORGOTTEN_KEYS);
                 put_count(out, ids.len());
                 out.put_slice(ids.as_flattened());
+            }
+            Self::TrimmedChanges(Trim { id, through, chunks }) => {
+                out.push(TRIMMED_CHANGES);
+                out.put_slice(id);
+                out.put_u64(*through);
+                put_count(out, chunks.len());
+                chunks.iter().for_each(|first| out.put_u64(*first));
             }
             Self::Record(name, Some(value)) => {
                 out.push(RECORD);
@@ -152,7 +178,7 @@ impl LogEntry {
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, StoreError> {
         let damaged = StoreError::Damaged { what: "log entry" };
         let mut bytes = match bytes.first() {
-            Some(&COMPRESSED) => decompressed(&bytes).ok_or(damaged.clone())?,
+            Some(kind) if kind & !IN_FEED == COMPRESSED => decompressed(&bytes).ok_or(damaged.clone())?,
             _ => bytes,
         };
         let entry = Self::take(&mut bytes).ok_or(damaged.clone())?;
@@ -160,7 +186,7 @@ impl LogEntry {
     }
 
     fn take(bytes: &mut Bytes) -> Option<Self> {
-        Some(match bytes.try_get_u8().ok()? {
+        Some(match bytes.try_get_u8().ok()? & !IN_FEED {
             kind @ (DELTA | DELTA_V1 | MERGED_DELTA) => {
                 let bucket = BucketName { bucket_type: take_text(bytes)?, bucket: take_text(bytes)? };
                 let name = ObjectName { bucket, key: take_text(bytes)? };
@@ -179,7 +205,12 @@ impl LogEntry {
                 Self::Keyed(key, name, delta)
             }
             USED_KEYS => Self::UsedKeys(take_many(bytes, take_used_key)?),
-            FORGOTTEN_KEYS => Self::ForgottenKeys(take_many(bytes, take_key_id)?),
+            FORGOTTEN_KEYS => Self::ForgottenKeys(take_many(bytes, take_id)?),
+            TRIMMED_CHANGES => Self::TrimmedChanges(Trim {
+                id: take_id(bytes)?,
+                through: bytes.try_get_u64().ok()?,
+                chunks: take_many(bytes, |bytes| bytes.try_get_u64().ok())?,
+            }),
             RECORD => Self::Record(take_text(bytes)?, Some(take_text(bytes)?)),
             RECORD_REMOVED => Self::Record(take_text(bytes)?, None),
             CLOCK_BOUND => Self::ClockBound(Time(bytes.try_get_u64().ok()?)),
@@ -189,10 +220,21 @@ impl LogEntry {
     }
 }
 
+/// Notes in an encoded write that its change feed has an entry for it.
+pub(super) fn mark_in_feed(entry: &mut [u8]) {
+    if let Some(kind) = entry.first_mut() {
+        *kind |= IN_FEED;
+    }
+}
+
+pub(super) fn is_in_feed(entry: &[u8]) -> bool {
+    entry.first().is_some_and(|kind| kind & IN_FEED != 0)
+}
+
 /// Whether a restore from an archive needs an encoded entry. Some tell only of the store that has written them.
 pub(super) fn is_data(entry: &[u8]) -> bool {
     match entry.split_first() {
-        Some((&(CLOCK_BOUND | FORGOTTEN_KEYS), _)) => false,
+        Some((&(CLOCK_BOUND | FORGOTTEN_KEYS | TRIMMED_CHANGES), _)) => false,
         Some((&(RECORD | RECORD_REMOVED), mut rest)) => {
             let length = decode_varint(&mut rest).ok().and_then(|length| usize::try_from(length).ok());
             length.and_then(|length| rest.get(..length)).is_none_or(records::is_replayed)
@@ -252,16 +294,12 @@ fn put_used_key(out: &mut Vec<u8>, key: &UsedKey) {
     out.put_u64(key.time.0);
 }
 
-fn take_key_id(bytes: &mut Bytes) -> Option<KeyId> {
+fn take_id(bytes: &mut Bytes) -> Option<[u8; 16]> {
     bytes.try_get_u128().ok().map(u128::to_be_bytes)
 }
 
 fn take_used_key(bytes: &mut Bytes) -> Option<UsedKey> {
-    Some(UsedKey {
-        id: take_key_id(bytes)?,
-        fingerprint: bytes.try_get_u64().ok()?,
-        time: Time(bytes.try_get_u64().ok()?),
-    })
+    Some(UsedKey { id: take_id(bytes)?, fingerprint: bytes.try_get_u64().ok()?, time: Time(bytes.try_get_u64().ok()?) })
 }
 
 #[inline(always)]

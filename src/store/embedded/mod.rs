@@ -26,6 +26,8 @@ mod tree;
 
 // Writes, the commit log, and the threads.
 mod backlog;
+mod change_log;
+mod change_rows;
 mod commit;
 mod committer;
 mod disk_space;

@@ -1,11 +1,12 @@
 //! Turns a write into the rows that it changes.
 
-use super::log_entry::LogEntry;
+use super::log_entry::{LogEntry, Trim};
 use super::objects::change::ObjectChange;
 use super::objects::read::StoredObject;
 use super::options::RowLimits;
 use super::tree::batch::Batch;
 use super::{maps, row_key, row_value};
+use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::receipt::StoreError;
 
@@ -43,6 +44,11 @@ pub(super) fn add_to(
             ObjectChange::begin(batch, limits, name, found, delta.dot)?.apply(delta)?;
         }
         LogEntry::UsedKeys(keys) => keys.iter().for_each(|key| put_used_key(batch, key)),
+        LogEntry::TrimmedChanges(Trim { id, through, chunks }) => {
+            let key = row_key::trimmed_changes(id);
+            batch.put(key.row.clone(), row_value::encode_time(&key, Time(*through)));
+            chunks.iter().for_each(|first| batch.delete(row_key::change_chunk(id, *first).row));
+        }
         LogEntry::ForgottenKeys(ids) => ids.iter().for_each(|id| batch.delete(row_key::used_key(id).row)),
     }
     Ok(())

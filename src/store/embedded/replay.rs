@@ -11,9 +11,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::backlog::Backlog;
+use super::change_rows::OpenChunks;
 use super::flusher::Frozen;
 use super::log::{LogError, Recovered};
-use super::log_entry::LogEntry;
+use super::log_entry::{self, LogEntry};
 use super::options::RowLimits;
 use super::throttle::RUNS_MAX;
 use super::tree::Tree;
@@ -54,11 +55,16 @@ pub(super) fn replay(
     backlog: Option<&Backlog>,
 ) -> Result<Replayed, LogError> {
     let mut replayed = Replayed { last: held, left_out: 0, disk_full: None, unflushed: None };
-    let mut active = tree.active();
+    let (mut active, mut chunks) = (tree.active(), OpenChunks::default());
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
         backlog.inspect(|backlog| backlog.replay(position, &entry));
-        let (mut changes, deferred) = change(tree, LogEntry::decode(entry)?, position, limits, &mut replayed.left_out)?;
+        let (is_in_feed, entry) = (log_entry::is_in_feed(&entry), LogEntry::decode(entry)?);
+        let in_feed = entry.object().filter(|_| is_in_feed).cloned();
+        let (mut changes, deferred) = change(tree, entry, position, limits, &mut replayed.left_out)?;
+        if let Some(name) = in_feed {
+            chunks.add(&name, position, &mut changes);
+        }
         for (part, entry) in (0..).zip(deferred) {
             let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());
             entry.encode(&mut encoded)?;

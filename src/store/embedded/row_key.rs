@@ -12,6 +12,8 @@
 //! | `c` | data type id, path, element, actor | one cell, or a floor |
 //! | `i` | type, bucket, index, term, key | an index entry; the row is empty |
 //! | `u` | id | an idempotency key that was used |
+//! | `f` | bucket id, position | [entries](super::change_rows) of a change feed |
+//! | `g` | bucket id | the position up to which they are deleted |
 //! | `q` | data type id, path | work for the sweep |
 //! | `p` `e` | partition, map, key | what a key of a map holds, or that it was removed |
 //! | `p` `o` | partition, position | the keys of a partition in the order of their last changes |
@@ -34,6 +36,7 @@ use sha2::{Digest, Sha256};
 use crate::domain::atomix::{MapKey, MapName, Partition};
 use crate::domain::cell::{CellKey, Path};
 use crate::domain::dot::{ActorId, Dot};
+use crate::domain::feed::BucketId;
 use crate::domain::idempotency::KeyId;
 use crate::domain::index::{Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
@@ -55,6 +58,8 @@ pub(super) const CELLS: u8 = b'c';
 const INDEXES: u8 = b'i';
 const QUEUE: u8 = b'q';
 const USED_KEYS: u8 = b'u';
+const CHANGES: u8 = b'f';
+const TRIMMED_CHANGES: u8 = b'g';
 const MAPS: u8 = b'p';
 const MAP_ENTRIES: u8 = b'e';
 const MAP_ORDER: u8 = b'o';
@@ -146,6 +151,21 @@ pub(super) fn used_key(id: &KeyId) -> RowKey {
 /// The prefix of all idempotency keys.
 pub(super) fn used_keys() -> &'static [u8] {
     &[USED_KEYS]
+}
+
+/// The prefix of the chunks of all change feeds.
+pub(super) fn change_chunks() -> &'static [u8] {
+    &[CHANGES]
+}
+
+/// The key of the chunk that begins at a position.
+pub(super) fn change_chunk(id: &BucketId, first: u64) -> RowKey {
+    RowKey::of([change_chunks(), id, &first.to_be_bytes()].concat())
+}
+
+/// The key of the position of a feed's last deleted entry.
+pub(super) fn trimmed_changes(id: &BucketId) -> RowKey {
+    RowKey::of([&[TRIMMED_CHANGES], &id[..]].concat())
 }
 
 /// The prefix of all records.

@@ -181,7 +181,7 @@ impl EmbeddedStore {
 
     /// Scans rows, and notes the latest write that it has seen, even if the scan fails. A scan may take long, so it
     /// runs on a thread of its own.
-    fn scan<'a, T: Send + 'static>(
+    pub(super) fn scan<'a, T: Send + 'static>(
         &'a self,
         receipt: &'a mut Receipt,
         scan: impl FnOnce(&TreeView) -> Result<T, StoreError> + Send + 'static,
@@ -375,7 +375,13 @@ impl StoreBase for EmbeddedStore {
 
     #[expect(private_interfaces, reason = "it is no part of the public interface")]
     fn abilities(&self) -> Abilities<'_> {
-        Abilities { ages: Some(self), used_keys: Some(self), fence: self.fence.as_ref(), ..Abilities::default() }
+        Abilities {
+            ages: Some(self),
+            used_keys: Some(self),
+            change_log: Some(self),
+            fence: self.fence.as_ref(),
+            ..Abilities::default()
+        }
     }
 
     fn record_changes(&self) -> Option<watch::Receiver<u64>> {

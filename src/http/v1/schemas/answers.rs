@@ -36,7 +36,13 @@ pub(super) fn schemas() -> Named {
         ("Buckets", all(json!({ "buckets": list(bytes()), "next": next() }))),
         ("Keys", keys),
         ("Hits", object(hits, &["objects"])),
-        ("Props", all(json!({ "props": schema("Document"), "expire_after_ms": or_null(count()) }))),
+        (
+            "Props",
+            all(
+                json!({ "props": schema("Document"), "expire_after_ms": or_null(count()), "changes_retention_ms": or_null(count()) }),
+            ),
+        ),
+        ("Changes", all(json!({ "changes": list(schema("Change")), "next": text(), "more": of_type("boolean") }))),
         ("Objects", all(json!({ "objects": items() }))),
         ("WriteResult", described("The status is 204, or that of the error.", result)),
         ("Results", all(json!({ "results": list(schema("WriteResult")) }))),

@@ -85,6 +85,10 @@ fn objects() -> Named {
         ("FailedItem", keyed(&all(json!({ "error": schema("Problem") })))),
         ("MissingItem", keyed(&missing)),
     ]);
+    let changed = |item: &Json| extended(item, json!({ "deleted": of_type("boolean") }), &[]);
+    let changes = items.iter().map(|(name, item)| (&*name.replace("Item", "Change").leak(), changed(item)));
+    let changes = changes.chain([("KeyChange", changed(&all(json!({ "key": schema("Bytes") }))))]).collect();
+    let changes = union_of("Change", "A key that may have changed. With `values=true`, it has its object.", changes);
     let objects = whole.into_iter().map(|(name, _, object)| (name, object)).collect();
     let types = [&DataType::ALL.map(DataType::name)[..], &[PLAIN]].concat();
     let states = vec![
@@ -93,8 +97,13 @@ fn objects() -> Named {
         ("MissingObject", missing),
         ("State", any_of(["Object", "LargeObject", "MissingObject"].map(schema))),
     ];
-    [union_of("Object", "A whole object.", objects), union_of("Item", "What a key of many has.", items), states]
-        .concat()
+    [
+        union_of("Object", "A whole object.", objects),
+        union_of("Item", "What a key of many has.", items),
+        changes,
+        states,
+    ]
+    .concat()
 }
 
 fn parts() -> Named {

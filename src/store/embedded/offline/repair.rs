@@ -35,7 +35,7 @@ use crate::store::embedded::tree::table_files::TableFiles;
 use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::View;
 use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
-use crate::store::records::{MAP_GROUP, STANDBY};
+use crate::store::records::{HISTORY, MAP_GROUP, STANDBY, new_history};
 
 /// The new tables and the report, while they are written.
 const UNFINISHED_DIR: &str = "repair.new";
@@ -171,6 +171,8 @@ fn rebuild(
         mend(following, None)?;
         report.found("it may lack writes of the archive that it has followed: begin a standby anew, or remove standby_of_archive");
     }
+    let history = row_key::record(HISTORY.as_bytes());
+    mend(history.row.clone(), Some(row_value::encode_record(&history, &new_history())))?;
     let security = row_key::record(SECURITY_RECORD);
     let record = tree.view().get(&security.row)?.map(row_value::content).transpose()?;
     let is_unsecured = record.is_none() && unsecured::is_marked(&store.dir);

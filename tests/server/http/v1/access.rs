@@ -16,7 +16,7 @@ fn permission_of(operation: &str) -> Option<&str> {
     match operation {
         "openapi" | "status" | "types" => None,
         "buckets" => Some("list_buckets"),
-        "keys" => Some("list_keys"),
+        "keys" | "changes" => Some("list_keys"),
         "index" => Some("index"),
         "props" => Some("get_bucket"),
         "get" | "get_many" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
@@ -30,6 +30,7 @@ fn permission_of(operation: &str) -> Option<&str> {
 fn operations(server: &Server) -> Vec<[String; 4]> {
     let mut client = Client::of(server);
     client.write("POST", &key("maps", "k"), json!({ "update": { "s_set": { "add": "m" } } }));
+    crate::changes::retain(server, "maps/b", 3_600_000);
     let mut operations = Vec::new();
     for (path, methods) in client.get("/v1/openapi.json")["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
@@ -54,7 +55,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
             ]);
         }
     }
-    assert_eq!(operations.len(), 19);
+    assert_eq!(operations.len(), 20);
     operations
 }
 
@@ -145,6 +146,32 @@ fn no_route_serves_a_page_of_another_origin_or_a_foreign_host() {
         assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
         assert_eq!(exact_header(&answer, "Access-Control-Allow-Origin"), "https://app.example");
     }
+}
+
+#[test]
+fn a_reader_of_changes_ends_with_its_rights() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = start_with_https(dir.path());
+    crate::changes::retain(&server, "maps/b", 3_600_000);
+    Client::of(&server).write("POST", &key("maps", "k"), json!({}));
+    ["add-user bob", "add-source bob 127.0.0.1/32 trust", "enable"]
+        .iter()
+        .for_each(|command| security(&server, command));
+    for permission in ["riak_kv.get", "riak_kv.list_keys"] {
+        security(&server, "grant riak_kv.get,riak_kv.list_keys on maps to bob");
+        let mut command = ombak();
+        command
+            .args(["changes", "maps/b", "--follow", "--values", "--user", "bob", "--tls-ca"])
+            .arg(dir.path().join("server.pem"));
+        command.args(["--host", &server.https.unwrap().to_string()]).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut reader = command.spawn().unwrap();
+        assert!(BufReader::new(reader.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap().contains("context"));
+        security(&server, &format!("revoke {permission} on maps from bob"));
+        for ended in [reader.wait_with_output().unwrap(), command.output().unwrap()] {
+            assert!(text(&ended.stderr).contains(permission) && ended.stdout.is_empty(), "{ended:?}");
+        }
+    }
+    server.warnings();
 }
 
 #[test]

@@ -1,0 +1,177 @@
+//! `ombak changes`: prints the change feed of a bucket.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsFd;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use tempfile::NamedTempFile;
+use tokio::time::sleep;
+
+use super::connection::ServerArgs;
+use super::http_client::{Break, HttpClient, PAUSE, whole};
+use super::output::{escaped, warn, write};
+use super::target::BucketArgs;
+use super::{CliError, Outcome};
+use crate::config::Config;
+use crate::domain::feed::Token;
+use crate::json::raw::Raw;
+use crate::json::url_name::segment;
+use crate::text_file;
+
+/// The exit code when the token is refused, so that a script can begin anew.
+const GONE: u8 = 3;
+const WAIT_MS: u32 = 10_000;
+/// No page of Ombak is so large.
+const PAGE_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// Without `--follow`, the command gives up after so many attempts in a row.
+const ATTEMPTS_MAX: usize = 30;
+
+#[derive(Debug, Args)]
+#[command(
+    mut_arg("host", |host| host.help("HTTP listener to talk to [default: http_listen, or https_listen with TLS]")),
+    mut_arg("starttls", |starttls| starttls.hide(true)),
+    after_help = "\
+The bucket needs the property changes_retention_ms. Prints a line of JSON for each key that has changed; without a token,
+first for all present keys. If the server goes away, it connects again. Exits with 3 if changes since the token are lost.
+
+Examples:
+  ombak changes maps/users --since now --follow
+  ombak changes maps/users --values --token-file users.token >> users.jsonl"
+)]
+pub(crate) struct ChangesArgs {
+    #[command(flatten)]
+    bucket: BucketArgs,
+    /// Begin after this token, or `now`
+    #[arg(long, value_name = "TOKEN")]
+    since: Option<String>,
+    /// Wait for further changes
+    #[arg(long, short)]
+    follow: bool,
+    /// Keep the token in this file. Once it exists, it counts instead of --since
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<OsString>,
+    /// Print the objects too
+    #[arg(long)]
+    values: bool,
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+pub(crate) async fn run(args: &ChangesArgs, config: &Config) -> Result<Outcome, CliError> {
+    let (name, server) = (args.bucket.name()?, args.server.http_server(config)?);
+    let [bucket_type, bucket] = [&name.bucket_type, &name.bucket].map(|name| segment(name));
+    let prefix = percent_encode(args.prefix.as_deref().unwrap_or_default().as_bytes(), NON_ALPHANUMERIC);
+    let path =
+        format!("/v1/types/{bucket_type}/buckets/{bucket}/changes?limit=1000&values={}&prefix={prefix}", args.values);
+    let kept = args.token_file.as_deref().map(|file| load(file).map_err(|error| of_file(file, &error))).transpose()?;
+    let mut reader = Reader { args, path, since: kept.flatten().or(args.since.clone()), failures: None };
+    loop {
+        let reason = match HttpClient::with(&server, async |client| reader.print(client).await).await {
+            Ok(()) => return Ok(Outcome::default()),
+            Err(Break::Output(error)) => return Err(error),
+            Err(Break::Refused(reason)) => return Err(CliError::failed(reason)),
+            Err(Break::Gone(reason)) => {
+                return Ok(Outcome { exit_code: GONE, warning: Some(reason), ..Outcome::default() });
+            }
+            Err(Break::Lost(reason)) => reason,
+        };
+        let Some(failures) = reader.failures.filter(|failures| args.follow || *failures < ATTEMPTS_MAX) else {
+            let address = &server.address;
+            return Err(CliError::failed(format!(
+                "cannot read changes at {address}, as HOST:PORT of an HTTP listener: {reason}"
+            )));
+        };
+        if failures == 0 {
+            warn(format_args!("{reason}; connecting again"));
+        }
+        reader.failures = Some(failures + 1);
+        sleep(PAUSE).await;
+    }
+}
+
+struct Reader<'a> {
+    args: &'a ChangesArgs,
+    path: String,
+    since: Option<String>,
+    /// The failed attempts since the last page. `None` before the first one.
+    failures: Option<usize>,
+}
+
+impl Reader<'_> {
+    /// Prints the pages of one connection.
+    async fn print(&mut self, mut client: HttpClient<'_>) -> Result<(), Break> {
+        // The first answer turns `now` into a token, and so must not wait.
+        let mut wait_ms = 0;
+        loop {
+            let since =
+                self.since.iter().map(|since| format!("&since={}", percent_encode(since.as_bytes(), NON_ALPHANUMERIC)));
+            let path = format!("{}&wait_ms={wait_ms}{}", self.path, since.collect::<String>());
+            let page = whole(client.get(&path).await?, PAGE_BYTES_MAX).await?;
+            let (lines, next, has_more) = parse(&page).ok_or(Break::Output(CliError::UnexpectedReply))?;
+            if !write(lines.as_bytes()).map_err(Break::Output)? {
+                return Ok(());
+            }
+            let is_last = !has_more && !self.args.follow;
+            match &self.args.token_file {
+                Some(file) => save(file, &next).map_err(|error| Break::Output(of_file(file, &error)))?,
+                None if is_last => warn(format_args!("for later changes: --since {next}")),
+                None => {}
+            }
+            if is_last {
+                return Ok(());
+            }
+            (self.since, self.failures, wait_ms) = (Some(next), Some(0), if has_more { 0 } else { WAIT_MS });
+        }
+    }
+}
+
+/// The lines of a page, its token, and whether more follow.
+fn parse(page: &[u8]) -> Option<(String, String, bool)> {
+    let members: Vec<_> = Raw::new(str::from_utf8(page).ok()?).ok()?.members()?.collect();
+    let member = |name: &str| members.iter().find(|(found, _)| found.is(name)).map(|(_, value)| *value);
+    let lines = member("changes")?.items()?.map(|change| escaped(change.text().as_bytes()) + "\n");
+    Some((lines.collect(), member("next")?.string()?, member("more")?.text() == "true"))
+}
+
+/// The token in a file. One with anything else is refused, since it would be overwritten.
+fn load(file: &Path) -> io::Result<Option<String>> {
+    if file.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(io::Error::other("it is no regular file"));
+    }
+    match text_file::read(file).as_deref().map(str::trim) {
+        Ok("") => Ok(None),
+        Ok(token) if Token::decode(token.as_bytes()).is_some() => Ok(Some(token.to_owned())),
+        Ok(_) => Err(io::Error::other("it has something other than a token")),
+        Err(error) if error.kind() == ErrorKind::NotFound => beside(file).map(|_| None),
+        Err(error) => Err(io::Error::other(error.to_string())),
+    }
+}
+
+fn beside(file: &Path) -> io::Result<NamedTempFile> {
+    NamedTempFile::new_in(file.parent().unwrap_or(file))
+}
+
+/// After a power failure, the file has this token or an earlier one, and the output has all lines before it.
+fn save(file: &Path, token: &str) -> io::Result<()> {
+    let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    if output.metadata()?.is_file() {
+        output.sync_data()?;
+    }
+    let file = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+    let mut new = beside(&file)?;
+    writeln!(new, "{token}")?;
+    new.as_file().sync_data()?;
+    Ok(new.persist(file).map(drop)?)
+}
+
+fn of_file(file: &Path, error: &io::Error) -> CliError {
+    CliError::failed(format!("the token file {}: {error}", file.display()))
+}

@@ -1,0 +1,114 @@
+//! A connection to `/v1`, for the commands that follow changes.
+
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use serde_json::Value as Json;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::CliError;
+use super::connection::Server;
+use crate::tls::Protocols;
+
+/// A server that is silent for so long counts as lost.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The pause before the next connection.
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
+const PROBLEM_BYTES_MAX: usize = 1024 * 1024;
+
+/// Why the work on a connection has ended early.
+pub(super) enum Break {
+    /// Another attempt may succeed.
+    Lost(String),
+    Refused(String),
+    /// The token of a change feed is refused.
+    Gone(String),
+    Output(CliError),
+}
+
+pub(super) fn lost(reason: impl ToString) -> Break {
+    Break::Lost(reason.to_string())
+}
+
+/// The error for the JSON of a problem.
+pub(super) fn problem(json: &[u8]) -> Option<Break> {
+    let problem: Json = serde_json::from_slice(json).ok()?;
+    let detail = problem["detail"].as_str()?.to_owned();
+    Some(match problem["status"].as_u64()? {
+        500.. => Break::Lost(detail),
+        410 => Break::Gone(detail),
+        _ => Break::Refused(detail),
+    })
+}
+
+pub(super) async fn in_time<T>(work: impl Future<Output = T>) -> Result<T, Break> {
+    timeout(PATIENCE, work).await.map_err(|_| lost("the server does not answer"))
+}
+
+pub(super) struct HttpClient<'a> {
+    server: &'a Server,
+    sender: SendRequest<Empty<Bytes>>,
+}
+
+impl<'a> HttpClient<'a> {
+    /// Connects, and does some work on the connection.
+    pub(super) async fn with(
+        server: &'a Server,
+        work: impl AsyncFnOnce(Self) -> Result<(), Break>,
+    ) -> Result<(), Break> {
+        let stream = in_time(TcpStream::connect(&server.address)).await?.map_err(lost)?;
+        let Some(tls) = &server.entry.tls else { return Self::over(stream, server, work).await };
+        let host = server.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
+        Self::over(in_time(tls.connect(host, stream, Protocols::HTTP_1)).await?.map_err(lost)?, server, work).await
+    }
+
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        server: &'a Server,
+        work: impl AsyncFnOnce(Self) -> Result<(), Break>,
+    ) -> Result<(), Break> {
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
+        // An answer reports the errors of the connection, and may still have data after its end.
+        let connection = async {
+            let _ = connection.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            done = work(Self { server, sender }) => done,
+            never = connection => never,
+        }
+    }
+
+    /// The body of a successful answer.
+    pub(super) async fn get(&mut self, path: &str) -> Result<Incoming, Break> {
+        let mut request = Request::get(path).header("host", &self.server.address);
+        if let Some(login) = &self.server.entry.login {
+            let credentials = BASE64_STANDARD.encode(format!("{}:{}", login.user, *login.password));
+            request = request.header("authorization", format!("Basic {credentials}"));
+        }
+        let request = request.body(Empty::new()).map_err(|error| Break::Refused(error.to_string()))?;
+        in_time(self.sender.ready()).await?.map_err(lost)?;
+        let (head, body) = in_time(self.sender.send_request(request)).await?.map_err(lost)?.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        Err(problem(&whole(body, PROBLEM_BYTES_MAX).await?)
+            .unwrap_or_else(|| lost(format_args!("the answer is {}", head.status))))
+    }
+}
+
+pub(super) async fn whole(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, Break> {
+    let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
+    while let Some(frame) = in_time(body.frame()).await? {
+        bytes.extend_from_slice(&frame.map_err(lost)?.into_data().unwrap_or_default());
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,262 @@
+//! The change feed of a bucket, for clients and for other parts of the server (`docs/changes.md`).
+//!
+//! A reader takes a [page](ChangeFeed::page) of keys, reads their objects, and has the page [confirmed](ChangeFeed::confirm).
+//! Only then may it pass on what it has read, and keep the [token](ChangeFeed::token).
+
+use std::time::Duration;
+
+use ahash::HashSet;
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use tokio::time::sleep;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{Engine, EngineError, NamesRequest};
+use crate::budget::SMALL_BYTES_MAX;
+use crate::domain::feed::{Cursor, Token, encode_bucket};
+use crate::domain::key::{BucketName, ObjectName, separator};
+use crate::receipt::{Cause, Receipt, StoreError};
+use crate::store::change_log::ChangeLog;
+
+/// A page that finds few keys ends after so many reads of the store. All but the first ask for so many entries.
+const READS_MAX: usize = 16;
+const ENTRIES_TOGETHER: usize = 1_000;
+/// A reader that has caught up rests for this time at least. The changes in between share a page.
+const PACE: Duration = Duration::from_millis(5);
+/// So many objects are looked at side by side, and so many until other requests get the thread.
+const LOOKS_TOGETHER: usize = 16;
+const LOOKS_PER_TURN: usize = 8 * LOOKS_TOGETHER;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FeedError {
+    #[error("this bucket has no change feed: set its property changes_retention_ms")]
+    Off,
+    #[error("changes since this token may be missing, because {0}: begin again without a token")]
+    Gone(&'static str),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+impl From<StoreError> for FeedError {
+    fn from(error: StoreError) -> Self {
+        Self::Engine(error.into())
+    }
+}
+
+/// Where a reader begins.
+pub(crate) enum Since {
+    /// With all present keys.
+    Start,
+    Now,
+    Token(Token),
+}
+
+/// Keys whose objects may have changed. None is there twice.
+pub(crate) struct Page {
+    pub(crate) keys: Vec<Bytes>,
+    /// The place after each key.
+    pub(crate) cursors: Vec<Cursor>,
+    next: Cursor,
+    /// Whether the reader has not caught up yet.
+    pub(crate) has_more: bool,
+}
+
+impl Page {
+    /// Leaves all but the first keys to the next page. One stays at least.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        if (1..self.keys.len()).contains(&count) {
+            (self.next, self.has_more) = (self.cursors[count - 1].clone(), true);
+            self.keys.truncate(count);
+            self.cursors.truncate(count);
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.keys.iter().map(Bytes::len).sum()
+    }
+}
+
+/// A reader of the keys with a prefix. It holds nothing of the store.
+pub(crate) struct ChangeFeed {
+    engine: Engine,
+    bucket: BucketName,
+    prefix: Bytes,
+    token: Token,
+}
+
+impl Engine {
+    /// # Errors
+    /// When the bucket has no feed, or a reader would miss changes.
+    pub(crate) async fn change_feed(
+        &self,
+        bucket: BucketName,
+        prefix: Bytes,
+        since: Since,
+    ) -> Result<ChangeFeed, FeedError> {
+        self.plain_props(&bucket)?;
+        let token = match since {
+            Since::Token(token) => token,
+            Since::Start | Since::Now => {
+                let (history, _) = self.feed_of(&bucket).ok_or(FeedError::Off)?;
+                let cursor = Cursor {
+                    position: self.change_log()?.head().await?,
+                    listed: matches!(since, Since::Start).then(Bytes::new),
+                };
+                Token { history, issued_ms: u64::MAX, age_max_ms: u64::MAX, cursor }
+            }
+        };
+        let age = self.inner.clock.wall().saturating_sub(Duration::from_millis(token.issued_ms));
+        let mut feed = ChangeFeed { engine: self.clone(), bucket, prefix, token };
+        if age > feed.renew()? { Err(FeedError::Gone("it is older than changes_retention_ms")) } else { Ok(feed) }
+    }
+
+    /// Whether each key of a page is deleted, the next token, and whether more follow. This is for the tests over a simulated
+    /// cluster, which have no `/v1`.
+    #[doc(hidden)]
+    pub async fn changed_keys(
+        &self,
+        bucket: BucketName,
+        since: &str,
+        limit: usize,
+    ) -> Result<(Vec<(Bytes, bool)>, String, bool), Box<dyn std::error::Error>> {
+        let mut feed = self
+            .change_feed(bucket, Bytes::new(), Token::decode(since.as_bytes()).map_or(Since::Start, Since::Token))
+            .await?;
+        let page = feed.page(limit, &mut Receipt::default()).await?;
+        let are_deleted = feed.are_deleted(&page.keys).await?;
+        feed.confirm(&page).await?;
+        Ok((page.keys.into_iter().zip(are_deleted).collect(), feed.token.encode(), page.has_more))
+    }
+
+    /// The retention of a bucket's feed, if it has one.
+    pub(crate) fn changes_retention(&self, bucket: &BucketName) -> Option<Duration> {
+        self.feed_of(bucket).map(|(_, retention)| retention)
+    }
+
+    /// The history that its tokens have, and its retention.
+    fn feed_of(&self, bucket: &BucketName) -> Option<(u64, Duration)> {
+        let feed = self.inner.buckets.feeds().of(bucket)?;
+        Some((xxh3_64_with_seed(&encode_bucket(bucket), feed.epoch ^ self.inner.buckets.history()), feed.retention))
+    }
+
+    fn change_log(&self) -> Result<&dyn ChangeLog, StoreError> {
+        self.inner.store.abilities().change_log.ok_or_else(|| StoreError::failed("it cannot keep a change feed"))
+    }
+}
+
+impl ChangeFeed {
+    /// The token for the place after the last confirmed page.
+    pub(crate) fn token(&self) -> &Token {
+        &self.token
+    }
+
+    /// The next keys. There may be none, even if more follow.
+    ///
+    /// # Errors
+    /// When entries that the reader has not had are deleted.
+    pub(crate) async fn page(&self, limit: usize, receipt: &mut Receipt) -> Result<Page, FeedError> {
+        let mut page = Page { keys: Vec::new(), cursors: Vec::new(), next: self.token.cursor.clone(), has_more: true };
+        self.add_present(&mut page, limit, receipt).await?;
+        let mut known: HashSet<_> = page.keys.iter().cloned().collect();
+        for read in 0..READS_MAX {
+            let is_full = page.keys.len() >= limit || page.bytes() >= SMALL_BYTES_MAX;
+            if page.next.listed.is_some() || !page.has_more || (is_full && read > 0) {
+                break;
+            }
+            let count = if read == 0 { limit } else { ENTRIES_TOGETHER };
+            let entries = self.engine.change_log()?.read(&self.bucket, page.next.position, count).await?;
+            let entries = entries.ok_or(FeedError::Gone("the feed no longer has the entries after it"))?;
+            for (position, key) in entries.keys {
+                if key.starts_with(&self.prefix) && known.insert(key.clone()) {
+                    page.keys.push(key);
+                    page.cursors.push(Cursor { position, listed: None });
+                }
+            }
+            (page.next.position, page.has_more) = (entries.next, entries.has_more);
+            tokio::task::yield_now().await;
+        }
+        page.truncate(limit);
+        Ok(page)
+    }
+
+    /// Adds present keys that the reader has not had.
+    async fn add_present(&self, page: &mut Page, limit: usize, receipt: &mut Receipt) -> Result<(), EngineError> {
+        let Some(listed) = page.next.listed.take() else { return Ok(()) };
+        let (after, patience) =
+            (Some(listed).filter(|key| !key.is_empty()), self.engine.inner.options.request_timeout_default);
+        let request = NamesRequest { prefix: self.prefix.clone(), after, count_max: limit + 1, patience };
+        page.keys = self.engine.key_page(self.bucket.clone(), request, receipt).await?;
+        let mut bytes = 0;
+        for (at, key) in page.keys.iter().enumerate().take(limit) {
+            page.next.listed = page.keys.get(at + 1).map(|following| separator(key, following));
+            page.cursors.push(page.next.clone());
+            bytes += key.len();
+            if bytes >= SMALL_BYTES_MAX {
+                break;
+            }
+        }
+        page.keys.truncate(page.cursors.len());
+        Ok(())
+    }
+
+    /// For each key, whether it has no object now. A damaged object counts as present.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub(crate) async fn are_deleted(&self, keys: &[Bytes]) -> Result<Vec<bool>, EngineError> {
+        let is_deleted = async |key: &Bytes| {
+            let name = ObjectName { bucket: self.bucket.clone(), key: key.clone() };
+            match self.engine.get_head(&name, &mut Receipt::default()).await {
+                Err(EngineError::Store(StoreError::Damaged { .. })) => Ok(false),
+                view => view.map(|view| view.is_deleted()),
+            }
+        };
+        let mut are_deleted = Vec::with_capacity(keys.len());
+        for together in keys.chunks(LOOKS_TOGETHER) {
+            are_deleted.extend(try_join_all(together.iter().map(&is_deleted)).await?);
+            if are_deleted.len().is_multiple_of(LOOKS_PER_TURN) {
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(are_deleted)
+    }
+
+    /// Waits until the page and all that was read of the bucket is on the disk, and goes on behind the page.
+    ///
+    /// # Errors
+    /// When the page may lack changes.
+    pub(crate) async fn confirm(&mut self, page: &Page) -> Result<(), FeedError> {
+        self.engine.change_log()?.sync().await?;
+        self.renew()?;
+        self.token.cursor = page.next.clone();
+        Ok(())
+    }
+
+    /// Waits until another page may have keys, after one that had no more. This is cancellation safe.
+    pub(crate) async fn wait(&self) {
+        sleep(PACE).await;
+        if let Ok(log) = self.engine.change_log() {
+            log.wait(&self.bucket, self.token.cursor.position).await;
+        }
+    }
+
+    /// Checks that the feed has missed nothing since the token was made, and makes it anew. Returns the retention.
+    fn renew(&mut self) -> Result<Duration, FeedError> {
+        let inner = &self.engine.inner;
+        let (history, retention) = self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("the feed is off"))?;
+        let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
+        if history != self.token.history {
+            return Err(FeedError::Gone(
+                "it is from another bucket or store, or from before a restore, a repair or a time without a feed",
+            ));
+        }
+        if inner.store.abilities().fence.is_some_and(|fence| fence.cause() == Some(Cause::Replaced)) {
+            return Err(FeedError::Gone("the standby of this server has taken over, and only it has them"));
+        }
+        if age_max_ms > self.token.age_max_ms {
+            return Err(FeedError::Gone("objects expire later than they did, and some may be back"));
+        }
+        (self.token.issued_ms, self.token.age_max_ms) = (inner.clock.wall().as_millis() as u64, age_max_ms);
+        Ok(retention)
+    }
+}

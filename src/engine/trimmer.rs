@@ -1,0 +1,38 @@
+//! Has the store delete the old entries of change feeds.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Inner;
+use crate::telemetry::task;
+
+// The pause between two trims is a quarter of the shortest retention, within these bounds.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// Starts the task. It ends when the result is dropped.
+pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(task::spawn("the trim of change feeds", run(Arc::downgrade(inner), inner.buckets.changes())))
+}
+
+async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
+    let mut last = Instant::now();
+    while let Some(inner) = inner.upgrade() {
+        let Some(log) = inner.store.abilities().change_log else { return };
+        let pause =
+            inner.buckets.feeds().all().map(|feed| feed.retention / 4).fold(PAUSE_MAX, Duration::min).max(PAUSE_MIN);
+        if last.elapsed() >= pause {
+            if let Err(error) = log.trim().await {
+                // Whatever fails here fails the requests of clients too, and is logged there.
+                tracing::debug!(%error, "old entries of change feeds stay until the next trim");
+            }
+            last = Instant::now();
+        }
+        drop(inner);
+        drop(timeout_at(last + pause, changes.changed()).await);
+    }
+}

@@ -1,0 +1,197 @@
+//! The change feed of a bucket: a page, a long poll, or server-sent events.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::call::{Call, Shared};
+use super::endpoints::{LIST, READ};
+use super::events::{self, CHECK_INTERVAL, EVENT_STREAM, Rights};
+use super::lists::PAGE_BYTES_MAX;
+use super::parameters::Parameters;
+use super::values::Values;
+use crate::budget::SMALL_BYTES_MAX;
+use crate::domain::feed::Token;
+use crate::engine::{ChangeFeed, Page, Since};
+use crate::http::body::{Source, afforded};
+use crate::http::problem::{Code, Problem};
+use crate::http::response::{self, Response};
+use crate::json::text::push_bytes;
+use crate::receipt::Receipt;
+use crate::riak::Switch;
+
+pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
+    let Call { api, engine, name, parameters: asked, access, exchange, receipt, .. } = call;
+    let is_stream = exchange.head.text("accept").is_some_and(|accepted| accepted.to_lowercase().contains(EVENT_STREAM));
+    if is_stream && !asked.wait.is_zero() {
+        return Err(Problem::new(Code::MALFORMED, "a stream has no `wait_ms`: it waits for ever"));
+    }
+    let rights = Rights { name: name.detached(), access, logins: exchange.server.logins.clone() };
+    check(&rights, &asked)?;
+    // A browser that connects again repeats its first URL.
+    let last_event = exchange.head.header("last-event-id").filter(|id| !id.is_empty());
+    let since = since(last_event.as_deref().or(asked.since.as_deref()))?;
+    let feed = exchange.idle(engine.change_feed(rights.name.bucket.clone(), asked.prefix.clone(), since)).await?;
+    if feed.token().cursor.listed.is_some() {
+        api.shared.service.check(Switch::StreamListKeys)?;
+    }
+    let _watcher = (is_stream || !asked.wait.is_zero()).then(|| api.shared.watches.admit()).transpose()?;
+    let (shared, stopping, deadline) = (api.shared.clone(), api.stopping.clone(), Instant::now() + asked.wait);
+    let mut reader = Reader { shared, feed, asked, rights, stopping, has_more: true, _watcher };
+    if is_stream {
+        return Ok(events::stream(Events { first: Some(reader.events(Duration::ZERO).await?), reader: Some(reader) }));
+    }
+    loop {
+        let (page, changes) = reader.read(PAGE_BYTES_MAX, receipt).await?;
+        if page.keys.is_empty() && exchange.idle(reader.wait(deadline)).await {
+            continue;
+        }
+        let mut json = b"{\"changes\":[".to_vec();
+        for (at, key) in page.keys.iter().enumerate() {
+            json.extend((at > 0).then_some(b','));
+            changes.push(&mut json, at, key);
+        }
+        json.extend(format!("],\"next\":\"{}\",\"more\":{}}}\n", reader.feed.token().encode(), page.has_more).bytes());
+        return Ok(response::json(StatusCode::OK, json));
+    }
+}
+
+fn check(rights: &Rights, asked: &Parameters) -> Result<(), Problem> {
+    rights.check(LIST)?;
+    if asked.values { rights.check(READ) } else { Ok(()) }
+}
+
+fn since(text: Option<&[u8]>) -> Result<Since, Problem> {
+    match text {
+        None => Ok(Since::Start),
+        Some(b"now") => Ok(Since::Now),
+        Some(text) => Token::decode(text).map(Since::Token).ok_or_else(|| {
+            Problem::new(Code::MALFORMED, "the token is damaged: pass the `next` of a change feed, or `now`")
+        }),
+    }
+}
+
+/// What has become of the keys of a page.
+enum Changes {
+    Deleted(Vec<bool>),
+    Values(Values),
+}
+
+impl Changes {
+    fn push(&self, json: &mut Vec<u8>, at: usize, key: &[u8]) {
+        let is_deleted = match self {
+            Self::Deleted(are_deleted) => {
+                json.extend(b"{\"key\":");
+                push_bytes(json, key);
+                are_deleted[at]
+            }
+            Self::Values(values) => {
+                let (place, is_deleted) = &values.items[at];
+                // A change is one line. A JSON document can have line ends only as white space.
+                let unclosed = values.json[place.start..place.end - 1].iter();
+                json.extend(unclosed.map(|&byte| if matches!(byte, b'\n' | b'\r' | b'\t') { b' ' } else { byte }));
+                *is_deleted
+            }
+        };
+        json.extend_from_slice(if is_deleted { b",\"deleted\":true}" } else { b",\"deleted\":false}" });
+    }
+}
+
+struct Reader {
+    shared: Arc<Shared>,
+    feed: ChangeFeed,
+    asked: Parameters,
+    rights: Rights,
+    stopping: CancellationToken,
+    has_more: bool,
+    _watcher: Option<OwnedSemaphorePermit>,
+}
+
+impl Reader {
+    /// The next page, which the client may get at once.
+    async fn read(&mut self, bytes_max: usize, receipt: &mut Receipt) -> Result<(Page, Changes), Problem> {
+        let mut page = self.feed.page(self.asked.limit, receipt).await?;
+        let changes = if self.asked.values {
+            let values =
+                Values::read_for(&self.shared, (&self.rights.name, &self.asked), &page.keys, bytes_max, receipt)
+                    .await?;
+            page.truncate(values.count);
+            Changes::Values(values)
+        } else {
+            Changes::Deleted(self.feed.are_deleted(&page.keys).await?)
+        };
+        self.feed.confirm(&page).await?;
+        self.has_more = page.has_more;
+        check(&self.rights, &self.asked).map(|()| (page, changes))
+    }
+
+    /// Waits for a reason to read again. Returns `false` if the deadline had passed, or the server stops.
+    async fn wait(&self, deadline: Instant) -> bool {
+        let now = Instant::now();
+        if now < deadline && !self.has_more {
+            tokio::select! {
+                () = self.stopping.cancelled() => {}
+                () = self.feed.wait() => {}
+                () = sleep_until(deadline.min(now + CHECK_INTERVAL)) => {}
+            }
+        }
+        now < deadline && !self.stopping.is_cancelled()
+    }
+
+    /// The events of the next page with changes. If none comes in time, this is only a new id.
+    async fn events(&mut self, patience: Duration) -> Result<Bytes, Problem> {
+        let (deadline, mut receipt) = (Instant::now() + patience, Receipt::default());
+        let (page, changes) = loop {
+            let may_go_on = self.wait(deadline).await;
+            // The future is large, and a stream mostly rests.
+            let (page, changes) = Box::pin(self.read(SMALL_BYTES_MAX, &mut receipt)).await?;
+            if !page.keys.is_empty() || !may_go_on || Instant::now() >= deadline {
+                break (page, changes);
+            }
+        };
+        let (next, mut text) = (self.feed.token(), Vec::new());
+        for (at, (key, cursor)) in page.keys.iter().zip(page.cursors).enumerate() {
+            text.extend(b"event: change\ndata: ");
+            changes.push(&mut text, at, key);
+            text.push(b'\n');
+            if at + 1 < page.keys.len() {
+                push_id(&mut text, &Token { cursor, ..*next });
+            }
+        }
+        push_id(&mut text, next);
+        drop(changes);
+        if text.len() <= SMALL_BYTES_MAX {
+            return Ok(text.into());
+        }
+        let memory = receipt.memory.settle(&self.shared.engine.budget().answers, text.len()).await;
+        Ok(afforded(text.into(), memory))
+    }
+}
+
+/// Ends an event.
+fn push_id(text: &mut Vec<u8>, token: &Token) {
+    ["id: ", &token.encode(), "\n\n"].iter().for_each(|part| text.extend_from_slice(part.as_bytes()));
+}
+
+struct Events {
+    first: Option<Bytes>,
+    /// `None` after an error.
+    reader: Option<Reader>,
+}
+
+impl Source for Events {
+    async fn next(&mut self, failure: &mut Option<String>) -> io::Result<Option<Bytes>> {
+        let goes_on = |reader: &&mut Reader| self.first.is_none() && !reader.stopping.is_cancelled();
+        let Some(reader) = self.reader.as_mut().filter(goes_on) else { return Ok(self.first.take()) };
+        Ok(Some(reader.events(CHECK_INTERVAL).await.unwrap_or_else(|problem| {
+            self.reader = None;
+            events::error(&problem, failure)
+        })))
+    }
+}

@@ -1,0 +1,54 @@
+//! What all requests share that wait for changes: server-sent events, and rights that may end meanwhile.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::StatusCode;
+
+use super::call::require;
+use super::endpoints::Need;
+use crate::domain::key::ObjectName;
+use crate::http::body::{Body, Source};
+use crate::http::login::NoLogin;
+use crate::http::problem::Problem;
+use crate::http::response::{self, Response, set};
+use crate::security::{Access, Logins};
+
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
+
+/// How often the rights of an idle client are checked.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) fn stream(events: impl Source) -> Response {
+    let mut response = response::with_body(StatusCode::OK, EVENT_STREAM, Body::of(events));
+    // Nginx would hold the events back.
+    set(response.headers_mut(), "x-accel-buffering", "no");
+    response
+}
+
+pub(super) fn event(name: &str, json: &[u8]) -> Bytes {
+    [b"event: ", name.as_bytes(), b"\ndata: ", json, b"\n\n"].concat().into()
+}
+
+/// The last event of a stream that fails.
+pub(super) fn error(problem: &Problem, failure: &mut Option<String>) -> Bytes {
+    *failure = Some(problem.to_string());
+    event("error", problem.json().as_bytes())
+}
+
+/// The rights of a client for a place.
+pub(super) struct Rights {
+    pub(super) name: ObjectName,
+    pub(super) access: Access,
+    pub(super) logins: Option<Logins>,
+}
+
+impl Rights {
+    pub(super) fn check(&self, need: Need) -> Result<(), Problem> {
+        // Security may have been enabled since the request began.
+        if self.access.is_unlimited() && self.logins.as_ref().is_some_and(Logins::are_asked_for) {
+            return Err(NoLogin::Refused.into());
+        }
+        require(&self.access, need, &self.name)
+    }
+}

@@ -1,0 +1,156 @@
+//! A change feed misses no write of any server, however slow it is, or however late it hears of the feed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ombak::domain::dot::{ActorId, Time};
+use ombak::domain::key::BucketName;
+use ombak::domain::props::{Property, PropsChange};
+use ombak::store::cassandra::database::{
+    Change, Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table,
+};
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{Call, Cluster, Message, Network, TestClock};
+use super::front::Front;
+use crate::requests::{counter, update};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const SECTION: Part = Part::Number(8);
+
+fn bucket() -> BucketName {
+    BucketName::new(Some("counters".into()), "b".into())
+}
+
+async fn retain(front: &Front, minutes: u64) -> Result<(), String> {
+    let properties = vec![Property::Other("changes_retention_ms".into(), (minutes * 60_000).to_string())];
+    front.engine.buckets().set_props(bucket(), PropsChange { properties }).await.map_err(|error| format!("{error:?}"))
+}
+
+async fn write(front: &Front, key: impl ToString) -> String {
+    front.outcome(&update("counters", &key.to_string(), counter(1))).await
+}
+
+#[derive(Default)]
+struct Mirror {
+    keys: BTreeSet<Bytes>,
+    token: String,
+}
+
+impl Mirror {
+    async fn begin(front: &Front) -> Self {
+        retain(front, 120).await.unwrap();
+        let mut mirror = Self::default();
+        mirror.catch_up(front, 1).await.unwrap();
+        mirror
+    }
+
+    /// Returns the number of its keys.
+    async fn catch_up(&mut self, front: &Front, limit: usize) -> Result<usize, String> {
+        loop {
+            let page = front.engine.changed_keys(bucket(), &self.token, limit).await;
+            let (changes, token, has_more) = page.map_err(|error| error.to_string())?;
+            self.keys.extend(changes.into_iter().filter(|(_, is_deleted)| !is_deleted).map(|(key, _)| key));
+            self.token = token;
+            if !has_more {
+                return Ok(self.keys.len());
+            }
+        }
+    }
+
+    async fn follow(&mut self, fronts: &[Front], seconds: usize) -> usize {
+        for front in fronts.iter().cycle().take(10 * seconds) {
+            sleep(SECOND / 10).await;
+            self.catch_up(front, 1).await.unwrap();
+        }
+        self.keys.len()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_hops_passes_no_write_that_is_under_way() {
+    let fronts = Front::two().await;
+    let mut mirror = Mirror::begin(&fronts[0]).await;
+    fronts.iter().for_each(|front| front.link.delay_writes(SECOND * 6 / 5));
+    let writing = async {
+        for number in 0..20 {
+            // Both have the same time.
+            assert_eq!(
+                tokio::join!(write(&fronts[0], number), write(&fronts[1], 100 + number)),
+                ("ok".into(), "ok".into())
+            );
+        }
+    };
+    assert_eq!(tokio::join!(writing, mirror.follow(&fronts, 110)).1, 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_does_not_hear_of_the_feed_leaves_no_gap() {
+    let [deaf, reader] = Front::two().await;
+    deaf.link.fail(|call| matches!(call, Call::RecordsVersion).then_some(DatabaseError::Overloaded));
+    let writing = async {
+        for number in 0..40 {
+            assert_eq!(write(&deaf, number).await, "ok");
+            sleep(SECOND / 2).await;
+        }
+    };
+    let following = async { Mirror::begin(&reader).await.follow(std::slice::from_ref(&reader), 40).await };
+    assert_eq!(tokio::join!(writing, following).1, 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_object_is_written_without_its_entry() {
+    let fronts = Front::two().await;
+    retain(&fronts[0], 1).await.unwrap();
+    let is_entry = |change: &Change| matches!(change, Change::Put { row, .. } if row[0] == SECTION);
+    fronts[1].link.fail(move |call| {
+        matches!(call, Call::Write(it, _) if it.changes.iter().any(is_entry)).then_some(DatabaseError::Overloaded)
+    });
+    assert_ne!(write(&fronts[1], "k").await, "ok");
+    assert!(Mirror::begin(&fronts[0]).await.keys.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_appears_after_its_deadline_gets_another_entry() {
+    let clock = TestClock::new(Instant::now(), MINUTE * 30_000_000);
+    let fronts = [Front::join(Cluster::new(Network::ByHand, 0), 0, clock, |_| {}).await];
+    let (cluster, mut mirror) = (&fronts[0].cluster, Mirror::begin(&fronts[0]).await);
+    cluster.hold(|_, _, message| message == Message::Write(Table::Objects));
+    assert_eq!(write(&fronts[0], "k").await, "timeout");
+    assert_eq!(mirror.follow(&fronts, 20).await, 0);
+    cluster.release().await;
+    assert_eq!(mirror.follow(&fronts, 60).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_last_for_their_retention_and_then_leave_one_row() {
+    let [first, second] = Front::two().await;
+    let (mut early, mut late) = (Mirror::begin(&first).await, Mirror::begin(&first).await);
+    for minute in 0..100 {
+        assert_eq!(write(&first, minute).await, "ok");
+        sleep(MINUTE).await;
+    }
+    assert_eq!(early.catch_up(&second, 1000).await, Ok(100));
+    sleep(135 * MINUTE).await;
+    retain(&first, 1000).await.unwrap();
+    assert!(late.catch_up(&first, 1000).await.unwrap_err().contains("no longer has the entries"));
+    let mut rows = 0;
+    for partition in first.cluster.own_partitions() {
+        let query =
+            Query { partition, rows: Slice::of(vec![SECTION]), among: Vec::new(), page_rows_max: 1000, after: None };
+        rows += first.link.read(query, Consistency::Quorum, MINUTE).await.unwrap().rows.len();
+    }
+    assert_eq!(rows, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_feed_begins_while_an_earlier_release_has_a_lease() {
+    let [front, _] = Front::two().await;
+    let old = Slot { actor: ActorId(1), holder: Some(u128::MAX), version: 1, bound: Time(1 << 62) };
+    assert!(front.link.put_slot(2, None, &old).await.unwrap());
+    assert!(retain(&front, 1).await.unwrap_err().contains("upgrade all servers"));
+    front.cluster.free_slot_of(old.actor);
+    retain(&front, 1).await.unwrap();
+}

@@ -1,0 +1,125 @@
+//! Change feeds, on the store that the environment names.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value as Json, json};
+
+use crate::archives::until;
+use crate::dumps::{backup, embedded, restore, succeeded};
+use crate::requests::{in_register, map, update};
+use crate::support::{Server, serve};
+use crate::v1::{Client, key};
+
+pub const HOUR: u64 = 3_600_000;
+pub const FEED: &str = "/v1/types/maps/buckets/b/changes";
+
+pub fn retain(server: &Server, bucket: &str, ms: u64) {
+    server.printed(&["props", "set", bucket, &json!({ "props": { "changes_retention_ms": ms } }).to_string()]);
+}
+
+pub fn write(server: &Server, name: &str, value: &str) {
+    server.connect().ask(&update("maps", name, map(&[], &[in_register("r", value)])));
+}
+
+pub fn now(server: &Server) -> String {
+    Client::patient(server).get(&format!("{FEED}?since=now"))["next"].as_str().unwrap().to_owned()
+}
+
+pub fn status(server: &Server, token: &str) -> u16 {
+    Client::of(server).text("GET", &format!("{FEED}?since={token}"), "").0
+}
+
+/// A copy of the bucket that comes only from its feed.
+#[derive(Default)]
+pub struct Mirror {
+    pub values: BTreeMap<String, Json>,
+    pub token: Option<String>,
+}
+
+impl Mirror {
+    /// Takes a page. Returns whether more follow.
+    pub fn step(&mut self, server: &Server, limit: usize) -> bool {
+        let since = self.token.as_ref().map_or(String::new(), |token| format!("&since={token}"));
+        let page = Client::patient(server).get(&format!("{FEED}?values=true&limit={limit}{since}"));
+        assert!(page["changes"].get(limit).is_none(), "{page}");
+        for change in page["changes"].as_array().unwrap() {
+            let name = change["key"].as_str().unwrap().to_owned();
+            match change["deleted"].as_bool().unwrap() {
+                true => self.values.remove(&name),
+                false => self.values.insert(name, change["value"]["r_register"].clone()),
+            };
+        }
+        self.token = page["next"].as_str().map(str::to_owned);
+        page["more"] == true
+    }
+
+    pub fn reach(&mut self, server: &Server, expected: Json) {
+        until("the mirror is complete", || !self.step(server, 3) && json!(self.values) == expected);
+    }
+}
+
+#[test]
+fn the_present_keys_hand_over_to_changes_through_a_kill_but_not_a_restore() {
+    let dir = tempfile::tempdir().unwrap();
+    let [data, copy, lines] = ["data", "copy", "lines"].map(|name| dir.path().join(name));
+    let (mut server, mut mirror) = (Server::start_on(&data, &[]), Mirror::default());
+    ["b", "c", "d", "e"].iter().for_each(|name| write(&server, name, "old"));
+    assert_eq!(Client::of(&server).refused("GET", FEED, ""), "409 no_feed");
+    retain(&server, "maps/b", HOUR);
+    assert!(mirror.step(&server, 2));
+    // This one is compressed in the log.
+    let large = "v".repeat(300_000);
+    write(&server, "a", &large);
+    let client = &mut Client::of(&server);
+    assert_eq!(client.send("DELETE", &key("maps", "b"), &["Idempotency-Key: k"], "").0, 204);
+    client.write("POST", "/v1/types/maps/buckets/other/keys/c", json!({}));
+    let line =
+        json!({ "bucket_type": "maps", "bucket": "b", "key": "c", "type": "map", "value": { "r_register": "new" } });
+    std::fs::write(&lines, line.to_string()).unwrap();
+    server.printed(&["import", "jsonl", lines.to_str().unwrap()]);
+    server.kill();
+    let (mut server, expected) =
+        (Server::start_on(&data, &[]), json!({ "a": large, "c": "new", "d": "old", "e": "old" }));
+    mirror.reach(&server, expected.clone());
+    server.warnings();
+
+    let mut command = embedded(&copy);
+    command.envs(serve(&copy).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    succeeded(restore(command, &backup(embedded(&data), &[]), &[]));
+    let restored = Server::start_on(&copy, &[]);
+    assert_eq!(
+        Client::of(&restored).refused("GET", &format!("{FEED}?since={}", mirror.token.unwrap()), ""),
+        "410 gone"
+    );
+    Mirror::default().reach(&restored, expected);
+}
+
+#[test]
+fn a_long_poll_and_a_stream_wait_for_their_prefix_and_tell_of_expiry() {
+    let server = &Server::start();
+    retain(server, "maps/b", HOUR);
+    let path = format!("{FEED}?prefix=a&since={}", now(server));
+    let stream = |id: &str| Client::patient(server).events(&path, id).take(200);
+    let mut lines = stream("");
+    std::thread::scope(|scope| {
+        let poll = scope.spawn(|| Client::patient(server).get(&format!("{path}&wait_ms=60000&limit=1")));
+        write(server, "b", "v");
+        let ids: Vec<_> = lines.by_ref().take(4).step_by(2).collect();
+        assert!(ids[1].starts_with("id: ") && ids[0] != ids[1] && !poll.is_finished(), "{ids:?}");
+        ["a1", "a2"].iter().for_each(|name| write(server, name, "v"));
+        assert_eq!(poll.join().unwrap()["changes"], json!([{ "key": "a1", "deleted": false }]));
+    });
+    lines.find(|line| line.contains("\"a2\"")).unwrap();
+    let mut id = String::new();
+    for name in ["a1", "a2"] {
+        let event: Vec<_> = stream(&id).skip_while(|line| line != "event: change").take(4).collect();
+        assert_eq!([&event[1], &event[3]], [&format!(r#"data: {{"key":"{name}","deleted":false}}"#), ""]);
+        id = event[2].replace("id: ", "");
+    }
+    server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_after_ms":1}}"#]);
+    lines.find(|line| line == r#"data: {"key":"a1","deleted":true}"#).unwrap();
+    server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_after_ms":0}}"#]);
+    let end: Vec<_> = lines.skip_while(|line| line != "event: error").collect();
+    assert!(end.len() == 3 && end[1].contains(r#""code":"gone""#), "{end:?}");
+    assert_eq!([status(server, &id), status(server, &id[1..]), status(server, "")], [200, 400, 400]);
+}
