@@ -91,7 +91,7 @@ case $1 in
     whole)
         # shellcheck source=tests/suites/clients/python_env.sh
         . tests/suites/clients/python_env.sh
-        OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-120} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 ;;
+        OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-120} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 "${@:2}" ;;
     # These tests mostly wait for leases. tests/long.sh builds the earlier release.
     group) RUST_TEST_THREADS=6 tests/support/cargo_test.sh --test group -- --show-output --skip members_of_an_earlier_release ;;
     # One round of some faults. tests/long.sh plays all of them.
@@ -139,8 +139,8 @@ case $1 in
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,administration,backup,stop \
-            OMBAK_WHOLE_SECONDS=25 exec .ci/steps.sh whole ;;
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,administration,backup,stop \
+            OMBAK_WHOLE_SECONDS=25 exec .ci/steps.sh whole promises ;;
     cassandra-login) tests/cassandra/login.sh ;;
     # The environment names the cluster.
     cassandra-*) exec .ci/steps.sh "${1#cassandra-}" ;;

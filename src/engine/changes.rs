@@ -15,6 +15,7 @@ use super::{Engine, EngineError, NamesRequest};
 use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::feed::{Cursor, Token, encode_bucket};
 use crate::domain::key::{BucketName, ObjectName, separator};
+use crate::fault;
 use crate::receipt::{Cause, Receipt, StoreError};
 use crate::store::change_log::ChangeLog;
 
@@ -167,7 +168,8 @@ impl ChangeFeed {
             let entries = self.engine.change_log()?.read(&self.bucket, page.next.position, count).await?;
             let entries = entries.ok_or(FeedError::Gone("the feed no longer has the entries after it"))?;
             for (position, key) in entries.keys {
-                if key.starts_with(&self.prefix) && known.insert(key.clone()) {
+                let is_lost = fault::is_planted("feed_skips_entries") && position % 5 == 0;
+                if !is_lost && key.starts_with(&self.prefix) && known.insert(key.clone()) {
                     page.keys.push(key);
                     page.cursors.push(Cursor { position, listed: None });
                 }

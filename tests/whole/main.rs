@@ -65,3 +65,16 @@ fn the_promises_hold_whatever_runs() {
         }
     }
 }
+
+/// Only a debug build has planted faults.
+#[test]
+#[cfg(debug_assertions)]
+fn a_feed_that_skips_entries_is_found() {
+    let mut round = std::process::Command::new(std::env::current_exe().unwrap());
+    round
+        .args(["--nocapture", "promises"])
+        .env("PLANTED_FAULT", "feed_skips_entries")
+        .env("OMBAK_WHOLE_ACTIVITIES", "changes");
+    let told = support::text(&round.env("OMBAK_WHOLE_SECONDS", "15").output().unwrap().stderr);
+    assert!(told.lines().any(|line| line.starts_with("changes: ") && line.contains(" differs")), "{told}");
+}

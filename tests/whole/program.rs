@@ -5,12 +5,16 @@ use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use crate::clients::{Failure, Outcome};
 use crate::jobs::consistent;
 use crate::ledger::{EXPIRE_AFTER, TIMED};
 use crate::settings::{SETTINGS, scaled};
 use crate::support::{Server, after_shell, cluster_env, ombak, serve};
+
+/// Two cores serve Cassandra, both servers and all clients.
+pub const WRITE_DEADLINE: Duration = Duration::from_secs(20);
 
 /// Where a server is, from one start to its end.
 #[derive(Clone, PartialEq)]
@@ -30,8 +34,8 @@ pub type Store = Vec<(String, String)>;
 /// A new keyspace, if the round runs over Cassandra.
 pub fn new_store() -> Store {
     let keyspace = format!("whole_{}", fastrand::u64(..));
-    // Two cores serve the node, both servers and all clients.
-    let own = [("KEYSPACE", &keyspace[..]), ("WRITE_DEADLINE_MS", "20000"), ("LEASE_MS", "60000")];
+    let deadline = WRITE_DEADLINE.as_millis().to_string();
+    let own = [("KEYSPACE", &keyspace[..]), ("WRITE_DEADLINE_MS", &deadline), ("LEASE_MS", "60000")];
     let own = own.map(|(key, value)| (format!("OMBAK_CASSANDRA_{key}"), value.to_owned()));
     if SETTINGS.is_shared { [cluster_env(), own.to_vec()].concat() } else { Store::new() }
 }

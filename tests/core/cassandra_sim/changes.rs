@@ -7,9 +7,7 @@ use bytes::Bytes;
 use ombak::domain::dot::{ActorId, Time};
 use ombak::domain::key::BucketName;
 use ombak::domain::props::{Property, PropsChange};
-use ombak::store::cassandra::database::{
-    Change, Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table,
-};
+use ombak::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Call, Cluster, Message, Network, TestClock};
@@ -104,10 +102,7 @@ async fn a_server_that_does_not_hear_of_the_feed_leaves_no_gap() {
 async fn no_object_is_written_without_its_entry() {
     let fronts = Front::two().await;
     retain(&fronts[0], 1).await.unwrap();
-    let is_entry = |change: &Change| matches!(change, Change::Put { row, .. } if row[0] == SECTION);
-    fronts[1].link.fail(move |call| {
-        matches!(call, Call::Write(it, _) if it.changes.iter().any(is_entry)).then_some(DatabaseError::Overloaded)
-    });
+    fronts[1].link.fail(|call| matches!(call, Call::Publish).then_some(DatabaseError::Overloaded));
     assert_ne!(write(&fronts[1], "k").await, "ok");
     assert!(Mirror::begin(&fronts[0]).await.keys.is_empty());
 }

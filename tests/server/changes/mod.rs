@@ -9,10 +9,14 @@ use serde_json::{Value as Json, json};
 
 pub use self::any_store::retain;
 use self::any_store::{FEED, HOUR, Mirror, now, status, write};
-use crate::archives::{metric, stop, until, wait_until_followed};
+use crate::archives::{stop, until, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
 use crate::support::{Server, ombak, text};
 use crate::v1::{Client, key};
+
+fn metric(server: &Server, name: &str) -> Option<f64> {
+    serde_json::from_str::<Json>(&server.printed(&["status", "--json"])).unwrap()["metrics"][name].as_f64()
+}
 
 #[test]
 fn a_token_lasts_exactly_as_long_as_its_feed_stays_on() {

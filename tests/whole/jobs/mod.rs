@@ -2,6 +2,7 @@
 
 pub mod administration;
 pub mod batches;
+pub mod changes;
 pub mod consistent;
 pub mod copies;
 pub mod health;

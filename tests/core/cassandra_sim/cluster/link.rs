@@ -28,7 +28,7 @@ pub enum Call<'a> {
     Scan,
     PutRecord,
     RecordsVersion,
-    /// A write of the server's progress.
+    /// A write of a row that belongs to no object, such as the server's progress.
     Publish,
 }
 
