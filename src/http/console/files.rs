@@ -14,6 +14,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("diff.js", include_str!("files/diff.js")),
     ("dom.js", include_str!("files/dom.js")),
     ("editors.js", include_str!("files/editors.js")),
+    ("feed.js", include_str!("files/feed.js")),
     ("health.js", include_str!("files/health.js")),
     ("icon.svg", include_str!("files/icon.svg")),
     ("json.js", include_str!("files/json.js")),

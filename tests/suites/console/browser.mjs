@@ -139,6 +139,14 @@ export class Tab {
     await this.page.keyboard.press("Enter");
   }
 
+  /** A browser without a window never hides a tab by itself. */
+  hide(hidden) {
+    return this.page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, hidden);
+  }
+
   /** The label or text of what has the focus. */
   focused() {
     return this.page.evaluate(() => {

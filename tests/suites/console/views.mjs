@@ -79,18 +79,12 @@ export default {
     const watches = new Set();
     tab.page.on("request", (request) => request.url().endsWith("/watch") && watches.add(request));
     tab.page.on("requestfailed", (request) => watches.delete(request));
-    // A browser without a window never hides a tab.
-    const hide = (hidden) =>
-      tab.page.evaluate((value) => {
-        Object.defineProperty(document, "hidden", { value, configurable: true });
-        document.dispatchEvent(new Event("visibilitychange"));
-      }, hidden);
     await tab.openKey(...ALICE);
     await becomes(() => watches.size, 1);
-    await hide(true);
+    await tab.hide(true);
     await becomes(() => watches.size, 0);
     server.update(...ALICE, { update: { visits_counter: 1 } });
-    await hide(false);
+    await tab.hide(false);
     await becomes(() => tab.value("counter visits"), "1");
     await tab.follow("Data");
     await becomes(() => watches.size, 0);

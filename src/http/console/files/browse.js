@@ -3,8 +3,9 @@
 import { get, pathOf } from "./api.js";
 import { createKey } from "./create.js";
 import { ask } from "./dialog.js";
-import { button, fill, form, h } from "./dom.js";
+import { button, fill, form, h, keyedRows } from "./dom.js";
 import { bytesEditor } from "./editors.js";
+import { followKeys } from "./feed.js";
 import { loader } from "./live.js";
 import { keepPlace, pageLinks } from "./place.js";
 import { getWithValues, keyTable } from "./previews.js";
@@ -47,22 +48,30 @@ export function listView(route, signal) {
   const { names, prefix, after } = route;
   const level = ["types", "buckets", "keys"][names.length];
   const title = ["Bucket types", "Buckets", "Keys"][names.length];
-  const results = h("div");
+  const pagers = ["Pages", "Pages, below the list"].map((label) => pageLinks(route, label));
+  const none = names.length ? `No ${level}` : "No bucket types that you may list";
+  const empty = h("p", { class: "hint", hidden: true }, `${none}${prefix ? " with this prefix" : ""}.`);
+  const table = keyTable(names);
+  const list = h("ul", { class: "names", "aria-label": title });
+  const showNames = keyedRows(
+    list,
+    (/** @type {any} */ item) => JSON.stringify(item),
+    (item) => ({ node: names.length ? entry(names, item) : entry([], item.name, item.datatype ?? "object") }),
+  );
+  const slot = h("div");
+  const results = h("div", {}, pagers[0].node, empty, slot, pagers[1].node);
   const restorePlace = keepPlace(results, signal);
-  const read = level === "keys" ? getWithValues : get;
+  let hasValues = true;
   const { problem, refresh } = loader(signal, async () => {
+    const read = level === "keys" && hasValues ? getWithValues : get;
     const page = await read(`${pathOf(names)}/${level}`, [["prefix", prefix], ["after", after]], signal);
-    /** @type {any[]} */
-    const items = page[level];
-    const entries = () => items.map((item) => (names.length ? entry(names, item) : entry([], item.name, item.datatype ?? "object")));
-    const none = names.length ? `No ${level}` : "No bucket types that you may list";
-    fill(
-      results,
-      pageLinks(route, page.next, "Pages"),
-      items.length === 0 && page.next === null && h("p", { class: "hint" }, `${none}${prefix ? " with this prefix" : ""}.`),
-      page.objects ? keyTable(names, page) : h("ul", { class: "names", "aria-label": title }, ...entries()),
-      pageLinks(route, page.next, "Pages, below the list"),
-    );
+    hasValues = Boolean(page.objects);
+    if (hasValues) table.show(page.objects);
+    else showNames(page[level]);
+    const shown = hasValues ? table.node : list;
+    if (!shown.parentNode) fill(slot, shown);
+    empty.hidden = page[level].length > 0 || page.next !== null;
+    for (const pager of pagers) pager.show(page.next);
     restorePlace();
   });
   refresh();
@@ -70,6 +79,7 @@ export function listView(route, signal) {
   const editor = bytesEditor(`${title} that begin with`, prefix);
   const search = form([editor.node], [h("button", {}, "List")], () => {
     const link = linkTo({ names, prefix: editor.read() });
+    hasValues = true;
     if (link === location.hash) refresh();
     else location.hash = link;
   });
@@ -80,5 +90,6 @@ export function listView(route, signal) {
     button("Open by name", () => openByName(names)),
     names.length > 0 && button("New key", () => createKey(names), { class: "primary" }),
   );
-  return [heading(names, buttons), level === "keys" && propertiesPanel(names, signal), h("div", { class: "card" }, search, problem, results)];
+  const state = level === "keys" && followKeys(route, signal, refresh);
+  return [heading(names, state, buttons), level === "keys" && propertiesPanel(names, signal), h("div", { class: "card" }, search, problem, results)];
 }

@@ -38,7 +38,7 @@ function pageLink(label, trail) {
     if (event.ctrlKey || event.metaKey || event.shiftKey) return;
     event.preventDefault();
     location.hash = link.hash;
-    history.replaceState({ trail }, "");
+    history.replaceState({ trail: [...trail.slice(0, -1), link.hash] }, "");
   });
   return link;
 }
@@ -46,17 +46,24 @@ function pageLink(label, trail) {
 /**
  * The API only goes forwards, so each entry of the history keeps the way to its page.
  * @param {import("./route.js").Route} route
- * @param {import("./bytes.js").Bytes | null} next
  * @param {string} label
  */
-export function pageLinks(route, next, label) {
+export function pageLinks(route, label) {
   /** @type {string[]} */
   const trail = history.state?.trail ?? [linkTo(route)];
-  return h(
+  const onward = pageLink("Next page", [...trail, ""]);
+  const node = h(
     "nav",
-    { class: "tools", "aria-label": label, hidden: route.after === undefined && next === null },
+    { class: "tools", "aria-label": label, hidden: true },
     route.after !== undefined && pageLink("First page", [linkTo({ ...route, after: undefined })]),
     trail.length > 1 && pageLink("Previous page", trail.slice(0, -1)),
-    next !== null && pageLink("Next page", [...trail, linkTo({ ...route, after: next })]),
+    onward,
   );
+  /** @param {import("./bytes.js").Bytes | null} next */
+  function show(next) {
+    node.hidden = route.after === undefined && next === null;
+    onward.hidden = next === null;
+    if (next !== null) onward.href = linkTo({ ...route, after: next });
+  }
+  return { node, show };
 }

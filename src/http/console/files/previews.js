@@ -2,12 +2,12 @@
 
 import { get, hasCode } from "./api.js";
 import { splitField, toArray } from "./bytes.js";
-import { h } from "./dom.js";
+import { h, keyedRows, setText } from "./dom.js";
 import { linkTo } from "./route.js";
-import { plural, showBytes, showInteger, showSummary, spell } from "./show.js";
+import { changing, plural, showBytes, showInteger, showSummary, spell } from "./show.js";
 
 /** @import { Bytes } from "./bytes.js" */
-/** @typedef {import("./watch.js").State & {error?: {title?: string, detail?: string}}} Listed */
+/** @typedef {import("./watch.js").State & {key: Bytes, error?: {title?: string, detail?: string}}} Listed */
 
 const VALUE_BYTES_MAX = 8192;
 
@@ -62,19 +62,35 @@ function preview({ type, value, siblings = [], too_large, error }) {
 
 /**
  * @param {Bytes[]} bucket with its type
- * @param {{keys: Bytes[], objects: Listed[]}} page
+ * @param {Bytes} key
+ * @returns {import("./dom.js").Row<Listed>}
  */
-export function keyTable(bucket, { keys, objects }) {
-  const rows = keys.map((key, i) => {
-    const { type, siblings = [] } = objects[i];
-    return h(
-      "tr",
-      {},
-      h("th", { scope: "row" }, h("a", { href: linkTo({ names: [...bucket, key] }) }, showBytes(key))),
-      h("td", { class: "kind" }, type === "object" && siblings.length > 1 ? plural(siblings.length, "sibling") : type),
-      h("td", {}, h("div", { class: "preview" }, preview(objects[i]))),
-    );
-  });
+function keyRow(bucket, key) {
+  const link = h("a", { href: linkTo({ names: [...bucket, key] }) }, showBytes(key));
+  const kind = h("td", { class: "kind" });
+  const value = h("div", { class: "preview" });
+  // In a busy bucket, all rows would flash all the time.
+  const draw = changing(value, (/** @type {Listed} */ listed) => [preview(listed)], false);
+  return {
+    node: h("tr", {}, h("th", { scope: "row" }, link), kind, h("td", {}, value)),
+    show(listed) {
+      const { type, siblings = [] } = listed;
+      setText(kind, type === "object" && siblings.length > 1 ? plural(siblings.length, "sibling") : (type ?? ""));
+      draw(listed);
+    },
+  };
+}
+
+/** @param {Bytes[]} bucket with its type */
+export function keyTable(bucket) {
   const head = h("tr", {}, ...["Key", "Kind", "Value"].map((title) => h("th", { scope: "col" }, title)));
-  return h("table", { class: "keys", "aria-label": "Keys", hidden: rows.length === 0 }, h("thead", {}, head), h("tbody", {}, ...rows));
+  const body = h("tbody");
+  const node = h("table", { class: "keys", "aria-label": "Keys" }, h("thead", {}, head), body);
+  const showRows = keyedRows(body, (/** @type {Listed} */ { key }) => JSON.stringify(key), ({ key }) => keyRow(bucket, key));
+  /** @param {Listed[]} objects */
+  function show(objects) {
+    showRows(objects);
+    node.hidden = objects.length === 0;
+  }
+  return { node, show };
 }
