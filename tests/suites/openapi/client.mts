@@ -103,6 +103,17 @@ async function indexQuery() {
     assert.deepEqual([last.data?.keys, last.data?.next], [["p40"], null]);
 }
 
+async function changeFeed() {
+    const path = { type: "maps", bucket: "feed", key: "ts" };
+    const start = await client.GET(`${BUCKET}/changes`, { params: { path, query: { since: "now", prefix: "ts" } } });
+    assert(start.data);
+    await answers(204, client.POST(KEY, { params: { path }, body: { update: { n_counter: 1 } } }));
+    const query = { since: start.data.next, prefix: "ts", wait_ms: 60000, values: true };
+    const change = (await client.GET(`${BUCKET}/changes`, { params: { path, query } })).data?.changes[0];
+    assert(change && "value" in change && change.type === "map");
+    assert.deepEqual([change.key, change.deleted, change.value.n_counter], ["ts", false, 1]);
+}
+
 async function mistakesDoNotCompile() {
     const params = { path: { type: "maps", bucket, key: "wrong" } };
     // @ts-expect-error A set has no such verb.
@@ -112,6 +123,6 @@ async function mistakesDoNotCompile() {
     assert.equal((await client.GET(KEY, { params })).data?.value, undefined);
 }
 
-const tests = [nestedMap, object, jsonDocuments, conditions, idempotencyKey, batches, indexQuery, mistakesDoNotCompile];
+const tests = [nestedMap, object, jsonDocuments, conditions, idempotencyKey, batches, indexQuery, changeFeed, mistakesDoNotCompile];
 for (const test of tests) await test();
 console.log(`openapi-typescript: ${tests.length} passed, 0 failed`);

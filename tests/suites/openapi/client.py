@@ -10,6 +10,7 @@ from ombak_client import models as m
 from ombak_client.api import default
 from ombak_client.api.default import (
     buckets,
+    changes,
     count,
     delete,
     fields,
@@ -68,8 +69,8 @@ def test_no_endpoint_is_left_out() -> None:
 def test_nested_map_and_its_parts() -> None:
     at = "maps", BUCKET, "ann"
     home = {"city_register": "Ubud", "rent_register": 9.5, "tags_set": {"add": [1, True, BINARY.to_dict()]}}
-    changes = {"big_counter": 2**60, "vip_flag": True, "home_map": {"update": home}}
-    done(update.sync_detailed(*at, client=client, body=m.MapUpdate.from_dict({"update": changes})))
+    updates = {"big_counter": 2**60, "vip_flag": True, "home_map": {"update": home}}
+    done(update.sync_detailed(*at, client=client, body=m.MapUpdate.from_dict({"update": updates})))
     ann = read(m.MapObject, get.sync_detailed(*at, client=client))
     home = {"city_register": "Ubud", "rent_register": "9.5", "tags_set": ["1", "true", BINARY.to_dict()]}
     equal(ann.value.to_dict(), {"big_counter": str(2**60), "vip_flag": True, "home_map": home})
@@ -176,6 +177,18 @@ def test_index_query() -> None:
     equal((page.keys, page.terms, page.objects[0].siblings[0].json), (["p31"], ["31"], {"age": 31}))
     page = read(m.Hits, index.sync_detailed(*at, client=client, from_="18", to="65", after=page.next_))
     equal((page.keys, page.next_), (["p40"], None))
+
+
+def test_change_feed() -> None:
+    at = "maps", "feed"
+    done(update.sync_detailed(*at, "py", client=client, body=m.MapUpdate.from_dict({"update": {"n_counter": 1}})))
+    page = read(m.ChangePage, changes.sync_detailed(*at, client=client, prefix="py", values=True))
+    assert isinstance(page.changes[0], m.MapChange)
+    equal(page.changes[0].value["n_counter"], 1)
+    done(delete.sync_detailed(*at, "py", client=client))
+    for values, change in ((False, m.KeyChange(key="py", deleted=True)), (True, m.MissingChange(key="py", deleted=True, type_=None))):
+        answer = changes.sync_detailed(*at, client=client, prefix="py", since=page.next_, wait_ms=60000, values=values)
+        equal(read(m.ChangePage, answer).changes, [change])
 
 
 def test_server_and_buckets() -> None:

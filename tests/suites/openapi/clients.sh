@@ -28,6 +28,7 @@ work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
 start_server "$work"
 cd "$work"
+"$OMBAK" --data-dir data props set maps/feed '{"props": {"changes_retention_ms": 3600000}}' >/dev/null
 url=http://127.0.0.1:$HTTP_PORT
 curl -fsS -o openapi.json "$url/v1/openapi.json"
 cp "$here/client.mts" .

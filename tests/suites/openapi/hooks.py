@@ -1,5 +1,7 @@
 """Tells schemathesis what no schema can say."""
 
+from pathlib import Path
+
 import schemathesis
 from schemathesis.core.failures import AcceptedNegativeData
 from schemathesis.openapi.checks import RejectedPositiveData, UseAfterFree
@@ -31,11 +33,29 @@ def before_call(context, case, kwargs):
         case.query.pop("context", None)
 
 
+@schemathesis.hook("before_call")
+def shorten_long_poll(context, case, kwargs):
+    """A wait that is not valid stays as it is."""
+    wait = (case.query or {}).get("wait_ms")
+    text = str(wait[0] if isinstance(wait, list) and len(wait) == 1 else wait)
+    if text.isascii() and text.isdigit() and 10 < int(text) <= 300_000:
+        case.query["wait_ms"] = 10
+
+
+@schemathesis.hook
+def after_call(context, case, response):
+    """run.sh looks for this file, as refusals alone would pass too."""
+    if name_of(case) == "changes" and response.status_code == 200 and response.content and response.json()["changes"]:
+        Path("saw-changes").touch()
+
+
 @schemathesis.hook
 def before_add_examples(context, examples):
     """A query needs `term`, or else `from` and `to`. These find the entry that run.sh has made."""
     for case in [case for case in examples if name_of(case) == "index"]:
         case.query = {"from": "18", "to": "65", "values": "true", "etags": "true", "json": "true"}
+    for case in [case for case in examples if name_of(case) == "changes"]:
+        case.query = {"values": "true", "etags": "true", "json": "true"}
 
 
 @schemathesis.hook
@@ -45,6 +65,9 @@ def filter_failure(context, failure, case, response):
 
 def is_expected(failure, case, response):
     status, headers = response.status_code, response.request.headers
+    if isinstance(failure, RejectedPositiveData) and name_of(case) == "changes":
+        # Only the server can make a token.
+        return status == 400 and case.query.get("since", "now") != "now" and "the token is damaged" in response.text
     if isinstance(failure, RejectedPositiveData):
         # Whether a condition holds depends on the object.
         return (status == 412 and "If-Match" in headers) or (status in (304, 412) and "If-None-Match" in headers)

@@ -30,8 +30,12 @@ check() { # RUN
     [ "$1" = any ] || printf '[parameters]\n"path.type" = "%s"\n"path.bucket" = "users"\n"path.key" = "alice"\n' "$1" >>schemathesis.toml
     SCHEMATHESIS_HOOKS=hooks.py "$venv/bin/schemathesis" --no-color run "http://127.0.0.1:$HTTP_PORT/v1/openapi.json" --checks all \
         --max-examples "${EXAMPLES:-50}" --generation-database none ${SEED:+--seed "$SEED"}
+    rm saw-changes || { echo "no answer of the change feed had a change" >&2; return 1; }
 }
 
+for type in maps sets default; do
+    "$OMBAK" --data-dir data props set "$type/users" '{"props": {"changes_retention_ms": 3600000}}' >/dev/null
+done
 [ $# -gt 0 ] || set -- maps sets default any
 for run; do
     ombak del maps/users alice
