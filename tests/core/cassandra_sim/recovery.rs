@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ombak::store::cassandra::database::{Change, Consistency, DatabaseError, Table};
+use ombak::store::cassandra::database::{Change, Consistency, Database, DatabaseError, Table};
 use tokio::time::sleep;
 
 use super::cluster::Call;
@@ -149,4 +149,17 @@ async fn an_entry_that_a_failed_write_has_renewed_goes_within_a_day_after_its_va
     assert_eq!(found(&other).await.1, ["next", "same"]);
     sleep(DAY).await;
     assert_eq!(found(&other).await, only("next"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_leaves_during_a_renewal_frees_its_slot() {
+    let [front, _] = Front::two().await;
+    *front.link.slot_latency.lock().unwrap() = Duration::from_millis(500);
+    let slot = async || front.link.slot(0).await.unwrap().unwrap();
+    let before = slot().await.version;
+    while slot().await.version == before {
+        sleep(Duration::from_millis(10)).await;
+    }
+    front.store.leave().await.unwrap();
+    assert_eq!(slot().await.holder, None);
 }

@@ -58,6 +58,8 @@ pub struct ServerLink {
     pub replicas: AtomicUsize,
     /// The next changes of slots time out after these times.
     pub slot_timeouts: Mutex<Vec<Duration>>,
+    /// The time from a change of a slot to its answer.
+    pub slot_latency: Mutex<Duration>,
 }
 
 /// The requests of a server.
@@ -92,6 +94,7 @@ impl ServerLink {
             reading: AtomicUsize::new(0),
             replicas: AtomicUsize::new(REPLICAS),
             slot_timeouts: Mutex::default(),
+            slot_latency: Mutex::default(),
         })
     }
 
@@ -293,13 +296,21 @@ impl Database for ServerLink {
                 Err(timed_out(2, 1))
             });
         }
-        Box::pin(self.when_awake(self.cluster.decide(move |state| {
+        let decision = self.when_awake(self.cluster.decide(move |state| {
             let is_as_seen = state.slots.get(&number).map(|slot| slot.version) == since;
             if is_as_seen {
                 state.slots.insert(number, slot.clone());
             }
             is_as_seen
-        })))
+        }));
+        Box::pin(async {
+            let answer = decision.await;
+            let latency = *self.slot_latency.lock().unwrap();
+            if !latency.is_zero() {
+                sleep(latency).await;
+            }
+            answer
+        })
     }
 
     fn records_version(&self) -> Answer<'_, u64> {
