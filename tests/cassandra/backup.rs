@@ -1,20 +1,12 @@
 //! Dumps on their way into Cassandra and out of it. `OMBAK_TEST_MEMBERS` is the size of the large set.
 
 use std::path::Path;
-use std::process::Command;
 
 use crate::archives::*;
 use crate::dumps::*;
 use crate::idempotency::increment;
 use crate::requests::{delete, put, set, update, update_with};
 use crate::support::{Env, Server, serve};
-
-/// The command `ombak` on the keyspace that servers on a directory use.
-fn on_cluster(dir: &Path) -> Command {
-    let mut command = embedded(dir);
-    command.envs(serve(dir).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command
-}
 
 fn start_embedded(dir: &Path) -> Server {
     start_embedded_with(dir, &[])

@@ -10,13 +10,26 @@ use ombak::message::generated::{RpbContent, RpbLink, RpbPair};
 use ombak::message::{Reply, Request};
 
 use crate::requests::*;
-use crate::support::{Connection, Server, http_get, ombak, text};
+use crate::support::{Connection, Server, http_get, ombak, serve, text};
 
 /// The command `ombak` on the embedded store in a directory.
 pub fn embedded(dir: &Path) -> Command {
     let mut command = ombak();
     command.arg("--data-dir").arg(dir);
     command
+}
+
+/// The same on the store that the environment names.
+pub fn on_cluster(dir: &Path) -> Command {
+    let mut command = embedded(dir);
+    command.envs(serve(dir).get_envs().filter_map(|(name, value)| Some((name, value?))));
+    command
+}
+
+/// A server on that store, with the data of a dump.
+pub fn restored(dir: &Path, dump: &[u8]) -> Server {
+    succeeded(restore(on_cluster(dir), dump, &[]));
+    Server::start_on(dir, &[])
 }
 
 #[track_caller]

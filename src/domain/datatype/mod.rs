@@ -132,11 +132,18 @@ impl FieldUpdate {
     }
 }
 
+impl SetOperation {
+    fn only_removes(&self) -> bool {
+        self.adds.is_empty() && !self.removes.is_empty()
+    }
+}
+
 impl MapOperation {
     fn only_removes(&self) -> bool {
         self.adds.is_empty()
+            && !(self.removes.is_empty() && self.updates.is_empty())
             && self.updates.iter().all(|update| match &update.operation {
-                FieldOperation::Set(set) => set.adds.is_empty(),
+                FieldOperation::Set(set) => set.only_removes(),
                 FieldOperation::Map(map) => map.only_removes(),
                 _ => false,
             })
@@ -146,7 +153,7 @@ impl MapOperation {
 impl Operation {
     pub(crate) fn only_removes(&self) -> bool {
         match self {
-            Self::Set(set) => set.adds.is_empty(),
+            Self::Set(set) => set.only_removes(),
             Self::Map(map) => map.only_removes(),
             _ => false,
         }

@@ -52,9 +52,9 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     }
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
-    let mut ordinals = HashMap::new();
-    let mut items = list(&body, "writes", |item| Item::read(item, &mut ordinals))?;
-    items.iter_mut().for_each(|item| item.writes = ordinals[&item.key] + 1);
+    let mut counts = HashMap::new();
+    let mut items = list(&body, "writes", |item| Item::read(item, &mut counts))?;
+    items.iter_mut().for_each(|item| item.writes = counts[&item.key]);
     let Call { api, name, guarantees, access, receipt, exchange, .. } = call;
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
     while !rest.is_empty() {
@@ -123,7 +123,7 @@ fn list<'a, T>(
 /// A write of a batch.
 struct Item<'a> {
     key: Bytes,
-    /// The number of earlier writes to its key, and of all.
+    /// The number of earlier writes to its key, and of all. Those with an idempotency key of their own do not count.
     ordinal: u32,
     writes: u32,
     /// The members with the names of [`OWN`].
@@ -134,7 +134,7 @@ struct Item<'a> {
 }
 
 impl<'a> Item<'a> {
-    fn read(item: Raw<'a>, ordinals: &mut HashMap<Bytes, u32>) -> Result<Self, Mismatch> {
+    fn read(item: Raw<'a>, counts: &mut HashMap<Bytes, u32>) -> Result<Self, Mismatch> {
         let (mut own, mut twice, mut has_value) = ([None; OWN.len()], None, false);
         let body = item.without(|name, value| {
             let name = name.string().unwrap_or_default();
@@ -147,7 +147,9 @@ impl<'a> Item<'a> {
             return Err(Mismatch::from("is there twice").within(name.as_bytes()));
         }
         let key = raw_bytes(own[0].ok_or("must be an object with a `key`")?).map_err(|error| error.within(b"key"))?;
-        let ordinal = *ordinals.entry(key.clone()).and_modify(|earlier| *earlier += 1).or_default();
+        let ([.., idempotency_key], count) = (own, counts.entry(key.clone()).or_default());
+        let ordinal = *count;
+        *count += u32::from(idempotency_key.is_none_or(Raw::is_null));
         Ok(Self { key, ordinal, writes: 0, own, body, has_value })
     }
 
@@ -174,7 +176,7 @@ impl<'a> Item<'a> {
         let text = |at: usize| {
             let no_text = || Mismatch::from("must be a text").within(OWN[at].as_bytes());
             self.own[at]
-                .filter(|member| member.text() != "null")
+                .filter(|member| !member.is_null())
                 .map(|member| member.string().ok_or_else(no_text))
                 .transpose()
         };

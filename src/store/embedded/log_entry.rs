@@ -129,42 +129,42 @@ impl LogEntry {
         match self {
             Self::Delta(name, delta) => put_delta(out, name, delta),
             Self::Keyed(key, name, delta) => {
-                out.push(KEYED);
+                out.put_u8(KEYED);
                 put_used_key(out, key);
                 put_delta(out, name, delta);
             }
             Self::UsedKeys(keys) => {
-                out.push(USED_KEYS);
+                out.put_u8(USED_KEYS);
                 put_count(out, keys.len());
                 keys.iter().for_each(|key| put_used_key(out, key));
             }
             Self::ForgottenKeys(ids) => {
-                out.push(FORGOTTEN_KEYS);
+                out.put_u8(FORGOTTEN_KEYS);
                 put_count(out, ids.len());
                 out.put_slice(ids.as_flattened());
             }
             Self::TrimmedChanges(Trim { id, through, chunks }) => {
-                out.push(TRIMMED_CHANGES);
+                out.put_u8(TRIMMED_CHANGES);
                 out.put_slice(id);
                 out.put_u64(*through);
                 put_count(out, chunks.len());
                 chunks.iter().for_each(|first| out.put_u64(*first));
             }
             Self::Record(name, Some(value)) => {
-                out.push(RECORD);
+                out.put_u8(RECORD);
                 put_text(out, name);
                 put_text(out, value);
             }
             Self::Record(name, None) => {
-                out.push(RECORD_REMOVED);
+                out.put_u8(RECORD_REMOVED);
                 put_text(out, name);
             }
             Self::ClockBound(bound) => {
-                out.push(CLOCK_BOUND);
+                out.put_u8(CLOCK_BOUND);
                 out.put_u64(bound.0);
             }
             Self::Map(delta) => {
-                out.push(MAP);
+                out.put_u8(MAP);
                 codec::encode_delta(delta, out)?;
             }
         }
@@ -271,7 +271,7 @@ fn decompressed(bytes: &[u8]) -> Option<Bytes> {
 
 fn put_delta(out: &mut Vec<u8>, name: &ObjectName, delta: &Delta) {
     let is_merged = delta.puts.iter().any(|cell| cell.dot != delta.dot);
-    out.push(if is_merged { MERGED_DELTA } else { DELTA });
+    out.put_u8(if is_merged { MERGED_DELTA } else { DELTA });
     for part in [&name.bucket.bucket_type, &name.bucket.bucket, &name.key] {
         put_text(out, part);
     }
@@ -369,14 +369,14 @@ struct Written<'a> {
 fn put_floor<'a>(out: &mut Vec<u8>, floor: &'a Floor, before: &mut Written<'a>) {
     match &floor.target {
         FloorTarget::Subtree(path) => {
-            out.push(SUBTREE);
+            out.put_u8(SUBTREE);
             put_path(out, path, before);
         }
         FloorTarget::Element(key) => {
-            out.push(ELEMENT);
+            out.put_u8(ELEMENT);
             put_key(out, key, before);
         }
-        FloorTarget::Siblings => out.push(SIBLINGS),
+        FloorTarget::Siblings => out.put_u8(SIBLINGS),
     }
     if floor.context == before.context {
         return put_count(out, 0);
@@ -442,17 +442,17 @@ fn take_field(bytes: &mut Bytes) -> Option<FieldName> {
 fn put_key<'a>(out: &mut Vec<u8>, key: &'a CellKey, before: &mut Written<'a>) {
     put_path(out, &key.path, before);
     match &key.element {
-        Element::Presence => out.push(PRESENCE),
-        Element::Counter => out.push(COUNTER),
-        Element::Register => out.push(REGISTER),
-        Element::Flag => out.push(FLAG),
-        Element::Hll => out.push(HLL),
+        Element::Presence => out.put_u8(PRESENCE),
+        Element::Counter => out.put_u8(COUNTER),
+        Element::Register => out.put_u8(REGISTER),
+        Element::Flag => out.put_u8(FLAG),
+        Element::Hll => out.put_u8(HLL),
         Element::Sibling(time) => {
-            out.push(SIBLING);
+            out.put_u8(SIBLING);
             out.put_u64(time.0);
         }
         Element::Member(member) => {
-            out.push(MEMBER);
+            out.put_u8(MEMBER);
             put_text(out, member);
         }
     }

@@ -84,10 +84,7 @@ pub(super) struct RowId(pub(super) [u8; 16]);
 
 impl RowId {
     pub(super) fn of(dot: Dot) -> Self {
-        let mut id = [0; 16];
-        id[..8].copy_from_slice(&dot.time.0.to_be_bytes());
-        id[8..].copy_from_slice(&dot.actor.0.to_be_bytes());
-        Self(id)
+        Self((u128::from(dot.time.0) << u64::BITS | u128::from(dot.actor.0)).to_be_bytes())
     }
 }
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::archives::until;
-use crate::dumps::{backup, embedded, restore, succeeded};
+use crate::dumps::{backup, embedded, restored};
 use crate::requests::{counter, idempotency_key, update};
-use crate::support::{PATIENCE, Server, cluster_env, error_frame, serve};
+use crate::support::{PATIENCE, Server, cluster_env, error_frame};
 use crate::v1::{Client, key};
 
 pub fn status(server: &Server, method: &str, path: &str, idempotency_key: &str, body: &str) -> u16 {
@@ -58,7 +58,7 @@ fn an_update_counts_once_through_every_front_end() {
 
     let add = json!({ "key": "k", "increment": 1 });
     let batch =
-        json!({ "writes": [add, add, { "key": "k", "increment": 1, "idempotency_key": "\"b\"", "if_match": null }] })
+        json!({ "writes": [{ "key": "k", "increment": 1, "idempotency_key": "\"b\"", "if_match": null }, add, add] })
             .to_string();
     server.connect().ask(&crate::requests::allow_siblings("b"));
     for fields in [r#""a_counter":1,"b_counter":2"#, r#""b_counter":2,"a_counter":1"#] {
@@ -100,13 +100,6 @@ fn a_retry_succeeds_without_effect_whatever_has_happened_since() {
     }
 }
 
-fn restored(dir: &std::path::Path, dump: &[u8]) -> Server {
-    let mut command = embedded(dir);
-    command.envs(serve(dir).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    succeeded(restore(command, dump, &[]));
-    Server::start_on(dir, &[])
-}
-
 #[test]
 fn keys_survive_a_backup_and_a_full_table_forgets_none() {
     let dir = tempfile::tempdir().unwrap();
@@ -127,12 +120,14 @@ fn after_a_backup_under_load_a_retry_counts_once_or_is_refused() {
     let [first, second] = ["first", "second"].map(|name| dir.path().join(name));
     let server = Server::start_on(&first, &[]);
     let add = |server: &Server, number: usize| status(server, "POST", &key("counters", &number.to_string()), "a", "1");
-    let (count, dump) = thread::scope(|scope| {
+    let mut count = 0;
+    let dump = thread::scope(|scope| {
         let dump = scope.spawn(|| backup(embedded(&first), &[]));
-        (
-            (0..2000).take_while(|number| add(&server, *number) == 204 && !dump.is_finished()).count(),
-            dump.join().unwrap(),
-        )
+        while count < 20 || !dump.is_finished() {
+            assert_eq!(add(&server, count), 204);
+            count += 1;
+        }
+        dump.join().unwrap()
     });
     let restored = restored(&second, &dump);
     for number in 0..count {

@@ -47,6 +47,7 @@ fn conditions_hold_for_every_method_and_nothing_is_ignored() {
             (format!("If-None-Match: {}", tag.trim_matches('"')), 200, 400),
             ("X-Riak-Vclock: AAAA".into(), 200, 400),
             ("X-Riak-Index-Age_int: 5".into(), 200, 400),
+            ("Link: </riak/b/k>; riaktag=t".into(), 200, 400),
         ] {
             let statuses = [status("GET", &header, ""), status(method, &header, body), status("DELETE", &header, "")];
             assert_eq!(statuses, [of_read, of_write, of_write], "{path} {header}");
@@ -223,6 +224,8 @@ fn documents_numbers_and_booleans_keep_their_text() {
     assert_eq!(client.refused("POST", map, update), "409 not_present");
     client.write("POST", &format!("{map}?ignore_absent=true"), json!({ "update": { "s_set": { "remove": 7 } } }));
     assert_eq!(client.refused("GET", map, ""), "404 not_found");
+    client.write("POST", &format!("{map}?ignore_absent=true"), json!({}));
+    assert_eq!(client.get(map)["value"], json!({}));
     assert_eq!(client.text("POST", &format!("{map}?ignore_absent=true"), update).0, 204);
     for field in [r#""f_flag":0.5"#, r#""n_counter":0.5"#, r#""p_register":null"#] {
         assert_eq!(client.refused("POST", map, format!(r#"{{"update":{{{field}}}}}"#)), "422 invalid", "{field}");
