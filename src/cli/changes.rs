@@ -167,6 +167,9 @@ fn save(file: &Path, token: &str) -> io::Result<()> {
     }
     let file = file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let mut new = beside(&file)?;
+    if let Ok(old) = file.metadata() {
+        new.as_file().set_permissions(old.permissions())?;
+    }
     writeln!(new, "{token}")?;
     new.as_file().sync_data()?;
     Ok(new.persist(file).map(drop)?)

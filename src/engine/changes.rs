@@ -97,10 +97,11 @@ impl Engine {
         self.plain_props(&bucket)?;
         let token = match since {
             Since::Token(token) => token,
+            _ if self.is_replaced() => return Err(Cause::Replaced.error().into()),
             Since::Start | Since::Now => {
                 let (history, _) = self.feed_of(&bucket).ok_or(FeedError::Off)?;
                 let cursor = Cursor {
-                    position: self.change_log()?.head().await?,
+                    position: self.change_log()?.head(&bucket).await?,
                     listed: matches!(since, Since::Start).then(Bytes::new),
                 };
                 Token { history, issued_ms: u64::MAX, age_max_ms: u64::MAX, cursor }
@@ -138,6 +139,10 @@ impl Engine {
     fn feed_of(&self, bucket: &BucketName) -> Option<(u64, Duration)> {
         let feed = self.inner.buckets.feeds().of(bucket)?;
         Some((xxh3_64_with_seed(&encode_bucket(bucket), feed.epoch ^ self.inner.buckets.history()), feed.retention))
+    }
+
+    fn is_replaced(&self) -> bool {
+        self.inner.store.abilities().fence.is_some_and(|fence| fence.cause() == Some(Cause::Replaced))
     }
 
     fn change_log(&self) -> Result<&dyn ChangeLog, StoreError> {
@@ -245,14 +250,15 @@ impl ChangeFeed {
     /// Checks that the feed has missed nothing since the token was made, and makes it anew. Returns the retention.
     fn renew(&mut self) -> Result<Duration, FeedError> {
         let inner = &self.engine.inner;
-        let (history, retention) = self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("the feed is off"))?;
+        let (history, retention) =
+            self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("this bucket has no feed now"))?;
         let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
         if history != self.token.history {
             return Err(FeedError::Gone(
                 "it is from another bucket or store, or from before a restore, a repair or a time without a feed",
             ));
         }
-        if inner.store.abilities().fence.is_some_and(|fence| fence.cause() == Some(Cause::Replaced)) {
+        if self.engine.is_replaced() {
             return Err(FeedError::Gone("the standby of this server has taken over, and only it has them"));
         }
         if age_max_ms > self.token.age_max_ms {

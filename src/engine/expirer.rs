@@ -34,6 +34,16 @@ const FEED_PAUSE_TIMES: u32 = 4;
 /// The number of names in a page of a listing.
 const PAGE_NAMES: usize = 512;
 
+/// Each lane has one search at a time. So the readers of objects that soon expire do not wait for a search of old ones.
+#[derive(Clone, Copy, PartialEq)]
+enum Lane {
+    NoFeed,
+    ShortLived,
+    LongLived,
+}
+
+const LONG_LIFE: Duration = Duration::from_secs(3600);
+
 /// Buckets with the same schedule are searched together. So a short age does not make all others be read often.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Schedule {
@@ -48,6 +58,14 @@ impl Schedule {
 
     fn of_bucket(inner: &Inner, bucket: &BucketName) -> Option<Self> {
         Self::of(inner, &*inner.buckets.props(bucket)?)
+    }
+
+    fn lane(self) -> Lane {
+        match self.has_feed {
+            false => Lane::NoFeed,
+            true if self.age_max < LONG_LIFE => Lane::ShortLived,
+            true => Lane::LongLived,
+        }
     }
 
     fn pause(self, searched_for: Duration) -> Duration {
@@ -69,17 +87,20 @@ impl Schedule {
 
 /// Starts the task. It ends when the result is dropped.
 pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(task::spawn(
-        "the removal of expired objects",
-        run(Arc::downgrade(inner), inner.buckets.changes()),
-    ))
+    let lanes = [Lane::NoFeed, Lane::ShortLived, Lane::LongLived]
+        .map(|lane| run(Arc::downgrade(inner), inner.buckets.changes(), lane));
+    AbortOnDropHandle::new(task::spawn("the removal of expired objects", async { drop(join_all(lanes).await) }))
 }
 
-async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
+async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
     let mut due_at = BTreeMap::<Schedule, Instant>::new();
     while let Some(inner) = inner.upgrade() {
-        let schedules: BTreeSet<_> =
-            inner.buckets.all_props().iter().filter_map(|(_, props)| Schedule::of(&inner, props)).collect();
+        let schedules: BTreeSet<_> = inner
+            .buckets
+            .all_props()
+            .iter()
+            .filter_map(|(_, props)| Schedule::of(&inner, props).filter(|it| it.lane() == lane))
+            .collect();
         let now = Instant::now();
         let first = |schedule: Schedule| now + schedule.pause(Duration::ZERO).min(PAUSE_MIN);
         due_at = schedules.into_iter().map(|it| (it, due_at.get(&it).copied().unwrap_or(first(it)))).collect();

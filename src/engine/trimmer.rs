@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Inner;
+use crate::receipt::StoreError;
 use crate::telemetry::task;
 
 // The pause between two trims is a quarter of the shortest retention, within these bounds.
@@ -26,9 +27,13 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
         let pause =
             inner.buckets.feeds().all().map(|feed| feed.retention / 4).fold(PAUSE_MAX, Duration::min).max(PAUSE_MIN);
         if last.elapsed() >= pause {
-            if let Err(error) = log.trim().await {
-                // Whatever fails here fails the requests of clients too, and is logged there.
-                tracing::debug!(%error, "old entries of change feeds stay until the next trim");
+            match log.trim().await {
+                Ok(()) => {}
+                Err(error @ StoreError::Damaged { .. }) => {
+                    tracing::warn!(%error, "old entries of change feeds stay until a repair")
+                }
+                // That fails the requests of clients too, and is logged there.
+                Err(error) => tracing::debug!(%error, "old entries of change feeds stay until the next trim"),
             }
             last = Instant::now();
         }

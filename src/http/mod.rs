@@ -111,7 +111,7 @@ impl HttpService {
     /// The same service, with `/v1` and the console. They show the report that it has now.
     pub(crate) fn with_v1(self, watches: WatchOptions) -> Self {
         let RiakApi { engine, service, report, .. } = (*self.riak).clone();
-        Self { v1: Some(Arc::new(Shared { engine, service, report, watches })), ..self }
+        Self { v1: Some(Arc::new(Shared { engine, service, report, watches, feed_turns: Default::default() })), ..self }
     }
 
     /// The same service, which serves only health and metrics.

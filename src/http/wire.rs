@@ -153,6 +153,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Wire<S> {
             Door::Http.note_received(buffer.filled().len() - filled);
             if read.is_ok() && buffer.filled().len() == filled && matches!(wire.framing, Framing::Rest) {
                 wire.has_ended = true;
+                wire.in_work.note_client_end();
                 wire.left = wire.socket.take().map(|socket| Box::pin(async move { socket.broken().await }) as _);
                 return wire.poll_end(ctx);
             }

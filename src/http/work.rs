@@ -20,6 +20,8 @@ struct Known {
     untaken: AtomicUsize,
     /// Whether the client has logged in.
     is_let_in: AtomicBool,
+    /// Whether the client has closed its side of the connection.
+    has_client_ended: AtomicBool,
     /// Whether the library may hold bytes of an earlier answer that it has not written.
     is_unflushed: AtomicBool,
     flushed: Notify,
@@ -39,6 +41,10 @@ impl InWork {
         if self.0.is_unflushed.swap(false, Ordering::Relaxed) {
             self.0.flushed.notify_one();
         }
+    }
+
+    pub(super) fn note_client_end(&self) {
+        self.0.has_client_ended.store(true, Ordering::Relaxed);
     }
 
     /// The spellings, if the next write begins with a head that needs them.
@@ -73,6 +79,11 @@ impl AtWork {
     /// Notes that the client has logged in, or does not need to.
     pub(super) fn let_in(&self) {
         self.known.is_let_in.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the client sends no more. Only an answer shows whether it is still there.
+    pub(super) fn has_client_ended(&self) -> bool {
+        self.known.has_client_ended.load(Ordering::Relaxed)
     }
 
     /// Passes the spellings of the answer to the stream, just before the library gets this answer. It waits until

@@ -23,8 +23,8 @@ pub(crate) trait ChangeLog: Sync {
     /// The longest time from the beginning of a write until its entry can be read.
     fn delay(&self) -> Duration;
 
-    /// The position for a new reader. Each write that a read may miss after this has its entry behind it.
-    fn head(&self) -> StoreFuture<'_, Position>;
+    /// The position for a new reader of a bucket. Each write that a read may miss after this has its entry behind it.
+    fn head(&self, bucket: &BucketName) -> StoreFuture<'_, Position>;
 
     /// The first entries after a position. `None` if some were deleted, or the store never had that position.
     fn read<'a>(&'a self, bucket: &'a BucketName, after: Position, limit: usize) -> StoreFuture<'a, Option<Entries>>;

@@ -7,6 +7,7 @@ use hyper::StatusCode;
 use serde_json::Value as Json;
 use tokio_util::sync::CancellationToken;
 
+use super::changes::FeedTurns;
 use super::endpoints::Need;
 use super::parameters::Parameters;
 use crate::domain::key::ObjectName;
@@ -26,6 +27,7 @@ pub(in crate::http) struct Shared {
     pub(in crate::http) service: ServiceOptions,
     pub(in crate::http) report: Report,
     pub(in crate::http) watches: WatchOptions,
+    pub(in crate::http) feed_turns: FeedTurns,
 }
 
 pub(in crate::http) struct V1 {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +26,29 @@ use crate::json::text::push_bytes;
 use crate::receipt::Receipt;
 use crate::riak::Switch;
 
+/// One write can wake thousands of readers. So many of them make a page at the same time.
+const TURNS: usize = 64;
+/// Events of up to this size need no memory of the budget. A connection can hold several pieces of a stream.
+const FREE_BYTES_MAX: usize = 2048;
+
+/// Bounds the pages that the budget does not count yet.
+#[derive(Debug)]
+pub(in crate::http) struct FeedTurns(Arc<Semaphore>);
+
+impl Default for FeedTurns {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(TURNS)))
+    }
+}
+
+impl FeedTurns {
+    /// Those who have a turn may wait for memory, so the receipt first gives up what it has.
+    async fn take(&self, receipt: &mut Receipt) -> Option<OwnedSemaphorePermit> {
+        receipt.memory.release();
+        self.0.clone().acquire_owned().await.ok()
+    }
+}
+
 pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let Call { api, engine, name, parameters: asked, access, exchange, receipt, .. } = call;
     let is_stream = exchange.head.text("accept").is_some_and(|accepted| accepted.to_lowercase().contains(EVENT_STREAM));
@@ -39,18 +62,28 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let since = since(last_event.as_deref().or(asked.since.as_deref()))?;
     let feed = exchange.idle(engine.change_feed(rights.name.bucket.clone(), asked.prefix.clone(), since)).await?;
     if feed.token().cursor.listed.is_some() {
-        api.shared.service.check(Switch::StreamListKeys)?;
+        api.shared
+            .service
+            .check(Switch::StreamListKeys)
+            .map_err(|off| Problem::new(Code::DISABLED, format_args!("{off}, so begin with `since=now`")))?;
     }
     let _watcher = (is_stream || !asked.wait.is_zero()).then(|| api.shared.watches.admit()).transpose()?;
-    let (shared, stopping, deadline) = (api.shared.clone(), api.stopping.clone(), Instant::now() + asked.wait);
+    // If the answer is lost, the client needs its old token again.
+    let wait = asked.wait.min(engine.changes_retention(&name.bucket).unwrap_or_default() / 2);
+    let (shared, stopping, deadline) = (api.shared.clone(), api.stopping.clone(), Instant::now() + wait);
     let mut reader = Reader { shared, feed, asked, rights, stopping, has_more: true, _watcher };
     if is_stream {
-        return Ok(events::stream(Events { first: Some(reader.events(Duration::ZERO).await?), reader: Some(reader) }));
+        let first = Some(exchange.idle(reader.events(Duration::ZERO)).await?);
+        return Ok(events::stream(Events { first, reader: Some(reader) }));
     }
     loop {
-        let (page, changes) = reader.read(PAGE_BYTES_MAX, receipt).await?;
-        if page.keys.is_empty() && exchange.idle(reader.wait(deadline)).await {
-            continue;
+        let turn = exchange.idle(api.shared.feed_turns.take(receipt)).await;
+        let (page, changes) = Box::pin(reader.read(PAGE_BYTES_MAX, receipt)).await?;
+        if page.keys.is_empty() && !exchange.at_work.has_client_ended() {
+            drop(turn);
+            if exchange.idle(reader.wait(deadline)).await {
+                continue;
+            }
         }
         let mut json = b"{\"changes\":[".to_vec();
         for (at, key) in page.keys.iter().enumerate() {
@@ -58,6 +91,9 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
             changes.push(&mut json, at, key);
         }
         json.extend(format!("],\"next\":\"{}\",\"more\":{}}}\n", reader.feed.token().encode(), page.has_more).bytes());
+        json.shrink_to_fit();
+        receipt.memory.recount();
+        engine.afford(json.len(), receipt).await?;
         return Ok(response::json(StatusCode::OK, json));
     }
 }
@@ -147,12 +183,13 @@ impl Reader {
     /// The events of the next page with changes. If none comes in time, this is only a new id.
     async fn events(&mut self, patience: Duration) -> Result<Bytes, Problem> {
         let (deadline, mut receipt) = (Instant::now() + patience, Receipt::default());
-        let (page, changes) = loop {
+        let (page, changes, _turn) = loop {
             let may_go_on = self.wait(deadline).await;
+            let turn = self.shared.feed_turns.take(&mut receipt).await;
             // The future is large, and a stream mostly rests.
             let (page, changes) = Box::pin(self.read(SMALL_BYTES_MAX, &mut receipt)).await?;
             if !page.keys.is_empty() || !may_go_on || Instant::now() >= deadline {
-                break (page, changes);
+                break (page, changes, turn);
             }
         };
         let (next, mut text) = (self.feed.token(), Vec::new());
@@ -166,7 +203,8 @@ impl Reader {
         }
         push_id(&mut text, next);
         drop(changes);
-        if text.len() <= SMALL_BYTES_MAX {
+        text.shrink_to_fit();
+        if text.len() <= FREE_BYTES_MAX {
             return Ok(text.into());
         }
         let memory = receipt.memory.settle(&self.shared.engine.budget().answers, text.len()).await;

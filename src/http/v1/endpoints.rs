@@ -158,7 +158,7 @@ pub(super) static ENDPOINTS: [Endpoint; 20] = [
         need: LIST,
         parameters: &[Since, Prefix, Limit, Wait, Values, ValueBytesMax, Etags, Documents],
         body: None,
-        answer: Some("Changes"),
+        answer: Some("ChangePage"),
         summary: "Follow the changes of a bucket that has the property changes_retention_ms",
     },
     Endpoint {

@@ -3,7 +3,7 @@
 //! A quorum has the entry of a write before its object is sent, and no write is acknowledged after its deadline. So readers
 //! stay behind the *horizon*, the time before which all writes have ended.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -43,15 +43,15 @@ struct State {
     feeds: Option<Arc<Feeds>>,
     /// The last time at which the database is known to have had them.
     confirmed: Option<Instant>,
-    /// When this server has learnt of the newest of them.
-    began: Instant,
+    /// When this server has learnt of each epoch.
+    began: HashMap<u64, Instant>,
     /// The minutes that this server has listed.
     listed: HashSet<(BucketId, u64)>,
 }
 
 impl SharedLog {
     pub(super) fn new(reader: Arc<Reader>, records: Arc<RecordKeeper>) -> Self {
-        let state = State { feeds: None, confirmed: None, began: Instant::now(), listed: HashSet::new() };
+        let state = State { feeds: None, confirmed: None, began: HashMap::new(), listed: HashSet::new() };
         Self { reader, records, state: Mutex::new(state) }
     }
 
@@ -81,7 +81,7 @@ impl SharedLog {
         feeds.of(bucket).is_some() || confirmed.is_none_or(|confirmed| confirmed.elapsed() > TRUSTED_FOR)
     }
 
-    /// Writes an entry. `effort` must end one write deadline after `time`.
+    /// Writes an entry. `effort` must end within one write deadline after `time`.
     pub(super) async fn append(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
         let id = bucket_id(&name.bucket);
         let mut mutations = vec![rows::put_entry(&id, &name.key, time)];
@@ -162,10 +162,8 @@ impl SharedLog {
 impl ChangeLog for SharedLog {
     fn set_feeds(&self, feeds: Arc<Feeds>) {
         let mut state = self.state();
-        let known: HashSet<_> = state.feeds.iter().flat_map(|feeds| feeds.all()).map(|feed| feed.epoch).collect();
-        if feeds.all().any(|feed| !known.contains(&feed.epoch)) {
-            state.began = Instant::now();
-        }
+        let now = Instant::now();
+        state.began = feeds.all().map(|feed| (feed.epoch, *state.began.get(&feed.epoch).unwrap_or(&now))).collect();
         state.confirmed = self.records.last_held(feeds.version).or(state.confirmed);
         state.feeds = Some(feeds);
     }
@@ -178,9 +176,11 @@ impl ChangeLog for SharedLog {
         self.reader.bounds.write_deadline + self.reader.bounds.clock_skew_max
     }
 
-    fn head(&self) -> StoreFuture<'_, Position> {
+    fn head(&self, bucket: &BucketName) -> StoreFuture<'_, Position> {
+        let State { feeds, began, .. } = &*self.state();
+        let began = feeds.as_ref().and_then(|feeds| began.get(&feeds.of(bucket)?.epoch).copied());
         // Until then, a server that has not heard of the feed may have a write without an entry under way.
-        let complete = self.state().began + TRUSTED_FOR + self.delay();
+        let complete = began.unwrap_or_else(Instant::now) + TRUSTED_FOR + self.delay();
         Box::pin(async move {
             sleep_until(complete).await;
             Ok(position_at(self.horizon()?).saturating_sub(1))

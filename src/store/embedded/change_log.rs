@@ -39,7 +39,7 @@ impl ChangeLog for EmbeddedStore {
         Duration::ZERO
     }
 
-    fn head(&self) -> StoreFuture<'_, Position> {
+    fn head(&self, _: &BucketName) -> StoreFuture<'_, Position> {
         Box::pin(async { Ok(self.feed_head().into()) })
     }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::{Value as Json, json};
 
 use crate::archives::until;
-use crate::dumps::{backup, embedded, restore, succeeded};
+use crate::dumps::{backup, embedded, restored};
 use crate::requests::{in_register, map, update};
-use crate::support::{Server, serve};
+use crate::support::Server;
 use crate::v1::{Client, key};
 
 pub const HOUR: u64 = 3_600_000;
@@ -83,10 +83,7 @@ fn the_present_keys_hand_over_to_changes_through_a_kill_but_not_a_restore() {
     mirror.reach(&server, expected.clone());
     server.warnings();
 
-    let mut command = embedded(&copy);
-    command.envs(serve(&copy).get_envs().filter_map(|(name, value)| Some((name, value?))));
-    succeeded(restore(command, &backup(embedded(&data), &[]), &[]));
-    let restored = Server::start_on(&copy, &[]);
+    let restored = restored(&copy, &backup(embedded(&data), &[]));
     assert_eq!(
         Client::of(&restored).refused("GET", &format!("{FEED}?since={}", mirror.token.unwrap()), ""),
         "410 gone"

@@ -2,7 +2,9 @@
 
 mod any_store;
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Shutdown, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use serde_json::{Value as Json, json};
@@ -11,7 +13,7 @@ pub use self::any_store::retain;
 use self::any_store::{FEED, HOUR, Mirror, now, status, write};
 use crate::archives::{stop, until, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{Server, ombak, text};
+use crate::support::{PATIENCE, Server, ombak, text};
 use crate::v1::{Client, key};
 
 fn metric(server: &Server, name: &str) -> Option<f64> {
@@ -111,6 +113,7 @@ fn a_copy_a_failover_and_a_repair_each_begin_another_history() {
     write(&standby, "b", "v");
     mirror.reach(&standby, json!({ "a": "v", "b": "v" }));
     until("the primary has heard of it", || status(&primary, &token) == 410);
+    assert_eq!(status(&primary, "now"), 503);
     let mut copy = Server::start_on(&checkpoint, &[]);
     assert_eq!([status(&standby, &token), status(&copy, &token)], [410; 2]);
     primary.warnings();
@@ -153,6 +156,37 @@ fn readers_that_wait_are_limited_and_do_not_delay_a_stop() {
     assert_eq!(lines.filter(|line| line.contains("[1,  2]")).count(), 1);
 }
 
+fn begin_request(server: &Server, query: &str, accept: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(server.http.unwrap()).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    write!(stream, "GET {FEED}?{query} HTTP/1.1\r\nHost: localhost\r\nAccept: {accept}\r\n\r\n").unwrap();
+    stream
+}
+
+#[test]
+fn a_long_poll_ends_when_its_client_does_and_before_its_token_is_too_old() {
+    let server = Server::start();
+    retain(&server, "maps/b", HOUR);
+    let (mut poll, mut answer) = (begin_request(&server, "wait_ms=300000", "*/*"), String::new());
+    poll.shutdown(Shutdown::Write).unwrap();
+    poll.read_to_string(&mut answer).unwrap();
+    assert!(answer.contains("\"changes\":[]"), "{answer}");
+    retain(&server, "maps/b", 1000);
+    assert_eq!(Client::of(&server).get(&format!("{FEED}?wait_ms=300000"))["changes"], json!([]));
+}
+
+#[test]
+fn readers_that_wait_leave_the_turns_to_others() {
+    let server = Server::start();
+    retain(&server, "maps/b", HOUR);
+    let kinds = [("wait_ms=300000", "*/*"), ("limit=1", "text/event-stream")];
+    let readers: Vec<_> =
+        kinds.repeat(100).iter().map(|(query, accept)| begin_request(&server, query, accept)).collect();
+    Mirror::default().reach(&server, json!({}));
+    write(&server, "awaited", "v");
+    assert!(readers.iter().all(|reader| BufReader::new(reader).lines().any(|line| line.unwrap().contains("awaited"))));
+}
+
 #[test]
 fn the_command_keeps_its_token_and_connects_again() {
     let dir = tempfile::tempdir().unwrap();
@@ -168,6 +202,7 @@ fn the_command_keeps_its_token_and_connects_again() {
     retain(&server, "maps/b", HOUR);
     write(&server, "a", "v");
     assert_eq!([0; 2].map(|_| succeeded(changes().output().unwrap())), ["{\"key\":\"a\",\"deleted\":false}\n", ""]);
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
     let mut follower = changes().arg("--follow").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
     for name in ["b", "c"] {
@@ -178,6 +213,7 @@ fn the_command_keeps_its_token_and_connects_again() {
     }
     retain(&server, "maps/b", 0);
     assert_eq!(follower.wait().unwrap().code(), Some(3));
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     std::fs::write(&file, "notes").unwrap();
     assert!(text(&changes().output().unwrap().stderr).contains("other than a token"));
 }

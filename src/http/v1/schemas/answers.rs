@@ -42,7 +42,7 @@ pub(super) fn schemas() -> Named {
                 json!({ "props": schema("Document"), "expire_after_ms": or_null(count()), "changes_retention_ms": or_null(count()) }),
             ),
         ),
-        ("Changes", all(json!({ "changes": list(schema("Change")), "next": text(), "more": of_type("boolean") }))),
+        ("ChangePage", all(json!({ "changes": list(schema("Change")), "next": text(), "more": of_type("boolean") }))),
         ("Objects", all(json!({ "objects": items() }))),
         ("WriteResult", described("The status is 204, or that of the error.", result)),
         ("Results", all(json!({ "results": list(schema("WriteResult")) }))),
