@@ -7,8 +7,8 @@ use hyper::StatusCode;
 use serde_json::Value as Json;
 use tokio_util::sync::CancellationToken;
 
-use super::changes::FeedTurns;
 use super::endpoints::Need;
+use super::feed_turns::FeedTurns;
 use super::parameters::Parameters;
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, Guarantees, WatchOptions};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -26,28 +26,8 @@ use crate::json::text::push_bytes;
 use crate::receipt::Receipt;
 use crate::riak::Switch;
 
-/// One write can wake thousands of readers. So many of them make a page at the same time.
-const TURNS: usize = 64;
 /// Events of up to this size need no memory of the budget. A connection can hold several pieces of a stream.
 const FREE_BYTES_MAX: usize = 2048;
-
-/// Bounds the pages that the budget does not count yet.
-#[derive(Debug)]
-pub(in crate::http) struct FeedTurns(Arc<Semaphore>);
-
-impl Default for FeedTurns {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(TURNS)))
-    }
-}
-
-impl FeedTurns {
-    /// Those who have a turn may wait for memory, so the receipt first gives up what it has.
-    async fn take(&self, receipt: &mut Receipt) -> Option<OwnedSemaphorePermit> {
-        receipt.memory.release();
-        self.0.clone().acquire_owned().await.ok()
-    }
-}
 
 pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let Call { api, engine, name, parameters: asked, access, exchange, receipt, .. } = call;

@@ -6,6 +6,7 @@ mod call;
 mod changes;
 mod endpoints;
 mod events;
+mod feed_turns;
 mod headers;
 mod lists;
 mod objects;

@@ -176,7 +176,7 @@ fn a_long_poll_ends_when_its_client_does_and_before_its_token_is_too_old() {
 }
 
 #[test]
-fn readers_that_wait_leave_the_turns_to_others() {
+fn one_write_reaches_more_readers_than_there_are_turns() {
     let server = Server::start();
     retain(&server, "maps/b", HOUR);
     let kinds = [("wait_ms=300000", "*/*"), ("limit=1", "text/event-stream")];
