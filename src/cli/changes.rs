@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -85,9 +86,7 @@ pub(crate) async fn run(args: &ChangesArgs, config: &Config) -> Result<Outcome, 
         };
         let Some(failures) = reader.failures.filter(|failures| args.follow || *failures < ATTEMPTS_MAX) else {
             let address = &server.address;
-            return Err(CliError::failed(format!(
-                "cannot read changes at {address}, as HOST:PORT of an HTTP listener: {reason}"
-            )));
+            return Err(CliError::failed(format!("cannot read changes over HTTP at {address}: {reason}")));
         };
         if failures == 0 {
             warn(format_args!("{reason}; connecting again"));
@@ -168,6 +167,8 @@ fn save(file: &Path, token: &str) -> io::Result<()> {
     let file = file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let mut new = beside(&file)?;
     if let Ok(old) = file.metadata() {
+        // Only root may give a file away.
+        let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
         new.as_file().set_permissions(old.permissions())?;
     }
     writeln!(new, "{token}")?;

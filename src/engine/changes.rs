@@ -78,6 +78,7 @@ impl Page {
 }
 
 /// A reader of the keys with a prefix. It holds nothing of the store.
+#[derive(Clone)]
 pub(crate) struct ChangeFeed {
     engine: Engine,
     bucket: BucketName,

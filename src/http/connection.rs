@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -10,6 +11,7 @@ use hyper::{Request, Version};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +27,9 @@ use crate::telemetry::task;
 
 /// The number of unread bytes of bodies that an HTTP/2 connection may send.
 const WINDOW_BYTES: u32 = SMALL_BYTES_MAX as u32;
+
+/// A small answer is made before the budget counts it. So each HTTP/2 connection has one seat for a request in work, and all share so many more.
+const SHARED_SEATS: usize = 512;
 
 /// The client of a new connection.
 #[derive(Clone, Debug)]
@@ -55,6 +60,7 @@ pub(super) struct Server {
     pub(super) guests: Guests,
     /// Checks logins, if clients must log in.
     pub(super) logins: Option<Logins>,
+    pub(super) shared_seats: Arc<Semaphore>,
     builder: Builder<Spawner>,
 }
 
@@ -66,6 +72,8 @@ impl Server {
             .timer(TokioTimer::new())
             // The stream below limits this time instead, because connections may be idle.
             .header_read_timeout(None)
+            // Otherwise it copies each answer over TLS into a buffer that never shrinks.
+            .writev(true)
             .title_case_headers(true)
             .max_headers(options.headers_max.min(HEADERS_MAX))
             // The library needs at least 8 KiB.
@@ -84,7 +92,7 @@ impl Server {
             hosts: address.ip().is_loopback().then(|| options.hosts.clone()),
             is_secure: false,
         };
-        Self { options, budget, guests, logins: None, builder }
+        Self { options, budget, guests, logins: None, shared_seats: Arc::new(Semaphore::new(SHARED_SEATS)), builder }
     }
 
     /// Serves a connection, and has each of its requests answered.

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use md5::{Digest, Md5};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use super::connection::Server;
@@ -35,9 +36,9 @@ pub(super) struct Held {
     body: Option<Incoming>,
     /// The body's part of the budget.
     memory: Reservation,
-    /// The request's part of the budget. The request gets it after the login, and gives it back while the body arrives.
+    /// The request's seat and part of the budget. It gets them after the login, and gives them back while the body arrives.
     /// So slow clients, and clients without a login, do not delay others.
-    pub(super) in_flight: Share,
+    pub(super) in_flight: (Option<OwnedSemaphorePermit>, Share),
     /// Whether the connection ends with the answer, because the rest of a body stays unread.
     pub(super) closes: bool,
     /// The beginning of the body, while there are monitors.
@@ -74,21 +75,20 @@ impl Held {
 impl Exchange<'_> {
     /// Waits until the server can take one more request. An API calls this after the login.
     pub(super) async fn admit(&mut self) {
-        self.held.in_flight = self.server.budget.request().await;
+        self.held.in_flight = (self.at_work.seat(&self.server.shared_seats).await, self.server.budget.request().await);
     }
 
-    /// Waits as the client has asked. Meanwhile the request takes no room, and its duration does not grow.
+    /// Waits as the client has asked. The duration of the request does not grow, and from now on the caller must bound its work.
     pub(super) async fn idle<T>(&mut self, waiting: impl Future<Output = T>) -> T {
-        self.held.in_flight = Share::default();
+        self.held.in_flight = Default::default();
         let (began, waited) = (Instant::now(), waiting.await);
         self.held.idle += began.elapsed();
-        self.admit().await;
         waited
     }
 
     /// Reads the body of a client that may make the request.
     pub(super) async fn body(&mut self) -> Result<Bytes, HttpError> {
-        self.held.in_flight = Share::default();
+        self.held.in_flight = Default::default();
         let body = self.receive(self.server.options.body_size_bytes_max, self.server.options.request_timeout).await;
         let body = body.inspect_err(|error| self.held.closes |= !matches!(error, HttpError::Checksum))?;
         self.admit().await;
@@ -103,7 +103,7 @@ impl Exchange<'_> {
     /// Reads a small body that no step has read. Many clients send their whole body before they read the answer.
     pub(super) async fn skip_body(&mut self) {
         // Others must not wait for a client that sends its body slowly.
-        self.held.in_flight = Share::default();
+        self.held.in_flight = Default::default();
         let has_length = self.held.body.as_ref().is_some_and(|body| body.size_hint().upper().is_some());
         // With this header, clients send the body only after the server has asked for it.
         if has_length && !self.head.headers.contains_key("expect") {

@@ -195,13 +195,13 @@ impl<S: AsyncWrite + Unpin> Wire<S> {
         }
         let stream = Pin::new(&mut self.stream);
         if self.corrected.is_empty() {
-            return stream.poll_write_vectored(ctx, parts);
+            return poll_write_parts(stream, ctx, parts);
         }
         let count = {
             let rest = first.get(self.corrected.len()..).unwrap_or_default();
             let parts: SmallVec<[_; 4]> =
                 [&self.corrected[..], rest].map(io::IoSlice::new).into_iter().chain(others.iter().copied()).collect();
-            ready!(stream.poll_write_vectored(ctx, &parts))?
+            ready!(poll_write_parts(stream, ctx, &parts))?
         };
         self.corrected.advance(count.min(self.corrected.len()));
         if self.corrected.is_empty() {
@@ -267,6 +267,23 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Wire<S> {
         let ended = Pin::new(&mut wire.stream).poll_shutdown(ctx);
         wire.is_taken(ended, false, ctx)
     }
+}
+
+/// TLS takes one part at a time. So small ones are joined, which would each need a record and a system call.
+fn poll_write_parts(
+    stream: Pin<&mut impl AsyncWrite>,
+    ctx: &mut Context<'_>,
+    parts: &[io::IoSlice<'_>],
+) -> Poll<io::Result<usize>> {
+    const RECORD_BYTES: usize = 16 * 1024;
+    if stream.is_write_vectored() || !matches!(parts, [first, _, ..] if first.len() < RECORD_BYTES) {
+        return stream.poll_write_vectored(ctx, parts);
+    }
+    let mut record = Vec::new();
+    for part in parts {
+        record.extend_from_slice(&part[..part.len().min(RECORD_BYTES - record.len())]);
+    }
+    stream.poll_write(ctx, &record)
 }
 
 /// A timer that is made when it is first needed.

@@ -1,10 +1,10 @@
 //! Tells the stream below a connection about its requests. The stream itself only sees bytes.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::spelling::Spellings;
 
@@ -25,6 +25,7 @@ struct Known {
     /// Whether the library may hold bytes of an earlier answer that it has not written.
     is_unflushed: AtomicBool,
     flushed: Notify,
+    own_seat: OnceLock<Arc<Semaphore>>,
     /// The spellings for the head with which the next write begins.
     spellings: Mutex<Option<Spellings>>,
 }
@@ -79,6 +80,16 @@ impl AtWork {
     /// Notes that the client has logged in, or does not need to.
     pub(super) fn let_in(&self) {
         self.known.is_let_in.store(true, Ordering::Relaxed);
+    }
+
+    /// Over HTTP/2, this waits for the connection's own seat, or for a shared one.
+    pub(super) async fn seat(&self, shared: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+        let own = self.is_http_2.then(|| self.known.own_seat.get_or_init(|| Arc::new(Semaphore::new(1))))?;
+        tokio::select! {
+            biased;
+            seat = own.clone().acquire_owned() => seat.ok(),
+            seat = shared.clone().acquire_owned() => seat.ok(),
+        }
     }
 
     /// Whether the client sends no more. Only an answer shows whether it is still there.
@@ -137,6 +148,15 @@ impl Drop for Untaken {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_has_a_seat_even_if_another_has_taken_all_shared_ones() {
+        let (shared, [greedy, other]) = (Arc::new(Semaphore::new(1)), <[InWork; 2]>::default());
+        let seat = |connection: &InWork| futures_util::FutureExt::now_or_never(connection.begin(true).seat(&shared));
+        let seats = [&greedy, &greedy, &greedy, &other].map(seat);
+        assert_eq!(seats.map(|seat| seat.is_some()), [true, true, false, true]);
+        assert!(seat(&greedy).is_some());
+    }
 
     #[test]
     fn pieces_are_untaken_until_they_are_dropped() {

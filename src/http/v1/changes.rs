@@ -16,18 +16,22 @@ use super::events::{self, CHECK_INTERVAL, EVENT_STREAM, Rights};
 use super::lists::PAGE_BYTES_MAX;
 use super::parameters::Parameters;
 use super::values::Values;
-use crate::budget::SMALL_BYTES_MAX;
+use crate::budget::{Allowance, SMALL_BYTES_MAX};
 use crate::domain::feed::Token;
 use crate::engine::{ChangeFeed, Page, Since};
+use crate::http::api::ApiError;
 use crate::http::body::{Source, afforded};
 use crate::http::problem::{Code, Problem};
 use crate::http::response::{self, Response};
 use crate::json::text::push_bytes;
 use crate::receipt::Receipt;
 use crate::riak::Switch;
+use crate::telemetry::request::Severity;
 
-/// Events of up to this size need no memory of the budget. A connection can hold several pieces of a stream.
-const FREE_BYTES_MAX: usize = 2048;
+/// A page of up to this size needs no memory of the budget.
+const FREE_BYTES_MAX: usize = 8 * 1024;
+/// The keys, and the bytes of values, after which a page ends while the budget is used up.
+const SHORT_PAGE: (usize, usize) = (24, 2048);
 
 pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let Call { api, engine, name, parameters: asked, access, exchange, receipt, .. } = call;
@@ -51,30 +55,16 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     // If the answer is lost, the client needs its old token again.
     let wait = asked.wait.min(engine.changes_retention(&name.bucket).unwrap_or_default() / 2);
     let (shared, stopping, deadline) = (api.shared.clone(), api.stopping.clone(), Instant::now() + wait);
-    let mut reader = Reader { shared, feed, asked, rights, stopping, has_more: true, _watcher };
+    let mut reader = Reader { shared, feed, asked, rights, stopping, is_stream, has_more: true, _watcher };
     if is_stream {
         let first = Some(exchange.idle(reader.events(Duration::ZERO)).await?);
         return Ok(events::stream(Events { first, reader: Some(reader) }));
     }
     loop {
-        let turn = exchange.idle(api.shared.feed_turns.take(receipt)).await;
-        let (page, changes) = Box::pin(reader.read(PAGE_BYTES_MAX, receipt)).await?;
-        if page.keys.is_empty() && !exchange.at_work.has_client_ended() {
-            drop(turn);
-            if exchange.idle(reader.wait(deadline)).await {
-                continue;
-            }
+        let (has_changes, json) = Box::pin(reader.next(receipt)).await?;
+        if has_changes || exchange.at_work.has_client_ended() || !exchange.idle(reader.wait(deadline)).await {
+            return Ok(response::json(StatusCode::OK, json));
         }
-        let mut json = b"{\"changes\":[".to_vec();
-        for (at, key) in page.keys.iter().enumerate() {
-            json.extend((at > 0).then_some(b','));
-            changes.push(&mut json, at, key);
-        }
-        json.extend(format!("],\"next\":\"{}\",\"more\":{}}}\n", reader.feed.token().encode(), page.has_more).bytes());
-        json.shrink_to_fit();
-        receipt.memory.recount();
-        engine.afford(json.len(), receipt).await?;
-        return Ok(response::json(StatusCode::OK, json));
     }
 }
 
@@ -117,6 +107,30 @@ impl Changes {
         };
         json.extend_from_slice(if is_deleted { b",\"deleted\":true}" } else { b",\"deleted\":false}" });
     }
+
+    fn json(self, page: &Page, next: &Token) -> Vec<u8> {
+        let mut json = b"{\"changes\":[".to_vec();
+        for (at, key) in page.keys.iter().enumerate() {
+            json.extend((at > 0).then_some(b','));
+            self.push(&mut json, at, key);
+        }
+        json.extend(format!("],\"next\":\"{}\",\"more\":{}}}\n", next.encode(), page.has_more).bytes());
+        json
+    }
+
+    fn events(self, page: &Page, next: &Token) -> Vec<u8> {
+        let mut text = Vec::new();
+        for (at, (key, cursor)) in page.keys.iter().zip(page.cursors.iter().cloned()).enumerate() {
+            text.extend(b"event: change\ndata: ");
+            self.push(&mut text, at, key);
+            text.push(b'\n');
+            if at + 1 < page.keys.len() {
+                push_id(&mut text, &Token { cursor, ..*next });
+            }
+        }
+        push_id(&mut text, next);
+        text
+    }
 }
 
 struct Reader {
@@ -125,14 +139,40 @@ struct Reader {
     asked: Parameters,
     rights: Rights,
     stopping: CancellationToken,
+    is_stream: bool,
     has_more: bool,
     _watcher: Option<OwnedSemaphorePermit>,
 }
 
 impl Reader {
-    /// The next page, which the client may get at once.
-    async fn read(&mut self, bytes_max: usize, receipt: &mut Receipt) -> Result<(Page, Changes), Problem> {
-        let mut page = self.feed.page(self.asked.limit, receipt).await?;
+    /// Whether the next page has changes, and its text. The receipt has its memory.
+    async fn next(&mut self, receipt: &mut Receipt) -> Result<(bool, Vec<u8>), Problem> {
+        let (shared, limit) = (self.shared.clone(), self.asked.limit);
+        let full = (limit, if self.is_stream { SMALL_BYTES_MAX } else { PAGE_BYTES_MAX });
+        let short = (limit.min(SHORT_PAGE.0), SHORT_PAGE.1);
+        let turn = shared.feed_turns.prompt.acquire().await;
+        for size in [full, short] {
+            receipt.memory = Allowance::new(&shared.engine.budget().answers, Duration::ZERO);
+            if size == short || receipt.memory.try_make_room(SMALL_BYTES_MAX + 1) {
+                match self.read(size, receipt).await {
+                    Err(problem) if matches!(problem.severity(), Severity::Limit) => {}
+                    read => return read,
+                }
+            }
+        }
+        receipt.memory = Allowance::default();
+        drop(turn);
+        let _turn = shared.feed_turns.patient.acquire().await;
+        self.read(short, receipt).await
+    }
+
+    /// The same with a size. After an error, the reader is where it was.
+    async fn read(
+        &mut self,
+        (limit, bytes_max): (usize, usize),
+        receipt: &mut Receipt,
+    ) -> Result<(bool, Vec<u8>), Problem> {
+        let mut page = self.feed.page(limit, receipt).await?;
         let changes = if self.asked.values {
             let values =
                 Values::read_for(&self.shared, (&self.rights.name, &self.asked), &page.keys, bytes_max, receipt)
@@ -142,9 +182,20 @@ impl Reader {
         } else {
             Changes::Deleted(self.feed.are_deleted(&page.keys).await?)
         };
-        self.feed.confirm(&page).await?;
-        self.has_more = page.has_more;
-        check(&self.rights, &self.asked).map(|()| (page, changes))
+        let mut feed = self.feed.clone();
+        feed.confirm(&page).await?;
+        let mut text =
+            if self.is_stream { changes.events(&page, feed.token()) } else { changes.json(&page, feed.token()) };
+        text.shrink_to_fit();
+        if text.len() <= FREE_BYTES_MAX {
+            receipt.memory.release();
+        } else {
+            receipt.memory.recount();
+            // Less than this would not be reserved.
+            self.shared.engine.afford(text.len().max(SMALL_BYTES_MAX + 1), receipt).await?;
+        }
+        (self.feed, self.has_more) = (feed, page.has_more);
+        check(&self.rights, &self.asked).map(|()| (!page.keys.is_empty(), text))
     }
 
     /// Waits for a reason to read again. Returns `false` if the deadline had passed, or the server stops.
@@ -163,27 +214,14 @@ impl Reader {
     /// The events of the next page with changes. If none comes in time, this is only a new id.
     async fn events(&mut self, patience: Duration) -> Result<Bytes, Problem> {
         let (deadline, mut receipt) = (Instant::now() + patience, Receipt::default());
-        let (page, changes, _turn) = loop {
+        let text = loop {
             let may_go_on = self.wait(deadline).await;
-            let turn = self.shared.feed_turns.take(&mut receipt).await;
             // The future is large, and a stream mostly rests.
-            let (page, changes) = Box::pin(self.read(SMALL_BYTES_MAX, &mut receipt)).await?;
-            if !page.keys.is_empty() || !may_go_on || Instant::now() >= deadline {
-                break (page, changes, turn);
+            let (has_changes, text) = Box::pin(self.next(&mut receipt)).await?;
+            if has_changes || !may_go_on || Instant::now() >= deadline {
+                break text;
             }
         };
-        let (next, mut text) = (self.feed.token(), Vec::new());
-        for (at, (key, cursor)) in page.keys.iter().zip(page.cursors).enumerate() {
-            text.extend(b"event: change\ndata: ");
-            changes.push(&mut text, at, key);
-            text.push(b'\n');
-            if at + 1 < page.keys.len() {
-                push_id(&mut text, &Token { cursor, ..*next });
-            }
-        }
-        push_id(&mut text, next);
-        drop(changes);
-        text.shrink_to_fit();
         if text.len() <= FREE_BYTES_MAX {
             return Ok(text.into());
         }

@@ -188,6 +188,22 @@ fn one_write_reaches_more_readers_than_there_are_turns() {
 }
 
 #[test]
+fn readers_that_take_nothing_do_not_hold_up_others() {
+    let mut server =
+        Server::start_with(&[("OMBAK_BUFFERED_BYTES_MAX", "8MiB"), ("OMBAK_FRAME_SIZE_BYTES_MAX", "8MiB")]);
+    retain(&server, "maps/b", HOUR);
+    write(&server, "large", &"v".repeat(8_000_000));
+    let mut mirror = Mirror { token: Some(now(&server)), ..Mirror::default() };
+    let stalled: Vec<_> = (0..150).map(|_| begin_request(&server, "values=true", "text/event-stream")).collect();
+    (0..200).for_each(|number| write(&server, &format!("k{number}"), "v"));
+    while mirror.step(&server, 1000) {}
+    assert_eq!(mirror.values.len(), 200);
+    assert!(stalled.iter().any(|reader| reader.set_nonblocking(true).and_then(|()| reader.peek(&mut [0])).is_err()));
+    server.kill();
+    server.warnings();
+}
+
+#[test]
 fn the_command_keeps_its_token_and_connects_again() {
     let dir = tempfile::tempdir().unwrap();
     let [data, file] = ["data", "token"].map(|name| dir.path().join(name));

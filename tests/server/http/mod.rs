@@ -99,6 +99,30 @@ fn curl_trusting(dir: &Path, arguments: &[&str]) -> String {
 const TEXT: &str = "Content-Type: text/plain";
 
 #[test]
+fn a_connection_with_tls_does_not_keep_the_memory_of_its_answers() {
+    use openssl::ssl::{SslConnector, SslMethod};
+
+    let dir = tempfile::tempdir().unwrap();
+    let (mut server, value) = (start_with_https(dir.path()), "0123456789".repeat(1_000_000));
+    assert_eq!(crate::v1::Client::of(&server).text("PUT", "/buckets/b/keys/k", &value).0, 204);
+    let mut connector = SslConnector::builder(SslMethod::tls()).unwrap();
+    connector.set_ca_file(dir.path().join("server.pem")).unwrap();
+    let (connector, before) = (connector.build(), server.memory("VmRSS").unwrap());
+    let read = |_| {
+        let mut stream = connector.connect("127.0.0.1", TcpStream::connect(server.https.unwrap()).unwrap()).unwrap();
+        stream.write_all(b"GET /buckets/b/keys/k HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        let (mut stream, mut body) = (std::io::BufReader::new(stream), vec![0; value.len()]);
+        std::io::BufRead::lines(&mut stream).find(|line| line.as_ref().unwrap().is_empty());
+        stream.read_exact(&mut body).unwrap();
+        assert!(body == value.as_bytes());
+        stream
+    };
+    let _idle: Vec<_> = (0..20).map(read).collect();
+    assert!(server.memory("VmRSS").unwrap() < before + 100_000_000);
+    server.expect_warning("grows beyond");
+}
+
+#[test]
 fn an_unclear_length_in_the_last_header_is_refused_at_once() {
     let server = Server::start();
     for header in ["Content-Length: x", "Transfer-Encoding: zip"] {
