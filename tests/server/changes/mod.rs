@@ -189,8 +189,12 @@ fn one_write_reaches_more_readers_than_there_are_turns() {
 
 #[test]
 fn readers_that_take_nothing_do_not_hold_up_others() {
-    let mut server =
-        Server::start_with(&[("OMBAK_BUFFERED_BYTES_MAX", "8MiB"), ("OMBAK_FRAME_SIZE_BYTES_MAX", "8MiB")]);
+    let mut server = Server::start_with(&[
+        ("OMBAK_BUFFERED_BYTES_MAX", "8MiB"),
+        ("OMBAK_FRAME_SIZE_BYTES_MAX", "8MiB"),
+        ("OMBAK_WRITE_TIMEOUT_MS", "3600000"),
+        ("OMBAK_REQUEST_TIMEOUT_MS_DEFAULT", "3600000"),
+    ]);
     retain(&server, "maps/b", HOUR);
     write(&server, "large", &"v".repeat(8_000_000));
     let mut mirror = Mirror { token: Some(now(&server)), ..Mirror::default() };
