@@ -11,7 +11,7 @@
 //! | front ends | [`session`], [`frame`], [`message`], [`service`], [`http`], [`grpc`], [`riak`], `json` | decode requests of Riak's protocol, its HTTP API, `/v1` and Atomix, and word the answers |
 //! | engine | [`engine`], [`mapreduce`], `group`, [`security`] | run operations and jobs, replicate Atomix maps, check permissions |
 //! | stores | [`store`], [`receipt`] | keep cells on disk, in Cassandra or in memory, and tell when they are durable |
-//! | support | [`domain`], [`erlang`], [`door`], [`tls`], [`telemetry`], `otlp`, `budget`, `spill`, `text_file`, `fault` | the CRDTs as pure functions; listeners, TLS, metrics, bounds on memory |
+//! | support | [`domain`], [`erlang`], `solr`, [`door`], [`tls`], [`telemetry`], `otlp`, `budget`, `spill`, `text_file`, `fault` | the CRDTs as pure functions; listeners, TLS, metrics, bounds on memory |
 #![warn(missing_docs, unreachable_pub)]
 // The server must not panic. `print!` and its kind panic when nobody reads the output.
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
@@ -59,6 +59,7 @@ pub mod erlang;
 mod fault;
 #[cfg(feature = "otlp")]
 pub mod otlp;
+mod solr;
 mod spill;
 pub mod telemetry;
 mod text_file;

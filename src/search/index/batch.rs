@@ -1,0 +1,46 @@
+//! The changes of one commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tantivy::TantivyDocument;
+
+use super::layout;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::solr::Documents;
+
+/// The memory of a change, besides its name and its documents.
+const CHANGE_BYTES: usize = 256;
+
+#[derive(Default)]
+pub(crate) struct Batch {
+    /// They are removed before any document is added.
+    pub(super) buckets: BTreeSet<Vec<u8>>,
+    pub(super) objects: BTreeMap<Vec<u8>, Vec<TantivyDocument>>,
+    memory_bytes: usize,
+}
+
+impl Batch {
+    /// Replaces all documents of an object.
+    pub(crate) fn replace(&mut self, name: &ObjectName, documents: Documents) {
+        let (bucket, name) = (layout::bucket_term(&name.bucket), layout::name_term(name));
+        self.memory_bytes += CHANGE_BYTES + 4 * name.len() + documents.memory_bytes();
+        let documents = documents.0.into_iter().map(|document| layout::document(&bucket, &name, &document)).collect();
+        self.objects.insert(name, documents);
+    }
+
+    pub(crate) fn remove_bucket(&mut self, bucket: &BucketName) {
+        let bucket = layout::bucket_term(bucket);
+        self.memory_bytes += CHANGE_BYTES + bucket.len();
+        self.objects.retain(|name, _| !name.starts_with(&bucket));
+        self.buckets.insert(bucket);
+    }
+
+    /// An estimate of the most memory that it takes until it is committed.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.buckets.is_empty() && self.objects.is_empty()
+    }
+}

@@ -1,0 +1,47 @@
+//! What a segment knows by document: its name, its size, and the terms that it is sorted by.
+//!
+//! One column has the terms of all fields, so a client that invents names makes no columns. A term is there as its
+//! *ordinal*, its place in the column's dictionary, and the ordinals of a field are a range.
+
+use std::io;
+use std::ops::Range;
+
+use tantivy::columnar::{BytesColumn, Column, TermOrdHit};
+use tantivy::{DocId, SegmentReader};
+
+use super::error::IndexError;
+use super::layout::{NAME_COLUMN, SIZE_COLUMN, SORT_COLUMN};
+use super::meter::Meter;
+
+pub(super) struct Columns {
+    pub(super) names: BytesColumn,
+    pub(super) sort_terms: BytesColumn,
+    pub(super) sizes: Column<u64>,
+}
+
+impl Columns {
+    pub(super) fn open(reader: &SegmentReader) -> Result<Self, IndexError> {
+        let columns = reader.fast_fields();
+        let bytes =
+            |name| columns.bytes(name)?.ok_or_else(|| IndexError::Damaged(format!("the column '{name}' is missing")));
+        Ok(Self { names: bytes(NAME_COLUMN)?, sort_terms: bytes(SORT_COLUMN)?, sizes: columns.u64(SIZE_COLUMN)? })
+    }
+
+    /// The ordinals of a range of sort terms.
+    pub(super) fn ordinals(&self, terms: &Range<Vec<u8>>) -> io::Result<Range<u64>> {
+        let first_from = |term| {
+            let (TermOrdHit::Exact(ordinal) | TermOrdHit::Next(ordinal)) =
+                self.sort_terms.dictionary().term_ord_or_next(term)?;
+            io::Result::Ok(ordinal.min(self.sort_terms.num_terms() as u64))
+        };
+        Ok(first_from(&terms.start)?..first_from(&terms.end)?)
+    }
+
+    /// The document's ordinal in this range, if it has one.
+    pub(super) fn find(&self, doc: DocId, ordinals: &Range<u64>, meter: &Meter) -> Option<u64> {
+        let mut steps = 1;
+        let found = self.sort_terms.term_ords(doc).inspect(|_| steps += 1).find(|ordinal| ordinals.contains(ordinal));
+        meter.step(steps);
+        found
+    }
+}

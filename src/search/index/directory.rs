@@ -1,0 +1,126 @@
+//! Tantivy's directory of mapped files, with two additions. Writes can be stopped, which is the only way to cancel a merge.
+//! And the error of a write is kept, since tantivy may only report that one of its threads has ended.
+
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tantivy::TantivyError;
+use tantivy::directory::error::{DeleteError, LockError, OpenReadError, OpenWriteError};
+use tantivy::directory::{
+    AntiCallToken, Directory, DirectoryLock, FileHandle, Lock, MmapDirectory, TerminatingWrite, WatchCallback,
+    WatchHandle, WritePtr,
+};
+
+use super::error::{IndexError, copy};
+
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    are_stopped: AtomicBool,
+    failure: Mutex<Option<io::Error>>,
+}
+
+impl Writes {
+    pub(super) fn stop(&self) {
+        self.are_stopped.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn resume(&self) {
+        self.are_stopped.store(false, Ordering::Relaxed);
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    /// The cause of a failed commit or merge.
+    pub(super) fn explain(&self, error: TantivyError) -> IndexError {
+        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        failure.as_ref().map_or_else(|| error.into(), |failure| copy(failure).into())
+    }
+
+    fn note(&self, error: &io::Error) {
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(copy(error));
+    }
+
+    fn run<T>(&self, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        if self.are_stopped.load(Ordering::Relaxed) {
+            return Err(io::Error::other("the writer of the index was closed"));
+        }
+        write().inspect_err(|error| self.note(error))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Folder {
+    files: MmapDirectory,
+    pub(super) writes: Arc<Writes>,
+}
+
+impl Folder {
+    pub(super) fn open(path: &Path) -> Result<Self, TantivyError> {
+        Ok(Self { files: MmapDirectory::open(path)?, writes: Arc::default() })
+    }
+}
+
+impl Directory for Folder {
+    fn open_write(&self, path: &Path) -> Result<WritePtr, OpenWriteError> {
+        let file = self.files.open_write(path).inspect_err(|error| {
+            if let OpenWriteError::IoError { io_error, .. } = error {
+                self.writes.note(io_error);
+            }
+        })?;
+        Ok(BufWriter::new(Box::new(File { file, writes: Arc::clone(&self.writes) })))
+    }
+
+    fn atomic_write(&self, path: &Path, data: &[u8]) -> io::Result<()> {
+        self.files.atomic_write(path, data).inspect_err(|error| self.writes.note(error))
+    }
+
+    fn get_file_handle(&self, path: &Path) -> Result<Arc<dyn FileHandle>, OpenReadError> {
+        self.files.get_file_handle(path)
+    }
+
+    fn delete(&self, path: &Path) -> Result<(), DeleteError> {
+        self.files.delete(path)
+    }
+
+    fn exists(&self, path: &Path) -> Result<bool, OpenReadError> {
+        self.files.exists(path)
+    }
+
+    fn atomic_read(&self, path: &Path) -> Result<Vec<u8>, OpenReadError> {
+        self.files.atomic_read(path)
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        self.files.sync_directory()
+    }
+
+    fn acquire_lock(&self, lock: &Lock) -> Result<DirectoryLock, LockError> {
+        self.files.acquire_lock(lock)
+    }
+
+    fn watch(&self, callback: WatchCallback) -> tantivy::Result<WatchHandle> {
+        self.files.watch(callback)
+    }
+}
+
+struct File {
+    file: WritePtr,
+    writes: Arc<Writes>,
+}
+
+impl Write for File {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.writes.run(|| self.file.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.writes.run(|| self.file.flush())
+    }
+}
+
+impl TerminatingWrite for File {
+    fn terminate_ref(&mut self, token: AntiCallToken) -> io::Result<()> {
+        self.writes.run(|| self.file.terminate_ref(token))
+    }
+}

@@ -1,0 +1,124 @@
+//! Creates and opens an index, and keeps the view of its last commit.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tantivy::{IndexReader, ReloadPolicy, Searcher, SegmentReader};
+
+use super::columns::Columns;
+use super::directory::{Folder, Writes};
+use super::error::IndexError;
+use super::layout;
+use crate::solr::Schema;
+
+/// Clones share the index. It has no threads, unless it has a writer.
+#[derive(Clone)]
+pub(crate) struct Index {
+    schema: Arc<Schema>,
+    pub(super) inner: tantivy::Index,
+    pub(super) writes: Arc<Writes>,
+    /// Its lock keeps an older view from replacing a newer one.
+    reader: Arc<Mutex<IndexReader>>,
+    view: Arc<Mutex<Arc<View>>>,
+}
+
+/// The index at one commit.
+pub(super) struct View {
+    pub(super) searcher: Searcher,
+    pub(super) segments: Vec<Segment>,
+}
+
+pub(super) struct Segment {
+    pub(super) reader: SegmentReader,
+    pub(super) columns: Arc<Columns>,
+    pub(super) size_bytes: u64,
+}
+
+impl View {
+    /// Takes over what the segments of the view before have opened.
+    fn new(searcher: Searcher, before: &[Segment]) -> Result<Arc<Self>, IndexError> {
+        let mut segments = Vec::new();
+        for reader in searcher.segment_readers() {
+            let (columns, size_bytes) =
+                match before.iter().find(|known| known.reader.segment_id() == reader.segment_id()) {
+                    Some(known) => (Arc::clone(&known.columns), known.size_bytes),
+                    None => (Arc::new(Columns::open(reader)?), reader.space_usage()?.total().get_bytes()),
+                };
+            segments.push(Segment { reader: reader.clone(), columns, size_bytes });
+        }
+        Ok(Arc::new(Self { searcher, segments }))
+    }
+}
+
+impl Index {
+    /// Makes an empty index in a directory that exists.
+    pub(crate) fn create(directory: &Path, schema: Arc<Schema>) -> Result<Self, IndexError> {
+        let folder = Folder::open(directory)?;
+        Self::new(tantivy::Index::create(folder.clone(), layout::schema(), layout::settings())?, folder, schema)
+    }
+
+    /// Opens an index that was made with this schema, and verifies the checksums of its files.
+    pub(crate) fn open(directory: &Path, schema: Arc<Schema>) -> Result<Self, IndexError> {
+        let folder = Folder::open(directory)?;
+        let inner = tantivy::Index::open(folder.clone())?;
+        if inner.schema() != layout::schema() {
+            return Err(IndexError::Damaged("it has the format of another version".into()));
+        }
+        for file in inner.load_metas()?.list_segment_files() {
+            // Not every listed file exists. One that is needed and missing is noticed below.
+            let Ok(metadata) = directory.join(&file).metadata() else { continue };
+            // Tantivy reads the last eight bytes without looking whether there are so many.
+            if metadata.len() < 8 || !inner.directory().validate_checksum(&file).map_err(tantivy::TantivyError::from)? {
+                return Err(IndexError::Damaged(format!("{} has a wrong checksum", file.display())));
+            }
+        }
+        let index = Self::new(inner, folder, schema)?;
+        for segment in &index.view().segments {
+            // Only this misses the file of positions.
+            segment
+                .reader
+                .open_read(tantivy::index::SegmentComponent::Positions)
+                .map_err(tantivy::TantivyError::from)?;
+        }
+        Ok(index)
+    }
+
+    fn new(inner: tantivy::Index, folder: Folder, schema: Arc<Schema>) -> Result<Self, IndexError> {
+        inner.tokenizers().register(layout::FORMAT, layout::Unpacker);
+        let reader: IndexReader =
+            inner.reader_builder().reload_policy(ReloadPolicy::Manual).doc_store_cache_num_blocks(0).try_into()?;
+        let view = Arc::new(Mutex::new(View::new(reader.searcher(), &[])?));
+        Ok(Self { schema, inner, writes: folder.writes, reader: Arc::new(Mutex::new(reader)), view })
+    }
+
+    pub(crate) fn schema(&self) -> &Arc<Schema> {
+        &self.schema
+    }
+
+    /// The payload of the last commit.
+    pub(crate) fn payload(&self) -> Result<Option<String>, IndexError> {
+        Ok(self.inner.load_metas()?.payload)
+    }
+
+    pub(crate) fn document_count(&self) -> u64 {
+        self.view().searcher.num_docs()
+    }
+
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.view().segments.iter().map(|segment| segment.size_bytes).sum()
+    }
+
+    pub(super) fn view(&self) -> Arc<View> {
+        Arc::clone(&self.view.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Lets queries see the last commit or merge.
+    pub(super) fn refresh(&self) -> Result<(), IndexError> {
+        let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
+        reader.reload()?;
+        let before = self.view();
+        let view = View::new(reader.searcher(), &before.segments)?;
+        *self.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
+        Ok(())
+    }
+}

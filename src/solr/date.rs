@@ -1,0 +1,101 @@
+//! Solr's dates, with their arithmetic, as milliseconds since 1970 in UTC.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Datelike, Months, NaiveDate, NaiveTime};
+
+const DAY_MS: i64 = 86_400_000;
+
+enum Unit {
+    Months(i64),
+    Milliseconds(i64),
+}
+
+/// Reads `NOW` or a date, followed by steps such as `+1DAY` and `/YEAR`.
+pub(super) fn parse(text: &str, now: Duration) -> Option<i64> {
+    let (mut date, mut steps) = match text.strip_prefix("NOW") {
+        Some(steps) => (i64::try_from(now.as_millis()).ok()?, steps),
+        None => text.split_once('Z').and_then(|(date, steps)| Some((literal(date)?, steps)))?,
+    };
+    while !steps.is_empty() {
+        let (operator, rest) = steps.split_at_checked(1)?;
+        let (step, rest) = rest.split_at(rest.find(['+', '-', '/']).unwrap_or(rest.len()));
+        let (count, name) = step.split_at(step.find(|character: char| !character.is_ascii_digit())?);
+        date = match operator {
+            "+" => add(date, number(count)?, unit(name)?)?,
+            "-" => add(date, -number(count)?, unit(name)?)?,
+            "/" if count.is_empty() => round(date, unit(name)?)?,
+            _ => return None,
+        };
+        steps = rest;
+    }
+    DateTime::from_timestamp_millis(date).map(|_| date)
+}
+
+/// Prints a date without trailing zeros.
+pub(super) fn print(date: i64) -> String {
+    let text = DateTime::from_timestamp_millis(date).unwrap_or_default().format("%Y-%m-%dT%H:%M:%S%.3f").to_string();
+    format!("{}Z", text.trim_start_matches('+').trim_end_matches('0').trim_end_matches('.'))
+}
+
+fn number(digits: &str) -> Option<i64> {
+    digits.parse::<u32>().ok().filter(|_| !digits.starts_with('+')).map(i64::from)
+}
+
+fn three(text: &str, separator: char) -> Option<[i64; 3]> {
+    let mut parts = text.splitn(3, separator).map(number);
+    Some([parts.next()??, parts.next()??, parts.next()??])
+}
+
+/// As in Java's calendar, a part that is too large carries over: 30 February is in March.
+fn literal(text: &str) -> Option<i64> {
+    let (date, time) = text.split_once('T')?;
+    let (time, fraction) = time.split_once('.').unwrap_or((time, ""));
+    let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
+    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let month = add(0, (year - 1970) * 12 + month - 1, Unit::Months(1))?;
+    Some(
+        month
+            + (day - 1) * DAY_MS
+            + ((hour * 60 + minute) * 60 + second) * 1000
+            + number(&format!("{fraction:0<3.3}"))?,
+    )
+}
+
+fn unit(name: &str) -> Option<Unit> {
+    Some(match name.strip_suffix('S').unwrap_or(name) {
+        "YEAR" => Unit::Months(12),
+        "MONTH" => Unit::Months(1),
+        "DAY" | "DATE" => Unit::Milliseconds(DAY_MS),
+        "HOUR" => Unit::Milliseconds(3_600_000),
+        "MINUTE" => Unit::Milliseconds(60_000),
+        "SECOND" => Unit::Milliseconds(1000),
+        "MILLI" | "MILLISECOND" => Unit::Milliseconds(1),
+        _ => return None,
+    })
+}
+
+fn add(date: i64, count: i64, unit: Unit) -> Option<i64> {
+    match unit {
+        Unit::Milliseconds(each) => date.checked_add(count * each),
+        Unit::Months(each) => {
+            let date = DateTime::from_timestamp_millis(date)?;
+            let months = Months::new((count * each).abs().try_into().ok()?);
+            let date = if count < 0 { date.checked_sub_months(months) } else { date.checked_add_months(months) };
+            Some(date?.timestamp_millis())
+        }
+    }
+}
+
+fn round(date: i64, unit: Unit) -> Option<i64> {
+    match unit {
+        Unit::Milliseconds(each) => date.checked_sub(date.rem_euclid(each)),
+        Unit::Months(each) => {
+            let date = DateTime::from_timestamp_millis(date)?;
+            let first = NaiveDate::from_ymd_opt(date.year(), if each == 1 { date.month() } else { 1 }, 1)?;
+            Some(first.and_time(NaiveTime::MIN).and_utc().timestamp_millis())
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Why a schema, a document or a query is refused.
+
+use std::fmt::Display;
+
+use thiserror::Error;
+
+use crate::domain::printable;
+
+/// A schema is not valid, or cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub(crate) struct SchemaError(pub(super) String);
+
+/// An object does not fit the schema or the limits, and is not indexed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub(crate) struct Rejection(pub(super) String);
+
+impl Rejection {
+    pub(super) fn of_field(name: impl AsRef<[u8]>, reason: impl Display) -> Self {
+        Self(format!("field '{}': {reason}", excerpt(name)))
+    }
+
+    pub(super) fn too_large() -> Self {
+        Self("it is too large for the memory of search".into())
+    }
+}
+
+/// A query is wrong, or asks for what is not supported. The text is Solr's, where it has one.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub(crate) struct QueryError(pub(crate) String);
+
+impl QueryError {
+    pub(super) fn unsupported(what: impl Display) -> Self {
+        Self(format!("{what} is not supported"))
+    }
+}
+
+/// The beginning of a client's text, for a message.
+pub(super) fn excerpt(text: impl AsRef<[u8]>) -> String {
+    const BYTES_MAX: usize = 200;
+    match text.as_ref().split_at_checked(BYTES_MAX) {
+        Some((beginning, [_, ..])) => printable::line(beginning) + "...",
+        _ => printable::line(text),
+    }
+}

@@ -1,0 +1,85 @@
+//! The document of a counter, set, map or HyperLogLog, which is made while its value is read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::formats::descend;
+use super::object::{self, Documents};
+use crate::domain::cell::FieldKind;
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::value::{Full, Part, ValueSink};
+use crate::domain::key::ObjectName;
+use crate::solr::document::Builder;
+use crate::solr::error::Rejection;
+use crate::solr::schema::Schema;
+
+/// A sink that is full once the value is rejected. [`finish`](Self::finish) tells why.
+pub(crate) struct DataTypeExtractor {
+    schema: Arc<Schema>,
+    name: ObjectName,
+    builder: Result<Builder, Rejection>,
+    /// The name of the field that gets the next value.
+    path: Vec<u8>,
+    /// Its length before each open field of a map.
+    lengths: Vec<usize>,
+}
+
+impl DataTypeExtractor {
+    pub(crate) fn new(
+        schema: Arc<Schema>,
+        name: &ObjectName,
+        data_type: DataType,
+        now: Duration,
+        memory_bytes_max: usize,
+    ) -> Self {
+        let path = match data_type {
+            DataType::Counter => "counter",
+            DataType::Set => "set",
+            DataType::GSet => "gset",
+            DataType::Hll => "hll",
+            DataType::Map => "",
+        };
+        let builder = Ok(Builder::new(now, memory_bytes_max));
+        Self { schema, name: name.clone(), builder, path: path.into(), lengths: Vec::new() }
+    }
+
+    pub(crate) fn finish(self) -> Result<Documents, Rejection> {
+        Ok(Documents(vec![object::finish(self.builder?, &self.schema, &self.name, None)?]))
+    }
+
+    fn add(&mut self, value: &[u8]) -> Result<(), Full> {
+        let added = self.builder.as_mut().map_err(|_| Full)?.add(&self.schema, &self.path, value);
+        added.map_err(|rejection| {
+            self.builder = Err(rejection);
+            Full
+        })
+    }
+}
+
+impl ValueSink for DataTypeExtractor {
+    fn take(&mut self, part: Part<'_>) -> Result<(), Full> {
+        match part {
+            Part::Counter(number) => self.add(number.to_string().as_bytes())?,
+            Part::Hll(number) => self.add(number.to_string().as_bytes())?,
+            Part::Flag(is_enabled) => self.add(if is_enabled { b"true" } else { b"false" })?,
+            Part::Member(value) | Part::Register(Some(value)) => self.add(value)?,
+            Part::Register(None) => {}
+            Part::FieldStart(field) => {
+                self.lengths.push(descend(&mut self.path, b'.', &field.name));
+                self.path.extend_from_slice(match field.kind {
+                    FieldKind::Counter => b"_counter",
+                    FieldKind::Register => b"_register",
+                    FieldKind::Map => b"_map",
+                    FieldKind::Flag => b"_flag",
+                    FieldKind::Set => b"_set",
+                });
+            }
+            Part::FieldEnd => self.path.truncate(self.lengths.pop().unwrap_or_default()),
+        }
+        Ok(())
+    }
+
+    fn take_member(&mut self, member: &[u8]) -> Result<(), Full> {
+        self.add(member)
+    }
+}

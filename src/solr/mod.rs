@@ -1,0 +1,23 @@
+//! Job: say what Riak Search means, as pure functions: schemas, the documents of an object, queries and their answers.
+//! Knows: the rules of Solr 4.10 and of Riak's extractors (`search.md`).
+//! Must not know: how an index is kept, I/O, clocks, front ends.
+
+mod analysis;
+pub(crate) mod answer;
+mod date;
+pub(crate) mod document;
+mod error;
+pub(crate) mod extract;
+pub(crate) mod packed;
+pub(crate) mod query;
+pub(crate) mod request;
+mod schema;
+pub(crate) mod sort;
+pub(crate) mod value;
+mod xml;
+
+pub(crate) use self::answer::Answer;
+pub(crate) use self::error::{QueryError, Rejection, SchemaError};
+pub(crate) use self::extract::{DataTypeExtractor, Documents};
+pub(crate) use self::request::Request;
+pub(crate) use self::schema::{Schema, check_schema, default_schema};

@@ -1,0 +1,211 @@
+//! The grammar. Operators have no precedence: they only mark their neighbours in a flat list of clauses.
+
+use std::ops::Bound;
+
+use super::conditions::{Conditions, Size};
+use super::lexer::{Lexer, Token, first_wildcard};
+use super::tree::{Occur, Query, Target};
+use crate::solr::error::QueryError;
+use crate::solr::request::Request;
+use crate::solr::schema::Schema;
+
+/// Solr's limit for one list.
+const CLAUSES_MAX: usize = 1024;
+const DEPTH_MAX: usize = 64;
+
+/// Parses the queries of one request, which share a limit on their size.
+pub(crate) struct Parser<'a> {
+    schema: &'a Schema,
+    request: &'a Request,
+    /// What a clause is without an operator.
+    unmarked: Occur,
+    size: Size,
+}
+
+impl<'a> Parser<'a> {
+    pub(crate) fn new(schema: &'a Schema, request: &'a Request) -> Self {
+        let unmarked =
+            if request.requires_all.unwrap_or(schema.requires_all) { Occur::Required } else { Occur::Optional };
+        Self { schema, request, unmarked, size: Size::default() }
+    }
+
+    /// The request's query together with its filters, which add nothing to a score.
+    pub(crate) fn filtered_query(&mut self) -> Result<Query, QueryError> {
+        let mut clauses = vec![(Occur::Required, self.parse(&self.request.query)?)];
+        for filter in &self.request.filters {
+            clauses.push((Occur::Required, Query::Boost(Box::new(self.parse(filter)?), 0.0)));
+        }
+        Ok(Query::Clauses(clauses))
+    }
+
+    pub(crate) fn parse(&mut self, text: &str) -> Result<Query, QueryError> {
+        if text.is_empty() {
+            return Ok(Query::Nothing);
+        }
+        let mut lexer = Lexer::new(text)?;
+        let mut query = self.list(&mut lexer, None, 0)?.unwrap_or(Query::Nothing);
+        if lexer.token != Token::End {
+            return Err(lexer.unexpected());
+        }
+        complete_negation(&mut query);
+        Ok(query)
+    }
+
+    /// Here and below, `None` is a clause that drops out, since it has no tokens.
+    fn list(&mut self, lexer: &mut Lexer<'_>, field: Option<&str>, depth: usize) -> Result<Option<Query>, QueryError> {
+        if depth > DEPTH_MAX {
+            return Err(lexer.error(format_args!("brackets are nested more than {DEPTH_MAX} deep")));
+        }
+        let mut clauses: Vec<(Occur, Query)> = Vec::new();
+        let (mut is_first, mut begins_unmarked) = (true, false);
+        while is_first || !matches!(lexer.token, Token::Close | Token::End) {
+            let conjunction =
+                if !is_first && matches!(lexer.token, Token::And | Token::Or) { Some(lexer.advance()?) } else { None };
+            let joined = match conjunction {
+                Some(Token::And) => Some(Occur::Required),
+                Some(_) if self.unmarked == Occur::Required => Some(Occur::Optional),
+                _ => None,
+            };
+            if let (Some(joined), Some((last @ (Occur::Required | Occur::Optional), _))) = (joined, clauses.last_mut())
+            {
+                *last = joined;
+            }
+            let mark = if matches!(lexer.token, Token::Plus | Token::Not) { Some(lexer.advance()?) } else { None };
+            let occur = match mark {
+                Some(Token::Not) => Occur::Forbidden,
+                Some(_) => joined.unwrap_or(Occur::Required),
+                None => joined.unwrap_or(self.unmarked),
+            };
+            if let Some(query) = self.clause(lexer, field, depth)? {
+                begins_unmarked |= is_first && mark.is_none();
+                clauses.push((occur, query));
+            }
+            if clauses.len() > CLAUSES_MAX {
+                return Err(lexer.error("too many boolean clauses"));
+            }
+            is_first = false;
+        }
+        Ok(match clauses.len() {
+            0 => None,
+            1 if begins_unmarked => clauses.pop().map(|(_, query)| query),
+            _ => Some(Query::Clauses(clauses)),
+        })
+    }
+
+    fn clause(
+        &mut self,
+        lexer: &mut Lexer<'_>,
+        field: Option<&str>,
+        depth: usize,
+    ) -> Result<Option<Query>, QueryError> {
+        let own_field = field_name(lexer)?;
+        let field = own_field.as_deref().or(field);
+        self.size.add(field.map_or(0, str::len))?;
+        let (query, boost) = match lexer.token {
+            Token::Open => {
+                lexer.advance()?;
+                let query = self.list(lexer, field, depth + 1)?;
+                if lexer.token != Token::Close {
+                    return Err(lexer.unexpected());
+                }
+                lexer.advance()?;
+                (query, boost(lexer)?)
+            }
+            Token::Word(_) | Token::Wildcard(_) | Token::Regex(_) | Token::Quoted(_) | Token::Range(..) => {
+                let token = lexer.advance()?;
+                let mut distance = if matches!(token, Token::Range(..)) { None } else { tilde(lexer)? };
+                let boost = boost(lexer)?;
+                if boost.is_some() && !matches!(token, Token::Range(..) | Token::Quoted(_)) {
+                    distance = tilde(lexer)?.or(distance);
+                }
+                (self.condition(lexer, field, token, distance)?, boost)
+            }
+            _ => return Err(lexer.unexpected()),
+        };
+        Ok(match boost {
+            Some(factor) => query.map(|query| Query::Boost(Box::new(query), factor)),
+            None => query,
+        })
+    }
+
+    fn condition(
+        &mut self,
+        lexer: &Lexer<'_>,
+        field: Option<&str>,
+        token: Token<'_>,
+        distance: Option<Distance>,
+    ) -> Result<Option<Query>, QueryError> {
+        let Some(name) = field.or(self.request.default_field.as_deref()).or(self.schema.default_field.as_deref())
+        else {
+            return Err(QueryError("no field name specified in query and no default specified via 'df' param".into()));
+        };
+        if token == Token::Wildcard("*") && matches!(field, None | Some("*")) {
+            return Ok(Some(Query::All));
+        }
+        if matches!(name, "_query_" | "_val_") {
+            return Err(QueryError::unsupported(name));
+        }
+        let field = self.schema.searchable(name)?;
+        let mut on =
+            Conditions { field, target: Target::new(name, field), now: self.request.now, size: &mut self.size };
+        let unescaped = |bound| match bound {
+            Bound::Included(text) => lexer.unescape(text).map(Bound::Included),
+            Bound::Excluded(text) => lexer.unescape(text).map(Bound::Excluded),
+            Bound::Unbounded => Ok(Bound::Unbounded),
+        };
+        Ok(Some(match (token, distance) {
+            (Token::Word(text), None) => return on.word(&lexer.unescape(text)?, self.unmarked),
+            (Token::Word(_), Some(Distance(Some(edits)))) if edits > 1.0 && edits.fract() != 0.0 => {
+                return Err(lexer.error("Fractional edit distances are not allowed!"));
+            }
+            (Token::Word(text), Some(Distance(edits))) => on.fuzzy(&lexer.unescape(text)?, edits.unwrap_or(2.0))?,
+            (Token::Quoted(text), slop) => {
+                return on.phrase(&lexer.unescape(text)?, slop.and_then(|slop| slop.0).unwrap_or(0.0) as u32);
+            }
+            (Token::Wildcard("*"), _) => on.range(Bound::Unbounded, Bound::Unbounded)?,
+            (Token::Wildcard(text), _) => match first_wildcard(text).map(|at| text.split_at(at)) {
+                Some((prefix, "*")) => on.prefix(&lexer.unescape(prefix)?)?,
+                _ => lexer.unescape(text).and_then(|_| on.wildcard(text))?,
+            },
+            (Token::Regex(text), _) => on.regex(text)?,
+            (Token::Range(lower, upper), _) => on.range(unescaped(lower)?, unescaped(upper)?)?,
+            _ => return Err(lexer.unexpected()),
+        }))
+    }
+}
+
+/// A tilde, with its number if it has one.
+struct Distance(Option<f32>);
+
+fn tilde(lexer: &mut Lexer<'_>) -> Result<Option<Distance>, QueryError> {
+    let Token::Tilde(number) = lexer.token else { return Ok(None) };
+    lexer.advance().map(|_| Some(Distance(number)))
+}
+
+fn boost(lexer: &mut Lexer<'_>) -> Result<Option<f32>, QueryError> {
+    let Token::Boost(factor) = lexer.token else { return Ok(None) };
+    lexer.advance().map(|_| Some(factor))
+}
+
+fn field_name(lexer: &mut Lexer<'_>) -> Result<Option<String>, QueryError> {
+    let (Token::Word(name) | Token::Wildcard(name @ "*")) = lexer.token else { return Ok(None) };
+    let mut ahead = lexer.clone();
+    ahead.advance()?;
+    if ahead.token != Token::Colon {
+        return Ok(None);
+    }
+    ahead.advance()?;
+    *lexer = ahead;
+    lexer.unescape(name).map(Some)
+}
+
+/// A whole query that only forbids means all other documents. An inner one does not.
+fn complete_negation(query: &mut Query) {
+    match query {
+        Query::Boost(query, _) => complete_negation(query),
+        Query::Clauses(clauses) if clauses.iter().all(|(occur, _)| *occur == Occur::Forbidden) => {
+            clauses.push((Occur::Required, Query::All));
+        }
+        _ => {}
+    }
+}

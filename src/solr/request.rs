@@ -1,0 +1,222 @@
+//! The parameters of a query. Those that would change the result and are not implemented are refused by name.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::error::{QueryError, excerpt};
+
+pub(crate) const PARAMETERS_MAX: usize = 1024;
+pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
+const LISTED_FIELDS_MAX: usize = 1024;
+const GLOB_BYTES_MAX: usize = 256;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(super) query: String,
+    pub(super) filters: Vec<String>,
+    pub(super) default_field: Option<String>,
+    /// Whether `q.op` is `AND`, if it is given.
+    pub(super) requires_all: Option<bool>,
+    pub(super) now: Duration,
+    pub(crate) sort: String,
+    pub(crate) start: usize,
+    pub(crate) rows: usize,
+    pub(crate) fields: FieldList,
+    pub(crate) facets: Option<Facets>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Facets {
+    pub(crate) queries: Vec<String>,
+    pub(crate) fields: Vec<FieldFacet>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct FieldFacet {
+    pub(crate) name: String,
+    pub(crate) prefix: String,
+    pub(crate) is_by_count: bool,
+    pub(crate) offset: usize,
+    pub(crate) limit: usize,
+    pub(crate) count_min: u64,
+    pub(crate) counts_missing: bool,
+}
+
+/// The parameter `fl`.
+#[derive(Clone, Debug)]
+pub(crate) struct FieldList {
+    pub(crate) patterns: Vec<String>,
+    pub(crate) has_score: bool,
+}
+
+/// Names and values. Where one value is expected, the first counts.
+#[derive(Clone, Copy)]
+pub(crate) struct Parameters<'a>(pub(crate) &'a [(String, String)]);
+
+impl<'a> Parameters<'a> {
+    pub(crate) fn all(self, wanted: &str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn get(self, name: &str) -> Option<&'a str> {
+        self.all(name).next()
+    }
+
+    pub(crate) fn flag(self, name: &str) -> Result<bool, QueryError> {
+        match self.get(name) {
+            Some("true" | "on" | "yes") => Ok(true),
+            None | Some("false" | "off" | "no") => Ok(false),
+            Some(value) => Err(invalid(name, value)),
+        }
+    }
+
+    fn number<N: FromStr>(self, name: &str) -> Result<Option<N>, QueryError> {
+        self.get(name).map(|value| value.parse().map_err(|_| invalid(name, value))).transpose()
+    }
+
+    fn distinct(self, name: &str) -> Vec<&'a str> {
+        let mut seen = std::collections::HashSet::new();
+        self.all(name).filter(|value| seen.insert(*value)).collect()
+    }
+}
+
+fn invalid(name: &str, value: &str) -> QueryError {
+    QueryError(format!("invalid value of {}: '{}'", excerpt(name), excerpt(value)))
+}
+
+impl Request {
+    /// `now` is the time since 1970.
+    pub(crate) fn parse(parameters: &[(String, String)], now: Duration) -> Result<Self, QueryError> {
+        check_size(parameters.len(), parameters.iter().map(|(name, value)| name.len() + value.len()).sum())?;
+        let given = Parameters(parameters);
+        refuse_unsupported(given)?;
+        Ok(Self {
+            query: given.get("q").unwrap_or_default().into(),
+            filters: given.all("fq").filter(|filter| !filter.trim().is_empty()).map(Into::into).collect(),
+            default_field: given.get("df").map(Into::into),
+            requires_all: given.get("q.op").map(|operator| operator == "AND"),
+            now: given.number("NOW")?.map_or(now, Duration::from_millis),
+            sort: given.get("sort").unwrap_or_default().into(),
+            start: given.number("start")?.unwrap_or(0),
+            rows: given.number("rows")?.unwrap_or(10),
+            fields: FieldList::parse(given)?,
+            facets: given.flag("facet")?.then(|| facets(given)).transpose()?,
+        })
+    }
+}
+
+/// A front end calls this before it copies the parameters.
+pub(crate) fn check_size(parameters: usize, bytes: usize) -> Result<(), QueryError> {
+    if parameters > PARAMETERS_MAX || bytes > REQUEST_BYTES_MAX {
+        return Err(QueryError(format!(
+            "a query may have {PARAMETERS_MAX} parameters with {REQUEST_BYTES_MAX} bytes in all"
+        )));
+    }
+    Ok(())
+}
+
+fn refuse_unsupported(given: Parameters<'_>) -> Result<(), QueryError> {
+    for (name, value) in given.0 {
+        let is_refused = match name.as_str() {
+            "group" | "stats" | "hl" | "mlt" | "expand" | "debugQuery" => given.flag(name)?,
+            "facet.range" | "facet.date" | "facet.pivot" | "facet.interval" => true,
+            "cursorMark" | "shards" | "qt" | "rq" | "ids" | "json.wrf" => true,
+            "debug" => value != "false",
+            "defType" => value != "lucene",
+            "wt" => value != "json" && value != "xml",
+            "json.nl" => value != "flat" && value != "map",
+            "TZ" => value != "UTC" && value != "GMT",
+            "facet.field" => value.starts_with("{!"),
+            _ => name.starts_with("stream."),
+        };
+        if is_refused {
+            return Err(QueryError::unsupported(format_args!("the parameter {}={}", excerpt(name), excerpt(value))));
+        }
+    }
+    Ok(())
+}
+
+fn facets(given: Parameters<'_>) -> Result<Facets, QueryError> {
+    let fields = given.distinct("facet.field");
+    // Each field gets a copy of the prefix.
+    check_size(0, fields.len() * given.get("facet.prefix").map_or(0, str::len))?;
+    Ok(Facets {
+        queries: given.distinct("facet.query").into_iter().map(Into::into).collect(),
+        fields: fields.into_iter().map(|name| field_facet(given, name)).collect::<Result<_, _>>()?,
+    })
+}
+
+fn field_facet(given: Parameters<'_>, name: &str) -> Result<FieldFacet, QueryError> {
+    let option = |option: &str| {
+        let own = format!("f.{name}.facet.{option}");
+        if given.get(&own).is_some() { own } else { format!("facet.{option}") }
+    };
+    let limit: i64 = given.number(&option("limit"))?.unwrap_or(100);
+    let hides_zeros = given.get(&option("zeros")).is_some() && !given.flag(&option("zeros"))?;
+    Ok(FieldFacet {
+        name: name.into(),
+        prefix: given.get(&option("prefix")).unwrap_or_default().into(),
+        is_by_count: match given.get(&option("sort")) {
+            None => limit > 0,
+            Some("count" | "true") => true,
+            Some("index" | "lex" | "false") => false,
+            Some(other) => return Err(invalid("facet.sort", other)),
+        },
+        offset: given.number(&option("offset"))?.unwrap_or(0),
+        limit: limit.try_into().unwrap_or(usize::MAX),
+        count_min: given.number(&option("mincount"))?.unwrap_or(hides_zeros.into()),
+        counts_missing: given.flag(&option("missing"))?,
+    })
+}
+
+impl FieldList {
+    fn parse(given: Parameters<'_>) -> Result<Self, QueryError> {
+        let mut list = Self { patterns: Vec::new(), has_score: false };
+        for name in given.all("fl").flat_map(|names| names.split(',')).flat_map(str::split_whitespace) {
+            if name.contains(['(', '[', '{', ':', '\'', '"']) {
+                return Err(QueryError::unsupported(format_args!(
+                    "a function, transformer or alias in fl, such as '{}',",
+                    excerpt(name)
+                )));
+            }
+            if list.patterns.len() == LISTED_FIELDS_MAX || (name.contains('*') && name.len() > GLOB_BYTES_MAX) {
+                return Err(QueryError("fl is too long".into()));
+            }
+            if name == "score" {
+                list.has_score = true;
+            } else {
+                list.patterns.push(name.into());
+            }
+        }
+        if list.patterns.is_empty() && !list.has_score {
+            list.patterns.push("*".into());
+        }
+        Ok(list)
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        !(self.has_score && name == "score") && self.patterns.iter().any(|pattern| fits(pattern, name))
+    }
+}
+
+/// Whether a name fits a pattern with `*` and `?`.
+fn fits(pattern: &str, name: &str) -> bool {
+    let (mut pattern, mut name) = (pattern.chars(), name.chars());
+    // Where both go on if the last star has to take one more character.
+    let mut retry = None;
+    loop {
+        match pattern.next() {
+            Some('*') if pattern.as_str().is_empty() => return true,
+            Some('*') => retry = Some((pattern.clone(), name.clone())),
+            wanted => match (wanted, name.next(), &mut retry) {
+                (_, None, _) => return wanted.is_none(),
+                (Some(wanted), Some(found), _) if wanted == found || wanted == '?' => {}
+                (_, _, None) => return false,
+                (_, _, Some(retry)) => {
+                    retry.1.next();
+                    (pattern, name) = retry.clone();
+                }
+            },
+        }
+    }
+}

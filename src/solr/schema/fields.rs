@@ -1,0 +1,120 @@
+//! A schema as it is used.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::solr::analysis::Analyzer;
+use crate::solr::error::{QueryError, excerpt};
+use crate::solr::value::Scalar;
+
+#[derive(Debug, Default)]
+pub(crate) struct Schema {
+    pub(super) named: HashMap<String, Field>,
+    /// The longest pattern comes first.
+    pub(super) dynamic: Vec<(String, Field)>,
+    pub(super) copies: Vec<CopyField>,
+    /// The fields that each document must have, with their defaults.
+    pub(in crate::solr) required: Vec<(String, Option<String>)>,
+    pub(in crate::solr) default_field: Option<String>,
+    /// Whether the default operator is `AND`.
+    pub(in crate::solr) requires_all: bool,
+}
+
+#[derive(Debug)]
+pub(in crate::solr) struct Field {
+    pub(in crate::solr) kind: Arc<Kind>,
+    pub(in crate::solr) is_indexed: bool,
+    pub(in crate::solr) is_stored: bool,
+    pub(in crate::solr) is_multi_valued: bool,
+    pub(in crate::solr) sorts_missing_first: bool,
+    pub(in crate::solr) sorts_missing_last: bool,
+}
+
+#[derive(Debug)]
+pub(in crate::solr) enum Kind {
+    Scalar(Scalar),
+    Text(Text),
+    /// `lat,lon`. With a suffix, its halves go to fields of their own.
+    Place {
+        suffix: Option<String>,
+    },
+    /// It needs this class, which is not implemented. Its values are only stored.
+    Unsupported(String),
+}
+
+#[derive(Debug)]
+pub(in crate::solr) struct Text {
+    pub(in crate::solr) index: Analyzer,
+    pub(in crate::solr) query: Analyzer,
+    /// For patterns and bounds.
+    pub(in crate::solr) multi_term: Analyzer,
+    /// The positions between two values.
+    pub(in crate::solr) gap: usize,
+    /// Whether the tokens of a word in a query are a phrase.
+    pub(in crate::solr) makes_phrases: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct CopyField {
+    pub(super) source: String,
+    pub(super) destination: String,
+    pub(super) characters_max: usize,
+}
+
+impl Schema {
+    pub(in crate::solr) fn field(&self, name: &str) -> Option<&Field> {
+        let by_pattern = || self.dynamic.iter().find(|(pattern, _)| starred(pattern, name).is_some());
+        self.named.get(name).or_else(|| by_pattern().map(|(_, field)| field))
+    }
+
+    /// A field that a request wants the terms of.
+    pub(in crate::solr) fn searchable(&self, name: &str) -> Result<&Field, QueryError> {
+        let field = self.field(name).ok_or_else(|| QueryError(format!("undefined field {}", excerpt(name))))?;
+        let class = match &*field.kind {
+            Kind::Place { .. } => "solr.LatLonType",
+            Kind::Unsupported(class) => class,
+            _ => return Ok(field),
+        };
+        Err(QueryError::unsupported(format_args!("the field {} needs {class}, which", excerpt(name))))
+    }
+
+    /// The other fields that get a value of this one, each with its part of the value.
+    pub(in crate::solr) fn copies<'a>(
+        &'a self,
+        name: &'a str,
+        value: &'a str,
+    ) -> impl Iterator<Item = (Cow<'a, str>, &'a str)> {
+        self.copies.iter().filter_map(move |CopyField { source, destination, characters_max }| {
+            let part = starred(source, name)?;
+            let name =
+                if destination.contains('*') { destination.replacen('*', part, 1).into() } else { destination.into() };
+            Some((name, value.char_indices().nth(*characters_max).map_or(value, |(end, _)| &value[..end])))
+        })
+    }
+}
+
+/// If a name fits a pattern: the part for which the star at its beginning or end stands, or else the whole name.
+fn starred<'a>(pattern: &str, name: &'a str) -> Option<&'a str> {
+    match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+        (Some(suffix), _) => name.strip_suffix(suffix),
+        (_, Some(prefix)) => name.strip_prefix(prefix),
+        _ => (pattern == name).then_some(name),
+    }
+}
+
+impl Field {
+    /// The type of its stored values and of its terms.
+    pub(in crate::solr) fn scalar(&self) -> Scalar {
+        if let Kind::Scalar(scalar) = *self.kind { scalar } else { Scalar::Str }
+    }
+
+    pub(in crate::solr) fn text(&self) -> Option<&Text> {
+        if let Kind::Text(text) = &*self.kind { Some(text) } else { None }
+    }
+
+    /// Whether a document has at most one term in it.
+    pub(in crate::solr) fn is_sortable(&self) -> bool {
+        !self.is_multi_valued && self.text().is_none_or(|text| text.index.gives_one_token())
+    }
+}

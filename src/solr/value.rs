@@ -1,0 +1,105 @@
+//! The types of values that are indexed whole. Each value has a *term*: a text that sorts as the value does.
+
+use std::borrow::Cow;
+use std::fmt::{Debug, LowerExp};
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::date;
+use super::error::{QueryError, excerpt};
+
+const SIGN: u64 = 1 << 63;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scalar {
+    Str,
+    Bool,
+    Int,
+    Long,
+    Float,
+    Double,
+    Date,
+}
+
+impl Scalar {
+    /// The term of a value, or `None` if the text is not of this type.
+    pub(super) fn term(self, text: &str, now: Duration) -> Option<Cow<'_, str>> {
+        let of_integer = |integer: i64| integer.cast_unsigned() ^ SIGN;
+        let of_float = |float: f64| if float.is_sign_negative() { !float.to_bits() } else { float.to_bits() ^ SIGN };
+        let bits = match self {
+            Self::Str => return Some(text.into()),
+            Self::Bool => return Some(if text.starts_with(['t', 'T', '1']) { "T" } else { "F" }.into()),
+            Self::Int => of_integer(text.parse::<i32>().ok()?.into()),
+            Self::Long => of_integer(text.parse().ok()?),
+            Self::Float => of_float(parse_float::<f32>(text)?.into()),
+            Self::Double => of_float(parse_float(text)?),
+            Self::Date => of_integer(date::parse(text, now)?),
+        };
+        Some(format!("{bits:016x}").into())
+    }
+
+    /// The term of 0 or of 1970, if this is a type of numbers or dates.
+    pub(super) fn zero(self) -> Option<String> {
+        self.is_numeric().then(|| format!("{SIGN:016x}"))
+    }
+
+    pub(super) fn is_numeric(self) -> bool {
+        !matches!(self, Self::Str | Self::Bool)
+    }
+
+    /// The value of a term, as answers show it.
+    pub(crate) fn text(self, term: &str) -> Cow<'_, str> {
+        let bits = || u64::from_str_radix(term, 16).unwrap_or(SIGN);
+        let integer = || (bits() ^ SIGN).cast_signed();
+        let float = || f64::from_bits(if bits() < SIGN { !bits() } else { bits() ^ SIGN });
+        match self {
+            Self::Str => term.into(),
+            Self::Bool => if term == "T" { "true" } else { "false" }.into(),
+            Self::Int | Self::Long => integer().to_string().into(),
+            Self::Float => print_float(float() as f32).into(),
+            Self::Double => print_float(float()).into(),
+            Self::Date => date::print(integer()).into(),
+        }
+    }
+
+    /// The error for a text in a query that has no term.
+    pub(super) fn invalid(self, text: &str) -> QueryError {
+        QueryError(match self {
+            Self::Date => format!("Invalid Date String:'{}'", excerpt(text)),
+            _ => format!("Invalid Number: {}", excerpt(text)),
+        })
+    }
+
+    /// The name of the type in Solr's XML.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Str => "str",
+            Self::Bool => "bool",
+            Self::Int => "int",
+            Self::Long => "long",
+            Self::Float => "float",
+            Self::Double => "double",
+            Self::Date => "date",
+        }
+    }
+}
+
+/// Reads a float as Java does.
+fn parse_float<F: FromStr>(text: &str) -> Option<F> {
+    let text = text.trim_ascii();
+    match text.trim_start_matches(['+', '-']) {
+        "NaN" | "Infinity" => text.parse().ok(),
+        word if word.starts_with(char::is_alphabetic) => None,
+        _ => text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text).parse().ok(),
+    }
+}
+
+/// Prints a float as Java does.
+pub(crate) fn print_float<F: Copy + Debug + LowerExp + Into<f64>>(float: F) -> String {
+    let size = float.into().abs();
+    if size == 0.0 || !size.is_finite() || (1e-3..1e7).contains(&size) {
+        return format!("{float:?}").replace("inf", "Infinity");
+    }
+    let text = format!("{float:e}");
+    text.replace('e', if text.contains('.') { "E" } else { ".0E" })
+}
