@@ -1,5 +1,7 @@
 //! Which buckets have a change feed, and the tokens with which its readers go on (`docs/changes.md`).
 
+use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ahash::HashMap;
@@ -7,9 +9,14 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::{Buf, BufMut, Bytes};
 use sha2::{Digest, Sha256};
 
-use super::key::BucketName;
+use super::key::{BucketName, LEDGER_TYPE, ObjectName};
+use super::search::Catalog;
 
 const TOKEN_VERSION: u8 = 1;
+
+/// Stands for the feed of all buckets that are attached to search indexes. No client can name it.
+pub(crate) static SEARCH_FEED: BucketName =
+    BucketName { bucket_type: Bytes::from_static(LEDGER_TYPE), bucket: Bytes::from_static(b"search feed") };
 
 /// The feed of a bucket.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +33,38 @@ pub(crate) struct Feeds {
     pub(crate) types: HashMap<Bytes, Feed>,
     /// The buckets that differ from their types.
     pub(crate) buckets: HashMap<BucketName, Option<Feed>>,
+    pub(crate) catalog: Arc<Catalog>,
+    /// The [`SEARCH_FEED`], while there is an index. Each attachment has an epoch of its own.
+    pub(crate) search: Option<Feed>,
+}
+
+/// The feeds that have an entry for a write.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct InFeeds {
+    pub(crate) bucket: bool,
+    pub(crate) search: bool,
+}
+
+impl InFeeds {
+    pub(crate) fn any(self) -> bool {
+        self.bucket || self.search
+    }
+
+    pub(crate) fn feeds(self, bucket: &BucketName) -> impl Iterator<Item = &BucketName> {
+        self.bucket.then_some(bucket).into_iter().chain(self.search.then_some(&SEARCH_FEED))
+    }
+
+    /// The feed and the key of each entry.
+    pub(crate) fn entries(self, name: &ObjectName) -> impl Iterator<Item = Cow<'_, ObjectName>> {
+        let key = || [&encode_bucket(&name.bucket)[..], &name.key].concat().into();
+        let searched = self.search.then(|| Cow::Owned(ObjectName { bucket: SEARCH_FEED.clone(), key: key() }));
+        self.bucket.then_some(Cow::Borrowed(name)).into_iter().chain(searched)
+    }
+}
+
+/// The object of a key in the [`SEARCH_FEED`].
+pub(crate) fn searched_object(mut key: Bytes) -> Option<ObjectName> {
+    Some(ObjectName { bucket: take_bucket(&mut key)?, key })
 }
 
 impl Feeds {
@@ -33,13 +72,18 @@ impl Feeds {
         self.buckets.get(bucket).copied().unwrap_or_else(|| self.types.get(&bucket.bucket_type).copied())
     }
 
+    pub(crate) fn covering(&self, bucket: &BucketName) -> InFeeds {
+        InFeeds { bucket: self.of(bucket).is_some(), search: self.catalog.index_of(bucket).is_some() }
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = &Feed> {
-        self.types.values().chain(self.buckets.values().flatten())
+        self.types.values().chain(self.buckets.values().flatten()).chain(&self.search)
     }
 
     /// How long the entries of a bucket are kept.
     pub(crate) fn retention(&self, bucket: &BucketName) -> Duration {
-        self.of(bucket).map_or(Duration::ZERO, |feed| feed.retention)
+        let feed = if *bucket == SEARCH_FEED { self.search } else { self.of(bucket) };
+        feed.map_or(Duration::ZERO, |feed| feed.retention)
     }
 }
 

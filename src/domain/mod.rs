@@ -38,6 +38,7 @@ pub(crate) mod riak_clock;
 pub mod riak_object;
 #[doc(hidden)]
 pub mod ring;
+pub(crate) mod search;
 pub mod selection;
 
 #[doc(hidden)]

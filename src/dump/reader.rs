@@ -184,7 +184,8 @@ impl<R: Read> Reader<R> {
         }
         let bucket_type = decode_bucket_record(&name, &value).map_err(|_| self.invalid())?;
         self.summary.bucket_types += u64::from(bucket_type.is_some());
-        self.summary.buckets += u64::from(name.starts_with(records::BUCKETS.as_bytes()));
+        let is_among = |records: &str| name.starts_with(records.as_bytes());
+        self.summary.buckets += u64::from(is_among(records::BUCKETS) && !is_among(records::SEARCH_INDEXES));
         Ok(Item::Setting(Setting { name, value }))
     }
 

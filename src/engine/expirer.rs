@@ -53,7 +53,10 @@ struct Schedule {
 
 impl Schedule {
     fn of(inner: &Inner, props: &BucketProps) -> Option<Self> {
-        Some(Self { age_max: inner.age_max(props)?, has_feed: props.changes_retention().is_some() })
+        Some(Self {
+            age_max: inner.age_max(props)?,
+            has_feed: props.changes_retention().is_some() || inner.buckets.is_attached(props),
+        })
     }
 
     fn of_bucket(inner: &Inner, bucket: &BucketName) -> Option<Self> {

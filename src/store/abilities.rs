@@ -25,6 +25,7 @@ pub(crate) struct Abilities<'a> {
     pub(crate) recovery: Option<&'a dyn Recovery>,
     pub(crate) used_keys: Option<&'a dyn UsedKeys>,
     pub(crate) change_log: Option<&'a dyn ChangeLog>,
+    pub(crate) disk: Option<&'a dyn Disk>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
     /// Whether other servers write too, and the condition of a write does not exclude theirs.
@@ -52,6 +53,12 @@ impl<'a> Abilities<'a> {
             fence.opened().await;
         }
     }
+}
+
+/// Needs space on the disk of the data directory.
+pub(crate) trait Disk: Sync {
+    /// Whether others may write so many bytes there.
+    fn can_spare(&self, bytes: u64) -> bool;
 }
 
 /// Fills a new store before it is opened. This is fastest for what comes in the store's own order.

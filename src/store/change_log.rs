@@ -12,6 +12,7 @@ use super::StoreFuture;
 use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::feed::{Feeds, Position};
 use crate::domain::key::BucketName;
+use crate::receipt::StoreError;
 
 pub(crate) trait ChangeLog: Sync {
     /// From now on, each write to these buckets has an entry, which is durable if the write is.
@@ -22,6 +23,12 @@ pub(crate) trait ChangeLog: Sync {
 
     /// The longest time from the beginning of a write until its entry can be read.
     fn delay(&self) -> Duration;
+
+    /// For so long after a bucket has got a feed, writes without entries may be under way.
+    fn settling_time(&self) -> Duration;
+
+    /// The position up to which entries can be read now.
+    fn latest(&self) -> Result<Position, StoreError>;
 
     /// The position for a new reader of a bucket. Each write that a read may miss after this has its entry behind it.
     fn head(&self, bucket: &BucketName) -> StoreFuture<'_, Position>;

@@ -90,7 +90,7 @@ use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
 use crate::telemetry::measure::Measure;
 
-pub(crate) use self::abilities::{Abilities, Ages, BulkLoad, Recovery, ResolveRace, SharedRecords};
+pub(crate) use self::abilities::{Abilities, Ages, BulkLoad, Disk, Recovery, ResolveRace, SharedRecords};
 pub(crate) use self::backoff::Backoff;
 pub(crate) use self::fence::Fence;
 pub use self::grant::Grant;
@@ -105,6 +105,9 @@ pub(crate) const SECURITY_RECORD: &[u8] = records::SECURITY.as_bytes();
 
 /// The file in a data directory whose time is that of the last backup.
 pub(crate) const LAST_BACKUP_FILE: &str = "LAST_BACKUP";
+
+/// The folder of the search indexes in a data directory. No store reads or copies it.
+pub(crate) const SEARCH_DIR: &str = "search";
 
 /// Objects that have only tombstones, with their contexts, and the place from which the search goes on, if it does.
 type TombstonePage = (Vec<(ObjectName, CausalContext)>, Option<Bytes>);

@@ -9,6 +9,9 @@ use crate::domain::atomix::PartitionSet;
 pub(crate) const TYPES: &str = "type/";
 /// The properties of single buckets.
 pub(crate) const BUCKETS: &str = "bucket/";
+/// Search indexes. They are among the buckets, so that 0.2.0, whose writes they would miss, refuses to start.
+pub(crate) const SEARCH_INDEXES: &str = "bucket/search_index/";
+pub(crate) const SEARCH_SCHEMAS: &str = "search_schema/";
 /// Users and permissions.
 pub(crate) const SECURITY: &str = "security";
 

@@ -210,6 +210,11 @@ impl BucketProps {
         self.others.get(CHANGES_RETENTION_MS)?.parse().ok().filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
+    /// The search index that they name. It need not exist.
+    pub(crate) fn index_name(&self) -> Option<&Bytes> {
+        self.search_index.as_ref().filter(|name| !name.is_empty() && *name != super::search::DONT_INDEX)
+    }
+
     /// The first precommit hook that would have to run for a write. Consistent buckets, and those that are written
     /// once, run none.
     pub fn needed_precommit_hook(&self) -> Option<&Hook> {

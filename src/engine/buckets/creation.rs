@@ -78,12 +78,14 @@ impl Buckets {
             let record = match existing {
                 Some(existing) => {
                     let props = self.replacement(&name, &existing.props, &change, has_objects)?;
+                    self.check_index(Some(&existing.props), &props)?;
                     TypeRecord { pending: Some(props.into()), ..existing }
                 }
-                None => TypeRecord {
-                    active: false,
-                    ..TypeRecord::active(BucketProps::created(self.n_val_default, change.clone())?)
-                },
+                None => {
+                    let props = BucketProps::created(self.n_val_default, change.clone())?;
+                    self.check_index(None, &props)?;
+                    TypeRecord { active: false, ..TypeRecord::active(props) }
+                }
             };
             Ok(Some(Change::Type(name.clone(), record)))
         })

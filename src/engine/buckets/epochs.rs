@@ -24,6 +24,7 @@ impl Known {
             Change::Bucket(name, Some(props)) => props.changes_retention().map(|_| kept(self.feeds.of(name))),
             Change::Bucket(name, None) => Some(self.type_epochs.get(&name.bucket_type)? ^ kept(self.feeds.of(name)))
                 .filter(|difference| *difference != 0),
+            Change::Catalog(_) => None,
         }
     }
 
@@ -35,6 +36,8 @@ impl Known {
         let differing =
             with_props.filter(|name| feeds.types.contains_key(&name.bucket_type)).chain(self.bucket_epochs.keys());
         feeds.buckets = differing.map(|name| (name.clone(), self.feed_of_bucket(name))).collect();
+        feeds.catalog = Arc::new(self.next_catalog());
+        feeds.search = (!self.indexes.is_empty()).then_some(Feed { epoch: 0, retention: self.search.retention });
         self.feeds = Arc::new(feeds);
         if let Some(log) = store.abilities().change_log {
             log.set_feeds(self.feeds.clone());

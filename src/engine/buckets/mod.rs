@@ -5,6 +5,7 @@ mod creation;
 mod epochs;
 mod ready_made;
 mod records;
+mod search;
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use thiserror::Error;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout_at};
 
-use self::records::{Change, Known, TypeRecord};
+use self::records::{Change, Epochs, Known, TypeRecord};
 use super::error::EngineError;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
@@ -26,6 +27,7 @@ use crate::telemetry::task;
 pub(crate) use self::creation::DeclaredType;
 pub use self::records::BucketType;
 pub(crate) use self::records::{decode_bucket_record, is_initial_record};
+pub(crate) use self::search::{CatalogChange, SearchSettings};
 
 /// Why a bucket type cannot be created.
 #[derive(Debug, Error)]
@@ -129,7 +131,7 @@ impl Shared {
             EngineError::Store(error) => error,
             error => StoreError::failed(error.to_string()),
         })?;
-        self.update(|old| *old = known);
+        self.update(|old| *old = Known { search: old.search, feeds: old.feeds.clone(), ..known });
         Ok(())
     }
 
@@ -139,17 +141,17 @@ impl Shared {
     }
 
     /// Writes a record. When it is durable, it takes effect for all requests at once.
-    async fn write(&self, change: Change, epoch: Option<u64>) -> Result<(), StoreError> {
+    async fn write(&self, change: Change, epochs: Epochs) -> Result<(), StoreError> {
         let _entered = self.store.abilities().enter()?;
         if let Change::Type(name, TypeRecord { props, active: true, .. }) = &change {
             self.store.settle_type(name, props.n_val).await?;
         }
         let since = self.known().version;
         let mut receipt = Receipt::default();
-        let version = self.store.put_record(change.key(), change.value(epoch), Some(since), &mut receipt).await?;
+        let version = self.store.put_record(change.key(), change.value(epochs), Some(since), &mut receipt).await?;
         receipt.await?;
         self.update(|known| {
-            known.take_in(change, epoch);
+            known.take_in(change, epochs);
             known.version = version;
         });
         Ok(())
@@ -252,19 +254,20 @@ impl Buckets {
                     continue;
                 }
             };
-            let epoch = self.shared.known().epoch_after(&change);
-            if let Some(log) = epoch.and(self.shared.store.abilities().change_log)
+            let feed = self.shared.known().epoch_after(&change);
+            let epochs = Epochs { feed, search: self.shared.known().search_epoch_after(&change) };
+            let needs_entries = match change {
+                Change::Catalog(CatalogChange::Index(_, Some(_))) => Some("search_index"),
+                _ => feed.map(|_| CHANGES_RETENTION_MS),
+            };
+            if let Some((property, log)) = needs_entries.zip(self.shared.store.abilities().change_log)
                 && log.has_old_writers().await?
             {
-                return Err(PropsError(vec![PropertyError::new(
-                    CHANGES_RETENTION_MS,
-                    Reason::Text(OLD_WRITERS.to_owned()),
-                )])
-                .into());
+                return Err(PropsError(vec![PropertyError::new(property, Reason::Text(OLD_WRITERS.to_owned()))]).into());
             }
             let shared = self.shared.clone();
             let writing = task::spawn("a change of bucket properties", async move {
-                let written = shared.write(change, epoch).await;
+                let written = shared.write(change, epochs).await;
                 drop(turn);
                 written
             });
@@ -315,7 +318,7 @@ impl Buckets {
     }
 
     /// Receives a note after each change.
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.shared.changed.subscribe()
     }
 
@@ -338,12 +341,27 @@ impl Buckets {
     /// # Errors
     /// When the change is refused, or cannot be written.
     pub async fn set_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
+        self.set_props_if(bucket, change, |old, new| self.check_index(Some(old), new)).await
+    }
+
+    /// Does the same for an import, whose bucket may name a search index that is missing here.
+    pub(crate) async fn copy_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
+        self.set_props_if(bucket, change, |_, _| Ok(())).await
+    }
+
+    async fn set_props_if(
+        &self,
+        bucket: BucketName,
+        change: PropsChange,
+        check: impl Fn(&BucketProps, &BucketProps) -> Result<(), PropsError>,
+    ) -> Result<(), EngineError> {
         if bucket.bucket.len() > self.name_size_bytes_max {
             return Err(EngineError::BucketTooLarge { bytes_max: self.name_size_bytes_max });
         }
         self.change(|| {
             let current = self.props(&bucket).ok_or(EngineError::NoSuchType)?;
             let props = current.changed(change.clone(), bucket.is_default_type())?;
+            check(&current, &props)?;
             Ok(Some(Change::Bucket(bucket.clone(), Some(props.into()))))
         })
         .await
@@ -357,7 +375,9 @@ impl Buckets {
     pub async fn reset_props(&self, bucket: &BucketName) -> Result<(), EngineError> {
         self.change(|| {
             let known = self.shared.known();
-            let has_record = known.buckets.contains_key(bucket) || known.bucket_epochs.contains_key(bucket);
+            let has_record = known.buckets.contains_key(bucket)
+                || known.bucket_epochs.contains_key(bucket)
+                || known.bucket_search_epochs.contains_key(bucket);
             Ok(has_record.then(|| Change::Bucket(bucket.clone(), None)))
         })
         .await
@@ -377,6 +397,7 @@ impl Buckets {
                 return Err(TypeError::NotActive);
             }
             let props = existing.props.changed(change.clone(), false)?;
+            self.check_index(Some(&existing.props), &props)?;
             Ok(Some(Change::Type(name.clone(), TypeRecord { props: props.into(), ..existing })))
         })
         .await

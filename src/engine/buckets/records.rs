@@ -1,6 +1,7 @@
-//! How the store's records describe bucket types and buckets.
+//! How the store's records describe bucket types, buckets, search indexes and schemas.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,9 +10,11 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ready_made::looks_ready_made;
+use super::search::{CatalogChange, SearchSettings};
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
+use crate::domain::search::{IndexRecord, SchemaRecord};
 use crate::engine::error::EngineError;
 use crate::receipt::StoreError;
 use crate::store::{Records, Store, records};
@@ -19,8 +22,10 @@ use crate::store::{Records, Store, records};
 /// The version of the records. A release that changes their meaning raises it, and can read all earlier versions. The
 /// first records had no version. They count as version 0, and lack some properties.
 const RECORD_VERSION: u32 = 1;
-/// That of a record with the epoch of a change feed. Releases that would write without entries refuse it.
+/// That of a record that turns a feed on, or has only epochs. Releases that would write without entries refuse it.
 const FEED_RECORD_VERSION: u32 = 2;
+/// The byte before the XML of a schema.
+const SCHEMA_VERSION: u8 = 1;
 
 /// 1b90bd7 stored any property without effect. If it had the name of the expiry, it gets this one, so that an upgrade
 /// removes no objects.
@@ -29,6 +34,8 @@ const UNUSED_EXPIRY: &str = "unused_expire_after_ms";
 // The names of the records begin with these.
 pub(super) const TYPE_RECORDS: &[u8] = records::TYPES.as_bytes();
 const BUCKET_RECORDS: &[u8] = records::BUCKETS.as_bytes();
+const INDEX_RECORDS: &[u8] = records::SEARCH_INDEXES.as_bytes();
+const SCHEMA_RECORDS: &[u8] = records::SEARCH_SCHEMAS.as_bytes();
 
 /// A bucket type.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -96,6 +103,13 @@ pub(super) struct Known {
     /// The [epochs](super::epochs) in the records of types and buckets.
     pub(super) type_epochs: HashMap<Bytes, u64>,
     pub(super) bucket_epochs: HashMap<BucketName, u64>,
+    /// Those of [search](super::search).
+    pub(super) type_search_epochs: HashMap<Bytes, u64>,
+    pub(super) bucket_search_epochs: HashMap<BucketName, u64>,
+    pub(super) indexes: BTreeMap<Bytes, IndexRecord>,
+    pub(super) schemas: BTreeMap<Bytes, SchemaRecord>,
+    /// These are in no record.
+    pub(super) search: SearchSettings,
     /// The record [`records::HISTORY`].
     pub(super) history: u64,
     /// What follows from all this.
@@ -108,9 +122,17 @@ pub(super) enum Change {
     Type(Bytes, TypeRecord),
     /// A bucket. Without properties, its record is removed.
     Bucket(BucketName, Option<Arc<BucketProps>>),
+    Catalog(CatalogChange),
 }
 
-/// Checks a record if it is that of a bucket type or a bucket. Returns a bucket type with its name.
+/// The epochs in a record.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) struct Epochs {
+    pub(super) feed: Option<u64>,
+    pub(super) search: Option<u64>,
+}
+
+/// Checks a record if it is that of a bucket type, a bucket, an index or a schema. Returns a bucket type with its name.
 pub(crate) fn decode_bucket_record(key: &Bytes, value: &[u8]) -> Result<Option<(Bytes, BucketType)>, EngineError> {
     Ok(match Change::of_record(key, value)? {
         Some((Change::Type(name, record), _)) => {
@@ -126,15 +148,23 @@ pub(crate) fn is_initial_record(key: &Bytes, value: &[u8]) -> bool {
 }
 
 impl Change {
-    /// What a record says, with its epoch; `None` if it is of another kind.
-    fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<(Self, Option<u64>)>, EngineError> {
+    /// What a record says, with its epochs; `None` if it is of another kind.
+    fn of_record(key: &Bytes, value: &[u8]) -> Result<Option<(Self, Epochs)>, EngineError> {
         Ok(if let Some(name) = key.strip_prefix(TYPE_RECORDS) {
-            let (stored, epoch) = decode(value, |stored: &mut StoredType| Some(&mut stored.props))?;
-            Some((Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, stored)), epoch))
+            let (stored, epochs) = decode(value, |stored: &mut StoredType| Some(&mut stored.props))?;
+            Some((Self::Type(key.slice_ref(name), TypeRecord::of_stored(name, stored)), epochs))
+        } else if let Some(name) = key.strip_prefix(INDEX_RECORDS) {
+            let (index, epochs) = decode(value, |_: &mut IndexRecord| None)?;
+            Some((Self::Catalog(CatalogChange::Index(Bytes::copy_from_slice(name), Some(index))), epochs))
+        } else if let Some(name) = key.strip_prefix(SCHEMA_RECORDS) {
+            let xml =
+                value.strip_prefix(&[SCHEMA_VERSION]).ok_or(EngineError::LaterRelease { what: "search schemas" })?;
+            let [name, xml] = [name, xml].map(Bytes::copy_from_slice);
+            Some((Self::Catalog(CatalogChange::Schema(name, SchemaRecord::new(xml))), Epochs::default()))
         } else if key.starts_with(BUCKET_RECORDS) {
-            let (BucketRecord { bucket_type, bucket, props }, epoch) =
+            let (BucketRecord { bucket_type, bucket, props }, epochs) =
                 decode(value, |stored: &mut BucketRecord| stored.props.as_mut())?;
-            Some((Self::Bucket(BucketName { bucket_type, bucket }, props.map(Arc::new)), epoch))
+            Some((Self::Bucket(BucketName { bucket_type, bucket }, props.map(Arc::new)), epochs))
         } else {
             None
         })
@@ -145,17 +175,25 @@ impl Change {
         match self {
             Self::Type(name, _) => [TYPE_RECORDS, name].concat().into(),
             Self::Bucket(name, _) => bucket_key(name),
+            Self::Catalog(CatalogChange::Index(name, _)) => [INDEX_RECORDS, name].concat().into(),
+            Self::Catalog(CatalogChange::Schema(name, _)) => [SCHEMA_RECORDS, name].concat().into(),
         }
     }
 
     /// The content of the record; `None` if it is removed.
-    pub(super) fn value(&self, epoch: Option<u64>) -> Option<Bytes> {
+    pub(super) fn value(&self, epochs: Epochs) -> Option<Bytes> {
+        let is_new = epochs.feed.is_some() || matches!(self, Self::Bucket(_, None) | Self::Catalog(_));
+        let version = if is_new { FEED_RECORD_VERSION } else { RECORD_VERSION };
         match self {
-            Self::Type(_, record) => Some(encode(record.stored(), epoch)),
-            Self::Bucket(_, None) if epoch.is_none() => None,
+            Self::Type(_, record) => Some(encode(record.stored(), version, epochs)),
+            Self::Bucket(_, None) if epochs == Epochs::default() => None,
             Self::Bucket(name, props) => {
                 let BucketName { bucket_type, bucket } = name.clone();
-                Some(encode(BucketRecord { bucket_type, bucket, props: props.as_deref().cloned() }, epoch))
+                Some(encode(BucketRecord { bucket_type, bucket, props: props.as_deref().cloned() }, version, epochs))
+            }
+            Self::Catalog(CatalogChange::Index(_, index)) => Some(encode(index.as_ref()?, version, epochs)),
+            Self::Catalog(CatalogChange::Schema(_, schema)) => {
+                Some([&[SCHEMA_VERSION], &schema.xml[..]].concat().into())
             }
         }
     }
@@ -184,27 +222,38 @@ impl Known {
         let history = records::find(&records, records::HISTORY).map_or(0, |history| xxh3_64(history));
         let mut known = Self { version, history, ..Self::default() };
         for (key, value) in records {
-            if let Some((change, epoch)) = Change::of_record(&key, &value)? {
-                known.take_in(change, epoch);
+            if let Some((change, epochs)) = Change::of_record(&key, &value)? {
+                known.take_in(change, epochs);
             }
         }
         Ok(known)
     }
 
     /// Makes a change, which is in the store already.
-    pub(super) fn take_in(&mut self, change: Change, epoch: Option<u64>) {
-        match (&change, epoch) {
-            (Change::Type(name, _), Some(epoch)) => self.type_epochs.insert(name.clone(), epoch),
-            (Change::Type(name, _), None) => self.type_epochs.remove(name),
-            (Change::Bucket(name, _), Some(epoch)) => self.bucket_epochs.insert(name.clone(), epoch),
-            (Change::Bucket(name, _), None) => self.bucket_epochs.remove(name),
-        };
+    pub(super) fn take_in(&mut self, change: Change, epochs: Epochs) {
         match change {
-            Change::Type(name, record) => drop(self.types.insert(name, record)),
-            Change::Bucket(name, Some(props)) => drop(self.buckets.insert(name, props)),
-            Change::Bucket(name, None) => drop(self.buckets.remove(&name)),
+            Change::Type(name, record) => {
+                set(&mut self.type_epochs, &name, epochs.feed);
+                set(&mut self.type_search_epochs, &name, epochs.search);
+                self.types.insert(name, record);
+            }
+            Change::Bucket(name, props) => {
+                set(&mut self.bucket_epochs, &name, epochs.feed);
+                set(&mut self.bucket_search_epochs, &name, epochs.search);
+                set(&mut self.buckets, &name, props);
+            }
+            Change::Catalog(CatalogChange::Index(name, Some(index))) => drop(self.indexes.insert(name, index)),
+            Change::Catalog(CatalogChange::Index(name, None)) => drop(self.indexes.remove(&name)),
+            Change::Catalog(CatalogChange::Schema(name, schema)) => drop(self.schemas.insert(name, schema)),
         }
     }
+}
+
+fn set<K: Clone + Eq + Hash, V>(map: &mut HashMap<K, V>, key: &K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key.clone(), value),
+        None => map.remove(key),
+    };
 }
 
 /// The name of a bucket's record. It need only be unique, because the record has the bucket's name too.
@@ -220,6 +269,8 @@ struct Versioned<T> {
     knows_expiry: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     feed_epoch: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search_epoch: Option<u64>,
     #[serde(flatten)]
     record: T,
 }
@@ -233,21 +284,23 @@ struct VersionOnly {
     #[serde(default)]
     knows_expiry: bool,
     feed_epoch: Option<u64>,
+    search_epoch: Option<u64>,
 }
 
 #[expect(clippy::expect_used, reason = "JSON can express all that records hold")]
-fn encode(record: impl Serialize, feed_epoch: Option<u64>) -> Bytes {
-    let version = if feed_epoch.is_some() { FEED_RECORD_VERSION } else { RECORD_VERSION };
-    let record = Versioned { version, knows_expiry: true, feed_epoch, record };
+fn encode(record: impl Serialize, version: u32, epochs: Epochs) -> Bytes {
+    let record =
+        Versioned { version, knows_expiry: true, feed_epoch: epochs.feed, search_epoch: epochs.search, record };
     serde_json::to_vec(&record).expect("records hold nothing that JSON cannot").into()
 }
 
 fn decode<T: DeserializeOwned>(
     stored: &[u8],
     props_of: fn(&mut T) -> Option<&mut BucketProps>,
-) -> Result<(T, Option<u64>), EngineError> {
+) -> Result<(T, Epochs), EngineError> {
     let damaged = |_| StoreError::Damaged { what: "bucket properties" };
-    let VersionOnly { version, knows_expiry, feed_epoch } = serde_json::from_slice(stored).map_err(damaged)?;
+    let VersionOnly { version, knows_expiry, feed_epoch, search_epoch } =
+        serde_json::from_slice(stored).map_err(damaged)?;
     if version > FEED_RECORD_VERSION {
         return Err(EngineError::LaterRelease { what: "bucket properties" });
     }
@@ -258,5 +311,5 @@ fn decode<T: DeserializeOwned>(
     {
         others.insert(UNUSED_EXPIRY.to_owned(), value);
     }
-    Ok((record, feed_epoch))
+    Ok((record, Epochs { feed: feed_epoch, search: search_epoch }))
 }

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::change_rows::{self as rows, BUCKET_SHARDS, ENTRY_SHARDS, minute_of, position_at, start_of, time_at};
@@ -18,7 +18,7 @@ use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::section;
 use super::sections::CHANGES;
 use crate::domain::dot::Time;
-use crate::domain::feed::{BucketId, Feeds, Position, bucket_id, take_bucket};
+use crate::domain::feed::{BucketId, Feeds, InFeeds, Position, bucket_id, take_bucket};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 use crate::store::StoreFuture;
@@ -74,15 +74,27 @@ impl SharedLog {
         if self.reader.leases.has_right_time() { Ok(horizon) } else { Err(StoreError::NotGranted) }
     }
 
-    /// Whether a write that has its time already needs an entry.
-    pub(super) fn covers(&self, bucket: &BucketName) -> bool {
-        let State { feeds: Some(feeds), confirmed, .. } = &mut *self.state() else { return false };
+    /// The feeds in which a write that has its time already needs an entry.
+    pub(super) fn covers(&self, bucket: &BucketName) -> InFeeds {
+        let State { feeds: Some(feeds), confirmed, .. } = &mut *self.state() else { return InFeeds::default() };
         *confirmed = self.records.last_held(feeds.version).or(*confirmed);
-        feeds.of(bucket).is_some() || confirmed.is_none_or(|confirmed| confirmed.elapsed() > TRUSTED_FOR)
+        let is_stale = confirmed.is_none_or(|confirmed| confirmed.elapsed() > TRUSTED_FOR);
+        if is_stale { InFeeds { bucket: true, search: true } } else { feeds.covering(bucket) }
     }
 
-    /// Writes an entry. `effort` must end within one write deadline after `time`.
-    pub(super) async fn append(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
+    /// Writes the entries of a write. `effort` must end within one write deadline after `time`.
+    pub(super) async fn append(
+        &self,
+        name: &ObjectName,
+        feeds: InFeeds,
+        time: Time,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        let entries: Vec<_> = feeds.entries(name).collect();
+        try_join_all(entries.iter().map(|entry| self.append_one(entry, time, effort))).await.map(drop)
+    }
+
+    async fn append_one(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
         let id = bucket_id(&name.bucket);
         let mut mutations = vec![rows::put_entry(&id, &name.key, time)];
         if !self.state().listed.contains(&(id, minute_of(time))) {
@@ -110,7 +122,7 @@ impl SharedLog {
     }
 
     async fn entries(&self, id: &BucketId, after: Position, limit: usize) -> Result<Entries, StoreError> {
-        let head = position_at(self.horizon()?).saturating_sub(1);
+        let head = self.latest()?;
         // The position may be from a server whose clock is ahead.
         let (mut entries, first, last) = (Entries::up_to(head.max(after), limit), time_at(after), time_at(head));
         let minutes =
@@ -176,14 +188,22 @@ impl ChangeLog for SharedLog {
         self.reader.bounds.write_deadline + self.reader.bounds.clock_skew_max
     }
 
+    fn settling_time(&self) -> Duration {
+        TRUSTED_FOR + self.delay()
+    }
+
+    fn latest(&self) -> Result<Position, StoreError> {
+        Ok(position_at(self.horizon()?).saturating_sub(1))
+    }
+
     fn head(&self, bucket: &BucketName) -> StoreFuture<'_, Position> {
         let State { feeds, began, .. } = &*self.state();
         let began = feeds.as_ref().and_then(|feeds| began.get(&feeds.of(bucket)?.epoch).copied());
         // Until then, a server that has not heard of the feed may have a write without an entry under way.
-        let complete = began.unwrap_or_else(Instant::now) + TRUSTED_FOR + self.delay();
+        let complete = began.unwrap_or_else(Instant::now) + self.settling_time();
         Box::pin(async move {
             sleep_until(complete).await;
-            Ok(position_at(self.horizon()?).saturating_sub(1))
+            self.latest()
         })
     }
 

@@ -502,6 +502,7 @@ impl StoreBase for CassandraStore {
             ages: None,
             used_keys: Some(self),
             change_log: Some(&self.writer.changes),
+            disk: None,
             has_local_conditions: !self.options.claims,
         }
     }

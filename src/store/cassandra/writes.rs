@@ -27,6 +27,7 @@ use super::write_order::Flight;
 use crate::domain::cell::{Cell, Element};
 use crate::domain::delta::Delta;
 use crate::domain::dot::{Dot, Time};
+use crate::domain::feed::InFeeds;
 use crate::domain::floor::FloorTarget;
 use crate::domain::key::ObjectName;
 use crate::receipt::StoreError;
@@ -134,9 +135,9 @@ impl Writer {
         reader.flights.send(delta.dot.time);
         let time_to_write = if takes(Precaution::Deadline) { time_to_write } else { Duration::MAX };
         let deadline = later(delta.dot.time, time_to_write);
-        let is_in_feed = self.changes.covers(&name.bucket);
+        let feeds = self.changes.covers(&name.bucket);
         // A reader of the feed looks at the object only once.
-        let consistency = if is_in_feed { consistency.max(Consistency::Quorum) } else { consistency };
+        let consistency = if feeds.any() { consistency.max(Consistency::Quorum) } else { consistency };
         let effort = Effort { consistency, deadline, is_listing: false };
         // Names and index entries are in other partitions. A quorum is always necessary there, because reads of the
         // object do not repair them.
@@ -152,8 +153,8 @@ impl Writer {
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
         let Steps { mut object, mut entries } =
             self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
-        if is_in_feed {
-            Box::pin(self.changes.append(&name, delta.dot.time, elsewhere)).await?;
+        if feeds.any() {
+            Box::pin(self.changes.append(&name, feeds, delta.dot.time, elsewhere)).await?;
         }
         let has_key = proof.is_some();
         object.changes.extend(proof);
@@ -202,8 +203,8 @@ impl Writer {
         if let Err(error) = acknowledged {
             if !error.is_certain() {
                 reader.requests.counters.writes_unknown.count();
-                if is_in_feed {
-                    self.append_again(name.detached(), delta.dot.time);
+                if feeds.any() {
+                    self.append_again(feeds, name.detached(), delta.dot.time);
                 }
             }
             self.tidy_up(name, traces, undone_after);
@@ -314,7 +315,7 @@ impl Writer {
     }
 
     /// Makes a second entry in the feed for a write whose outcome is unknown, once it can no longer appear.
-    fn append_again(self: &Arc<Self>, name: ObjectName, write: Time) {
+    fn append_again(self: &Arc<Self>, feeds: InFeeds, name: ObjectName, write: Time) {
         let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
         task::spawn("what repeats an entry of a change feed", async move {
@@ -322,7 +323,7 @@ impl Writer {
             let Reader { requests, bounds, .. } = &*writer.reader;
             let append = |_| {
                 let effort = requests.quorum_within(bounds.write_deadline);
-                writer.changes.append(&name, requests.clock.wall(), effort)
+                writer.changes.append(&name, feeds, requests.clock.wall(), effort)
             };
             writer.keep_trying(write, append).await;
             drop(tidying);

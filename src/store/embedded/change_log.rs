@@ -39,8 +39,16 @@ impl ChangeLog for EmbeddedStore {
         Duration::ZERO
     }
 
+    fn settling_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn latest(&self) -> Result<Position, StoreError> {
+        Ok(self.feed_head().into())
+    }
+
     fn head(&self, _: &BucketName) -> StoreFuture<'_, Position> {
-        Box::pin(async { Ok(self.feed_head().into()) })
+        Box::pin(async { self.latest() })
     }
 
     fn read<'a>(&'a self, bucket: &'a BucketName, after: Position, limit: usize) -> StoreFuture<'a, Option<Entries>> {

@@ -369,10 +369,11 @@ impl Commits {
             let base = self.find(None, entry)?;
             prepared = self.prepare(base, entry)?;
         };
-        let in_feed =
-            queue.feeds.as_ref().and_then(|feeds| entry.object().filter(|name| feeds.of(&name.bucket).is_some()));
-        if in_feed.is_some() {
-            log_entry::mark_in_feed(&mut encoded);
+        let in_feeds =
+            entry.object().zip(queue.feeds.as_ref()).map(|(name, feeds)| (name, feeds.covering(&name.bucket)));
+        let in_feeds = in_feeds.filter(|(_, feeds)| feeds.any());
+        if let Some((_, feeds)) = in_feeds {
+            log_entry::mark_in_feeds(&mut encoded, feeds);
         }
         match encoded.len() {
             ..=COPIED_ENTRY_BYTES_MAX => queue.frame.add(&encoded)?,
@@ -380,8 +381,8 @@ impl Commits {
         }
         let position = LogPosition(queue.position.0 + 1);
         queue.position = position;
-        if let Some(name) = in_feed {
-            queue.chunks.add(name, position, &mut prepared.changes);
+        if let Some((name, feeds)) = in_feeds {
+            feeds.entries(name).for_each(|entry| queue.chunks.add(&entry, position, &mut prepared.changes));
             queue.feed_head = position;
         }
         queue.sweeps.extend(prepared.queued);
@@ -395,8 +396,8 @@ impl Commits {
             && ((!queue.is_sweeping && self.has_sweeps(&queue)) || self.is_flush_due(&queue, &memory_use));
         queue.flusher_waits &= !wake_flusher;
         drop(queue);
-        if let Some(name) = in_feed {
-            self.feed_signals.raise(&name.bucket, position);
+        if let Some((name, feeds)) = in_feeds {
+            feeds.feeds(&name.bucket).for_each(|feed| self.feed_signals.raise(feed, position));
         }
         if wake_committer {
             self.wake_committer.notify_one();

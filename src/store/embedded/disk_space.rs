@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, geteuid, getrlimit};
 
 use crate::receipt::{FailureKind, StoreError};
+use crate::store::Disk;
 
 /// The interval at which work that lacks room looks at the disk.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -55,6 +56,12 @@ pub(crate) struct DiskSpace {
 struct State {
     is_compacting: bool,
     is_closed: bool,
+}
+
+impl Disk for DiskSpace {
+    fn can_spare(&self, bytes: u64) -> bool {
+        self.admit_compaction(bytes).is_ok()
+    }
 }
 
 impl DiskSpace {

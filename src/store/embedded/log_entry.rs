@@ -16,7 +16,7 @@ use crate::domain::cell::{Cell, CellKey, Element, FieldName, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::domain::feed::BucketId;
+use crate::domain::feed::{BucketId, InFeeds};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::{BucketName, ObjectName};
@@ -76,6 +76,9 @@ const FORGOTTEN_KEYS: u8 = 11;
 const TRIMMED_CHANGES: u8 = 12;
 /// This bit in the first byte of a write to an object says that its change feed has an entry for it.
 const IN_FEED: u8 = 0x80;
+/// The same for the search feed.
+const IN_SEARCH_FEED: u8 = 0x40;
+const KIND: u8 = !(IN_FEED | IN_SEARCH_FEED);
 
 /// Entries from this size on are compressed, in bytes. All other writes wait while the log writes an entry of some
 /// megabytes.
@@ -178,7 +181,7 @@ impl LogEntry {
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, StoreError> {
         let damaged = StoreError::Damaged { what: "log entry" };
         let mut bytes = match bytes.first() {
-            Some(kind) if kind & !IN_FEED == COMPRESSED => decompressed(&bytes).ok_or(damaged.clone())?,
+            Some(kind) if kind & KIND == COMPRESSED => decompressed(&bytes).ok_or(damaged.clone())?,
             _ => bytes,
         };
         let entry = Self::take(&mut bytes).ok_or(damaged.clone())?;
@@ -186,7 +189,7 @@ impl LogEntry {
     }
 
     fn take(bytes: &mut Bytes) -> Option<Self> {
-        Some(match bytes.try_get_u8().ok()? & !IN_FEED {
+        Some(match bytes.try_get_u8().ok()? & KIND {
             kind @ (DELTA | DELTA_V1 | MERGED_DELTA) => {
                 let bucket = BucketName { bucket_type: take_text(bytes)?, bucket: take_text(bytes)? };
                 let name = ObjectName { bucket, key: take_text(bytes)? };
@@ -220,15 +223,16 @@ impl LogEntry {
     }
 }
 
-/// Notes in an encoded write that its change feed has an entry for it.
-pub(super) fn mark_in_feed(entry: &mut [u8]) {
+/// Notes in an encoded write which feeds have an entry for it.
+pub(super) fn mark_in_feeds(entry: &mut [u8], feeds: InFeeds) {
     if let Some(kind) = entry.first_mut() {
-        *kind |= IN_FEED;
+        *kind |= (u8::from(feeds.bucket) * IN_FEED) | (u8::from(feeds.search) * IN_SEARCH_FEED);
     }
 }
 
-pub(super) fn is_in_feed(entry: &[u8]) -> bool {
-    entry.first().is_some_and(|kind| kind & IN_FEED != 0)
+pub(super) fn in_feeds(entry: &[u8]) -> InFeeds {
+    let has = |bit: u8| entry.first().is_some_and(|kind| kind & bit != 0);
+    InFeeds { bucket: has(IN_FEED), search: has(IN_SEARCH_FEED) }
 }
 
 /// Whether a restore from an archive needs an encoded entry. Some tell only of the store that has written them.

@@ -4,15 +4,16 @@ use std::path::{Component, Path, PathBuf};
 
 use super::directory::{BACKLOG_DIR, LOG_DIR, REPAIRED_DIR, STAGING_DIR, TABLES_DIR};
 use super::{identity, migrate, unsecured};
-use crate::store::LAST_BACKUP_FILE;
+use crate::store::{LAST_BACKUP_FILE, SEARCH_DIR};
 
 /// Each may also have `.new` after it.
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 14] = [
     TABLES_DIR,
     LOG_DIR,
     BACKLOG_DIR,
     REPAIRED_DIR,
     STAGING_DIR,
+    SEARCH_DIR,
     LAST_BACKUP_FILE,
     migrate::ENGINE_DIR,
     migrate::TRIAL_DIR,

@@ -59,11 +59,11 @@ pub(super) fn replay(
     let is_any_made = retry_deferred(tree, held, limits, &mut replayed.left_out)?;
     while let Some((position, entry)) = recovered.next()? {
         backlog.inspect(|backlog| backlog.replay(position, &entry));
-        let (is_in_feed, entry) = (log_entry::is_in_feed(&entry), LogEntry::decode(entry)?);
-        let in_feed = entry.object().filter(|_| is_in_feed).cloned();
+        let (feeds, entry) = (log_entry::in_feeds(&entry), LogEntry::decode(entry)?);
+        let in_feed = entry.object().filter(|_| feeds.any()).cloned();
         let (mut changes, deferred) = change(tree, entry, position, limits, &mut replayed.left_out)?;
         if let Some(name) = in_feed {
-            chunks.add(&name, position, &mut changes);
+            feeds.entries(&name).for_each(|entry| chunks.add(&entry, position, &mut changes));
         }
         for (part, entry) in (0..).zip(deferred) {
             let (key, mut encoded) = (row_key::deferred(position.0, part), Vec::new());

@@ -379,6 +379,7 @@ impl StoreBase for EmbeddedStore {
             ages: Some(self),
             used_keys: Some(self),
             change_log: Some(self),
+            disk: Some(self.commits.space()),
             fence: self.fence.as_ref(),
             ..Abilities::default()
         }

@@ -1,0 +1,103 @@
+//! Which search indexes and schemas there are, and which buckets each index has (`docs/search-design.md`).
+
+use std::collections::BTreeMap;
+
+use ahash::{HashMap, RandomState};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::key::BucketName;
+
+/// The value of `search_index` that detaches a bucket.
+pub(crate) const DONT_INDEX: &[u8] = b"_dont_index_";
+
+/// A random number. An index that is deleted and created again has another one.
+pub(crate) type IndexId = u64;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct IndexRecord {
+    pub(crate) id: IndexId,
+    pub(crate) schema: Bytes,
+    pub(crate) n_val: u32,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct SchemaRecord {
+    pub(crate) xml: Bytes,
+    pub(crate) hash: u64,
+}
+
+impl SchemaRecord {
+    pub(crate) fn new(xml: Bytes) -> Self {
+        Self { hash: xxh3_64(&xml), xml }
+    }
+}
+
+/// Ties a type or a bucket to an index.
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub(crate) struct Attachment {
+    pub(crate) index: IndexId,
+    /// It stays the same for as long as the search feed tells of all that changes for readers of these objects.
+    pub(crate) epoch: u64,
+}
+
+/// All of this, as one version of the records has it.
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    /// It rises with each version that this process sees.
+    pub(crate) generation: u64,
+    pub(crate) indexes: BTreeMap<Bytes, IndexRecord>,
+    pub(crate) schemas: BTreeMap<Bytes, SchemaRecord>,
+    pub(crate) types: HashMap<Bytes, Attachment>,
+    /// The buckets that differ from their types.
+    pub(crate) buckets: HashMap<BucketName, Option<Attachment>>,
+    /// For each index, a hash of all that decides on its documents.
+    pub(crate) fingerprints: HashMap<IndexId, u64>,
+}
+
+/// A catalog, as far as it concerns one index. It means nothing to another process.
+#[derive(Clone, Copy)]
+pub(crate) struct Revision {
+    generation: u64,
+    pub(crate) fingerprint: u64,
+}
+
+impl Revision {
+    /// Whether it is the same as another, or a later one.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        self.fingerprint == other.fingerprint || self.generation >= other.generation
+    }
+}
+
+impl Catalog {
+    pub(crate) fn revision(&self, index: IndexId) -> Revision {
+        Revision { generation: self.generation, fingerprint: self.fingerprints.get(&index).copied().unwrap_or(0) }
+    }
+
+    /// Works out the fingerprints, in a store with this history.
+    pub(crate) fn with_fingerprints(mut self, history: u64) -> Self {
+        let hasher = RandomState::with_seeds(history, 1, 2, 3);
+        let mut add = |index, hash| {
+            let sum = self.fingerprints.entry(index).or_default();
+            *sum = sum.wrapping_add(hash);
+        };
+        for index in self.indexes.values() {
+            add(index.id, hasher.hash_one(self.schemas.get(&index.schema).map(|schema| schema.hash)));
+        }
+        for (name, attachment) in &self.types {
+            add(attachment.index, hasher.hash_one((name, attachment)));
+        }
+        for (name, own) in &self.buckets {
+            for concerned in own.iter().chain(self.types.get(&name.bucket_type)) {
+                add(concerned.index, hasher.hash_one((name, own)));
+            }
+        }
+        self
+    }
+
+    pub(crate) fn index_of(&self, bucket: &BucketName) -> Option<IndexId> {
+        let of_type = || self.types.get(&bucket.bucket_type).copied();
+        Some(self.buckets.get(bucket).copied().unwrap_or_else(of_type)?.index)
+    }
+}
