@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | administration | `program`, [`cli`], [`maintenance`], [`server`], [`control`], [`config`], `transfer`, `dump`, `archive`, [`client`] | start a server, run commands, move data in and out |
 //! | front ends | [`session`], [`frame`], [`message`], [`service`], [`http`], [`grpc`], [`riak`], `json` | decode requests of Riak's protocol, its HTTP API, `/v1` and Atomix, and word the answers |
-//! | engine | [`engine`], [`mapreduce`], `group`, [`security`] | run operations and jobs, replicate Atomix maps, check permissions |
+//! | engine | [`engine`], [`mapreduce`], `search`, `group`, [`security`] | run operations and jobs, keep search indexes, replicate Atomix maps, check permissions |
 //! | stores | [`store`], [`receipt`] | keep cells on disk, in Cassandra or in memory, and tell when they are durable |
 //! | support | [`domain`], [`erlang`], `solr`, [`door`], [`tls`], [`telemetry`], `otlp`, `budget`, `spill`, `text_file`, `fault` | the CRDTs as pure functions; listeners, TLS, metrics, bounds on memory |
 #![warn(missing_docs, unreachable_pub)]
@@ -45,6 +45,7 @@ pub mod session;
 pub mod engine;
 mod group;
 pub mod mapreduce;
+mod search;
 pub mod security;
 
 // Stores

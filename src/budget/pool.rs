@@ -66,7 +66,7 @@ impl Drop for Closure {
 }
 
 impl Pool {
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         let (state, repaid, lane_freed, observer) = Default::default();
         Self(Arc::new(Inner { bytes_max, state, queue: Semaphore::new(1), repaid, lane_freed, observer }))
     }

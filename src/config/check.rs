@@ -19,6 +19,7 @@ pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, Stri
         return Err(("pbc_preview_listen", "needs group_local_objects in a member of a group".to_owned()));
     }
     in_range("idempotency_retention_ms", extra.idempotency_retention_ms, 1, 48 * 3_600_000)?;
+    in_range("search_retention_ms", extra.search_retention_ms, 1000, 366 * 24 * 3_600_000)?;
     if extra.watch_interval_ms < 50 {
         return Err(("watch_interval_ms", "must be at least 50".to_owned()));
     }

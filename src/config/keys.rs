@@ -339,6 +339,12 @@ config_keys! {
         "Watches, and streams and long polls of change feeds, at once; further ones are refused. Over HTTP/1.1, each takes one of connections_max.";
     watch_interval_ms: u32 = 1000,
         "How often a watched object is read to find changes by other servers over Cassandra, and its expiry. At least 50.";
+    search: bool = true,
+        "Whether Riak Search is served. Without it, its requests are unknown as in Riak 3, and this server does not update its indexes.";
+    search_wait_ms: u32 = 15_000,
+        "How long a search query waits for an index that is not complete, and then for its turn, before it gets an error.";
+    search_retention_ms: u64 = 3_600_000,
+        "How long the names of written objects are kept for search indexes, from a second to a year. An index that falls further behind is built anew. Over Cassandra, the lowest value of all servers counts.";
     #[serde(deserialize_with = "deserialize_addresses")]
     group_etcd_endpoints: Vec<String> = Vec::new(),
         "URLs of an etcd cluster, such as `http://10.0.0.1:2379`: a list, or a comma-separated string. With group_name and group_member, the server is a member of a group that replicates the Atomix maps.";

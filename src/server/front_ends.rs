@@ -27,6 +27,7 @@ use crate::group::Group;
 use crate::grpc::{GrpcOptions, GrpcServer};
 use crate::http::{CONSOLE_PATH, HttpServer, HttpService};
 use crate::riak::stats::Node;
+use crate::search::Search;
 use crate::service::Service;
 use crate::session::{self, SessionOptions};
 use crate::telemetry::health::Health;
@@ -75,7 +76,7 @@ impl FrontEnds {
         mut sockets: Sockets,
         limits: ConnectionLimits,
         engine: Engine,
-        (maps, group, archive): (Option<Maps>, Option<Group>, Roles),
+        (maps, group, archive, search): (Option<Maps>, Option<Group>, Roles, Option<Search>),
         guard: Guard,
     ) -> Result<Self, ServerError> {
         let config = &settings.config;
@@ -90,6 +91,7 @@ impl FrontEnds {
             feeds: feeds_shown,
             group: group.clone(),
             archive: archive.clone(),
+            search: search.clone(),
         };
         let report = parts.into_report(config, limits);
         // This comes first, so that commands work as soon as a port takes connections.

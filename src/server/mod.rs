@@ -40,7 +40,9 @@ use self::options::{engine_options, map_options};
 use self::preflight::Preflight;
 use crate::config::{Config, Effective, Settings};
 use crate::engine::atomix::Maps;
-use crate::engine::{Engine, EngineOptions};
+use crate::engine::{Engine, EngineOptions, SearchSettings};
+use crate::search::{Search, SearchOptions};
+use crate::store::SEARCH_DIR;
 use crate::store::maps::MapStore;
 
 pub use self::cassandra::{check_cluster, create_schema, retire_slot, schema_script, slots};
@@ -116,6 +118,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let (expiry, key_limits) = (options::expiry_options(effective), options::key_limits(effective));
     let engine = Engine::start_within(store.objects(), options, expiry, options::budget(config), key_limits);
     let engine = engine.await.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
+    let search = open_search(effective, &engine);
     let is_fenced = store.fence.cause().is_some();
     if !is_fenced && let Err(error) = types.create(engine.buckets(), config).await {
         store.close().await;
@@ -129,8 +132,9 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let group = group::open(effective, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
     let logins = guard.logins.clone();
     let archiving = archives.run(effective, &store, (&engine, maps.as_ref(), &guard.security)).await;
-    let parts = (maps.clone(), group.clone(), archiving.roles.clone());
+    let parts = (maps.clone(), group.clone(), archiving.roles.clone(), search.clone());
     let mut front_ends = FrontEnds::open(effective, sockets, limits, engine.clone(), parts, guard)?;
+    let following = search.map(|search| search.follow());
     host.announce(&mut front_ends, group::announcement(effective));
 
     let stopping = CancellationToken::new();
@@ -162,6 +166,9 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
         () = serving.end() => {}
         () = host.stop() => tracing::warn!("stopped at once"),
     }
+    if let Some(following) = following {
+        following.stop().await;
+    }
     drop((member, engine));
     if let Some(maps) = maps {
         maps.close().await;
@@ -172,6 +179,15 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     }
     store.close().await;
     ended
+}
+
+/// `None` if search is off.
+fn open_search(settings: &Settings, engine: &Engine) -> Option<Search> {
+    let (config, extra) = (&settings.config, &settings.extra);
+    let retention = Duration::from_millis(extra.search_retention_ms);
+    engine.buckets().set_search(SearchSettings { is_on: extra.search, retention });
+    let (dir, wait) = (config.data_dir.join(SEARCH_DIR), Duration::from_millis(extra.search_wait_ms.into()));
+    extra.search.then(|| Search::new(engine.clone(), SearchOptions { dir, wait }))
 }
 
 /// Starts the Atomix maps if the store has any.

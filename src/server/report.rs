@@ -12,6 +12,7 @@ use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::receipt::Cause;
+use crate::search::Search;
 use crate::telemetry::health::{Health, Look};
 use crate::telemetry::measure::Measure;
 use crate::telemetry::metrics;
@@ -27,6 +28,7 @@ pub(super) struct Parts {
     pub(super) feeds: Feeds,
     pub(super) group: Option<Group>,
     pub(super) archive: Roles,
+    pub(super) search: Option<Search>,
 }
 
 impl Parts {
@@ -44,9 +46,11 @@ impl Parts {
                 Box::new(move || shipper.is_replaced().then(|| Cause::Replaced.error().to_string())),
             ));
         }
-        let (group, archive) = (self.group.clone(), self.archive.clone());
+        let (group, archive, search) = (self.group.clone(), self.archive.clone(), self.search.clone());
         let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));
-        health.notice_with(move || archive.notices());
+        health.notice_with(move || {
+            archive.notices().into_iter().chain(search.iter().flat_map(Search::notices)).collect()
+        });
         let data_dir = config.data_dir.clone();
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];
         Report::new(health, move || {
@@ -65,6 +69,7 @@ impl Parts {
         measures.extend(self.budget.measures());
         measures.extend(self.feeds.measures());
         measures.extend(self.archive.measures());
+        measures.extend(self.search.iter().flat_map(Search::measures));
         measures.extend(self.group.iter().flat_map(|group| group.status().measures()));
         let expires_at = self.tls.as_ref().and_then(TlsServer::expires_at);
         measures.extend(expires_at.map(|at| Measure::new(&metrics::TLS_CERTIFICATE_EXPIRATION, at)));

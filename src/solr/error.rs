@@ -24,6 +24,11 @@ impl Rejection {
     pub(super) fn too_large() -> Self {
         Self("it is too large for the memory of search".into())
     }
+
+    /// Whether more memory may help.
+    pub(crate) fn is_too_large(&self) -> bool {
+        *self == Self::too_large()
+    }
 }
 
 /// A query is wrong, or asks for what is not supported. The text is Solr's, where it has one.

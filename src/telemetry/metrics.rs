@@ -182,6 +182,12 @@ pub(crate) static {
     ARCHIVE_REPLACED: Gauge, "ombak_archive_replaced", [], "1 if the server refuses writes because its standby was promoted";
     ARCHIVE_STANDBY_LAG: Gauge, "ombak_archive_standby_lag_seconds", [], "seconds since this standby last had all that its archive had";
     ARCHIVE_STANDBY_WRITE_AGE: Gauge, "ombak_archive_standby_write_age_seconds", [], "seconds since the primary made the last write that this standby has";
+    SEARCH_READY: Gauge, "ombak_search_ready", ["index"], "1 if a search index answers queries";
+    SEARCH_LAG: Gauge, "ombak_search_lag_seconds", ["index"], "seconds since a search index last had all writes that it could read";
+    SEARCH_DOCUMENTS: Gauge, "ombak_search_documents", ["index"], "documents in a search index";
+    SEARCH_BYTES: Gauge, "ombak_search_index_bytes", ["index"], "bytes of a search index on the disk";
+    SEARCH_REJECTED: Counter, "ombak_search_rejected_total", ["index"], "times that a search index has rejected an object";
+    SEARCH_BUILDS: Counter, "ombak_search_builds_total", ["index"], "times that a search index was begun from nothing";
 }}
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("memory_backend.ttl", "expire_after_ms_default", Rule::Age),
     ("delete_mode", "delete_mode", Rule::Same),
     ("secondary_index_timeout", "index_timeout_ms", Rule::Same),
+    ("search", "search", Rule::Same),
     ("strong_consistency", "cassandra_conditional", Rule::Keep("strongly consistent types are served")),
     ("conditional_put_mode", "cassandra_conditional", ATOMIC),
     ("token_request_mode", "cassandra_conditional", ATOMIC),

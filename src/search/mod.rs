@@ -1,0 +1,22 @@
+//! Job: keep search indexes in step with their buckets, and run queries on them (`docs/search-design.md`).
+//! Knows: the engine, the domain, Solr's schemas and queries, tantivy.
+//! Must not know: messages, connections, permissions, which store it is.
+
+pub(crate) mod catalog;
+mod documents;
+mod error;
+mod folder;
+mod follower;
+mod handle;
+mod index;
+mod indexer;
+mod limits;
+mod plan;
+mod status;
+mod update;
+mod window;
+mod writing;
+
+pub(crate) use self::catalog::{DEFAULT_SCHEMA, IndexInfo};
+pub(crate) use self::error::SearchError;
+pub(crate) use self::handle::{Search, SearchOptions};
