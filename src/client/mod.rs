@@ -7,6 +7,7 @@ mod datatype;
 mod listing;
 mod operation;
 mod pipeline;
+mod search_catalog;
 mod stream;
 #[cfg(test)]
 mod test_server;

@@ -1,4 +1,4 @@
-//! Copies bucket types, properties and objects from Riak, pass by pass (`docs/migrating.md`). It runs in the server.
+//! Copies bucket types, properties, search indexes and objects from Riak, pass by pass (`docs/migrating.md`). It runs in the server.
 
 mod job;
 mod names;
@@ -6,6 +6,7 @@ mod object;
 mod pace;
 mod plan;
 mod reader;
+mod search;
 mod settings;
 mod source;
 mod spool;
@@ -141,7 +142,9 @@ async fn pass(
     *job.tally() = Tally::default();
     job.listed.store(0, Ordering::Relaxed);
     job.total.store(0, Ordering::Relaxed);
-    let (mut survey, listed) = (Survey { job, link: link.another(), is_first }, &mut None);
+    let mut own = link.another();
+    let indexes = search::visit(job, &mut own, is_first).await?;
+    let (mut survey, listed) = (Survey { job, link: own, is_first, indexes }, &mut None);
     let (found, keys) = match keys {
         Some(keys) => (survey.visit(types, keys).await?, keys),
         None => survey.list(types).await.map(|(found, keys)| (found, &*listed.insert(keys)))?,

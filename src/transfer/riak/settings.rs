@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 
+use super::source::Answer;
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, Property, PropsChange};
+use crate::domain::search::DONT_INDEX;
 use crate::engine::{CreateError, DeclaredType, Engine, EngineError, Topic, TypeError};
 use crate::message::later::Props;
 use crate::receipt::Receipt;
@@ -34,7 +36,7 @@ impl Settings {
     }
 
     /// What Ombak would not do as Riak does.
-    pub(super) fn unserved(&self) -> Vec<String> {
+    pub(super) fn unserved(&self, indexes: &Answer<Vec<Bytes>>) -> Vec<String> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let of_hooks = |props: BucketProps| props.hook_warnings().pop();
         let unserved = self.change.properties.iter().filter_map(|property| match property {
@@ -46,10 +48,15 @@ impl Settings {
                 "it has the backend {}. If objects expire there, set the property expire_after_ms here",
                 text(name)
             )),
-            Property::SearchIndex(index) if !index.is_empty() && index != "_dont_index_" => {
-                Some(format!("the search index {} is not copied, and search is not served", text(index)))
+            Property::SearchIndex(index) if !index.is_empty() && index != DONT_INDEX => {
+                let reason = match indexes {
+                    Ok(names) if names.contains(index) => return None,
+                    Ok(_) => "the source does not have it",
+                    Err(reason) => reason,
+                };
+                Some(format!("the search index {} is not copied: {reason}", text(index)))
             }
-            Property::Search(true) => Some("search is not served".to_owned()),
+            Property::Search(true) => Some("Riak Search 1 is not served".to_owned()),
             _ => None,
         });
         unserved.collect()
@@ -115,7 +122,7 @@ impl Settings {
         let here = engine.buckets().props(name).ok_or_else(|| EngineError::NoSuchType.to_string())?.properties();
         news.properties.retain(|property| !here.contains(property));
         if !news.properties.is_empty() {
-            engine.buckets().set_props(name.clone(), news).await.map_err(|error| match error {
+            engine.buckets().copy_props(name.clone(), news).await.map_err(|error| match error {
                 EngineError::Props(error) => props_reasons(&error).join("; "),
                 error => error.to_string(),
             })?;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
@@ -15,7 +16,7 @@ use super::stop::Stop;
 use crate::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
-use crate::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq};
+use crate::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq, RpbYokozunaIndex};
 use crate::message::later::Props;
 use crate::tls::{TlsClient, TlsClientFiles, TlsError};
 
@@ -26,13 +27,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const REPLY_SPARE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Parts of refusals that no retry changes, each with what to do.
-const LASTING: [(&str, &str); 6] = [
+const LASTING: [(&str, &str); 7] = [
     ("Security is enabled", ": log in with --user and --password-file"),
     ("Security not enabled", ": leave out the options for TLS and login"),
     ("Permission denied", ""),
     ("is not enabled", ": name the keys with --keys-from"),
     ("Invalid bucket type", ""),
     ("No bucket-type named", ""),
+    ("Unknown message code", ""),
 ];
 
 /// The result of a request, or the reason for its last failure. The import goes on with other requests.
@@ -174,23 +176,44 @@ impl Link {
     }
 
     pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<Props>, Stop> {
-        self.props(&Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.clone()) })).await
+        self.props(Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.clone()) })).await
     }
 
     pub(super) async fn bucket_props(&mut self, name: &BucketName) -> Result<Answer<Props>, Stop> {
         let request = RpbGetBucketReq { r#type: type_field(name), bucket: Some(name.bucket.clone()) };
-        self.props(&Request::GetBucket(request)).await
+        self.props(Request::GetBucket(request)).await
     }
 
-    async fn props(&mut self, request: &Request) -> Result<Answer<Props>, Stop> {
+    async fn props(&mut self, request: Request) -> Result<Answer<Props>, Stop> {
+        Ok(self.ask(&request, |client, request| Box::pin(client.props(request))).await?.map_err(|fault| fault.text()))
+    }
+
+    /// The inner error is that of a source without search, or of a user who may not administer it.
+    pub(super) async fn search_indexes(&mut self) -> Result<Answer<Answer<Vec<RpbYokozunaIndex>>>, Stop> {
+        Ok(match self.ask(&(), |client, ()| Box::pin(client.search_indexes())).await? {
+            Err(fault) if fault.advice().is_none() => Err(fault.text()),
+            answer => Ok(answer.map_err(|fault| fault.text())),
+        })
+    }
+
+    pub(super) async fn search_schema(&mut self, name: &Bytes) -> Result<Answer<Bytes>, Stop> {
+        Ok(self.ask(name, |client, name| Box::pin(client.search_schema(name))).await?.map_err(|fault| fault.text()))
+    }
+
+    /// Makes a call with one reply.
+    async fn ask<A, T>(
+        &mut self,
+        argument: &A,
+        call: for<'a> fn(&'a mut Client, &'a A) -> BoxFuture<'a, Result<T, ClientError>>,
+    ) -> Result<Result<T, Fault>, Stop> {
         let mut failures = 0;
         loop {
-            let fault = match within(self.access.timeout, self.client().await?.props(request)).await {
-                Ok(props) => return Ok(Ok(props)),
+            let fault = match within(self.access.timeout, call(self.client().await?, argument)).await {
+                Ok(answer) => return Ok(Ok(answer)),
                 Err(fault) => fault,
             };
             if !self.survives(&fault, &mut failures) {
-                return Ok(Err(fault.text()));
+                return Ok(Err(fault));
             }
             pause(failures).await;
         }

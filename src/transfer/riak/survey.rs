@@ -9,7 +9,7 @@ use super::job::{Job, Type, Types};
 use super::names::{bucket_text, type_text};
 use super::plan::{Event, Mode};
 use super::settings::Settings;
-use super::source::Link;
+use super::source::{Answer, Link};
 use super::spool::{Sorted, Spool};
 use super::stop::Stop;
 use crate::client::Listing;
@@ -26,6 +26,8 @@ pub(super) struct Survey<'a> {
     pub(super) link: Link,
     /// Whether it says what is not served. Later passes do not repeat that.
     pub(super) is_first: bool,
+    /// The search indexes of the source.
+    pub(super) indexes: Answer<Vec<Bytes>>,
 }
 
 /// A type that was found fit.
@@ -142,7 +144,7 @@ impl Survey<'_> {
         if let Some(engine) = job.target.engine.as_ref().filter(|_| props.is_consistent()) {
             engine.check_consistency().map_err(|error| error.to_string())?;
         }
-        self.tell_unserved(&subject, settings.unserved()).await;
+        self.tell_unserved(&subject, settings.unserved(&self.indexes)).await;
         if let Some(engine) = job.writes_to() {
             settings.copy_type(engine, name).await?;
         } else if let Some(engine) = &job.target.engine {
@@ -163,9 +165,12 @@ impl Survey<'_> {
         let settings = self.link.bucket_props(name).await?.and_then(Settings::new);
         let settled = async {
             let settings = settings.map_err(|reason| format!("its properties cannot be read: {reason}"))?;
-            let told = of_type.settings.as_ref().map(Settings::unserved).unwrap_or_default();
-            self.tell_unserved(&subject, settings.unserved().into_iter().filter(|it| !told.contains(it)).collect())
-                .await;
+            let told = of_type.settings.as_ref().map(|of_type| of_type.unserved(&self.indexes)).unwrap_or_default();
+            self.tell_unserved(
+                &subject,
+                settings.unserved(&self.indexes).into_iter().filter(|it| !told.contains(it)).collect(),
+            )
+            .await;
             match (job.writes_to(), &job.target.engine) {
                 (Some(engine), _) => {
                     let copied = settings.copy_bucket(engine, name, of_type.settings.as_ref()).await;

@@ -87,7 +87,7 @@ fn a_dry_run_needs_no_server_and_says_what_is_not_served() {
     let unserved = "t: the precommit hook m:f cannot run here, so writes are refused until you remove it\n\
                     t/b: postcommit hooks do not run here: m:f\n\
                     t/b: it has the backend cache. If objects expire there, set the property expire_after_ms here\n\
-                    t/b: the search index i is not copied, and search is not served\n";
+                    t/b: the search index i is not copied: the source answers `Unknown message code: 54`\n";
     let sizes = "t: 2 objects of 5.05 KiB, 1 with siblings; the largest has 3.02 KiB\n";
     assert_eq!(text(&output.stdout), format!("{unserved}{sizes}2 keys, 2 can be copied; no problems\n"));
     assert!(!dir.path().join("data").exists());

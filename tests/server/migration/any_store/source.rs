@@ -186,12 +186,17 @@ fn converse(mut stream: TcpStream, data: &Mutex<Data>) -> io::Result<()> {
     }
 }
 
+const GET_SEARCH_INDEXES: u8 = 54;
+
 fn refusal(reason: &'static str) -> Reply {
     Reply::Error(RpbErrorResp { errmsg: reason.into(), errcode: 0 })
 }
 
 impl Data {
     fn answer(&mut self, code: u8, payload: Vec<u8>) -> (Vec<Reply>, Option<Fault>) {
+        if code == GET_SEARCH_INDEXES {
+            return (vec![refusal("Unknown message code: 54")], None);
+        }
         let or_default = |name: &Option<Bytes>| name.clone().unwrap_or("default".into());
         let props = |props: Option<&RpbBucketProps>| match props {
             Some(props) => vec![Reply::Bucket(Box::new(RpbGetBucketResp { props: props.clone() }))],
