@@ -21,6 +21,8 @@ mod history;
 mod hopping;
 #[path = "../server/idempotency/any_store.rs"]
 mod idempotency;
+#[path = "../server/indexing/any_store.rs"]
+mod indexing;
 #[path = "../support/large.rs"]
 mod large;
 mod limits;

@@ -4,8 +4,11 @@ use std::thread::scope;
 
 use ombak::message::Reply;
 
+use crate::archives::until;
+use crate::indexing::{ALL, INDEX, attach, create, delete, found, reach, write};
 use crate::requests::{allow_siblings, get, put};
 use crate::support::{Server, text};
+use crate::v1::Client;
 
 #[test]
 fn two_servers_take_administration_and_large_values_from_both_sides() {
@@ -14,6 +17,24 @@ fn two_servers_take_administration_and_large_values_from_both_sides() {
     commands_see_those_of_the_other(&servers);
     properties_are_set_at_once(&servers);
     a_large_value_is_read_while_it_is_overwritten(&servers);
+    each_has_a_whole_search_index(&servers, &keyspace);
+}
+
+fn each_has_a_whole_search_index(servers @ [one, other]: &[Server; 2], keyspace: &str) {
+    write(one, "maps/b", "a", "v");
+    create(one, "i");
+    attach(other, "maps/b", "i");
+    servers.iter().for_each(|server| assert_eq!(found(server, "*:*"), "a"));
+    write(one, "maps/b", "b", "v");
+    delete(other, "maps/b", "a");
+    servers.iter().for_each(|server| reach(server, "*:*", "b"));
+    let third =
+        Server::start_on(&one.data_dir, &[("OMBAK_CASSANDRA_KEYSPACE", keyspace), ("OMBAK_SEARCH_WAIT_MS", "0")]);
+    until("it keeps away", || Client::of(&third).text("GET", ALL, "").1.contains("another server keeps"));
+    attach(one, "maps/b", "_dont_index_");
+    assert_eq!(Client::of(other).text("DELETE", INDEX, "").0, 204);
+    assert_eq!(Client::of(one).text("GET", ALL, "").0, 404);
+    until("the folders are gone", || servers.iter().all(|server| !server.data_dir.join("search").exists()));
 }
 
 fn commands_see_those_of_the_other([one, other]: &[Server; 2]) {

@@ -16,6 +16,7 @@ mod files;
 mod grpc;
 mod http;
 mod idempotency;
+mod indexing;
 mod logins;
 mod migration;
 mod pbc;

@@ -10,7 +10,7 @@ use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
     Job, administration, batches, changes, consistent, copies, import, monitors, parts, properties, queries, readers,
-    space, watches,
+    search, space, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -123,6 +123,7 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("pagers", Job(job(3000, readers::pagers)), ""),
         entry("watches", Job(job(2000, watches::watch)), "GET KEY/watch, ombak watch"),
         entry("changes", Job(job(0, changes::mirror)), "GET /v1/types/{type}/buckets/{bucket}/changes, ombak changes"),
+        entry("search", Job(job(0, search::search)), ""),
         entry("monitors", Job(job(2000, monitors::monitor)), "ombak monitor, ombak pbc encode, ombak pbc decode, ombak pbc call"),
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \

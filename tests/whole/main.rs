@@ -66,15 +66,23 @@ fn the_promises_hold_whatever_runs() {
     }
 }
 
-/// Only a debug build has planted faults.
 #[test]
 #[cfg(debug_assertions)]
 fn a_feed_that_skips_entries_is_found() {
+    expect_found("feed_skips_entries", "changes");
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_search_index_that_skips_entries_is_found() {
+    expect_found("search_skips_entries", "search");
+}
+
+/// Only a debug build has planted faults.
+#[cfg(debug_assertions)]
+fn expect_found(fault: &str, activity: &str) {
     let mut round = std::process::Command::new(std::env::current_exe().unwrap());
-    round
-        .args(["--nocapture", "promises"])
-        .env("PLANTED_FAULT", "feed_skips_entries")
-        .env("OMBAK_WHOLE_ACTIVITIES", "changes");
+    round.args(["--nocapture", "promises"]).env("PLANTED_FAULT", fault).env("OMBAK_WHOLE_ACTIVITIES", activity);
     let told = support::text(&round.env("OMBAK_WHOLE_SECONDS", "15").output().unwrap().stderr);
-    assert!(told.lines().any(|line| line.starts_with("changes: ") && line.contains(" differs")), "{told}");
+    assert!(told.lines().any(|line| line.starts_with(&format!("{activity}: ")) && line.contains(" differs")), "{told}");
 }

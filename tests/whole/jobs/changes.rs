@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 use serde_json::{Value as Json, json};
 
+use super::insist;
 use crate::clients::http::{Http, JSON};
 use crate::clients::{Outcome, PATIENCE, json};
 use crate::ledger::TIMED;
@@ -27,12 +28,6 @@ struct Mirror<'a> {
     path: String,
     token_file: PathBuf,
     objects: BTreeMap<String, Json>,
-}
-
-/// Asks until a server answers.
-fn insist<T>(round: &Round, mut ask: impl FnMut(&Place) -> Outcome<T>) -> T {
-    let attempts = std::iter::from_fn(|| (!round.has_failed()).then(|| round.attempt_large(&mut ask)));
-    attempts.flatten().next().expect("the round has failed")
 }
 
 impl<'a> Mirror<'a> {

@@ -12,6 +12,7 @@ pub mod parts;
 pub mod properties;
 pub mod queries;
 pub mod readers;
+pub mod search;
 pub mod space;
 pub mod watches;
 
@@ -29,6 +30,12 @@ pub struct Job {
     pub run: fn(&Round, &Place, &mut Rng) -> Outcome,
     /// The longest pause before a run.
     pub pause_max: Duration,
+}
+
+/// Asks until a server answers.
+fn insist<T>(round: &Round, mut ask: impl FnMut(&Place) -> Outcome<T>) -> T {
+    let attempts = std::iter::from_fn(|| (!round.has_failed()).then(|| round.attempt_large(&mut ask)));
+    attempts.flatten().next().expect("the round has failed")
 }
 
 /// Runs each input in a thread. Returns the first error.

@@ -1,0 +1,102 @@
+//! Queries a search index whose folder is deleted now and then. After each quiet moment, it has the model of this job's
+//! writes, and agrees with that of a writer. In the end, it has lost all that has expired.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+use std::{fs, thread};
+
+use fastrand::Rng;
+use serde_json::{Value as Json, json};
+
+use super::insist;
+use crate::clients::http::{Http, JSON};
+use crate::clients::{Outcome, PATIENCE};
+use crate::ledger::TIMED;
+use crate::model::{Shape, Value};
+use crate::program::Place;
+use crate::round::{OWN, Round, TICK};
+
+const KEYS: u32 = 60;
+const BUCKETS: u32 = 3;
+
+fn call(round: &Round, method: &str, path: &str, body: Json) {
+    insist(round, |place| Http::open(place)?.call(method, path, JSON, body.to_string().as_bytes())?.ok());
+}
+
+/// The values of a field by key. An index that is not complete may refuse for a while.
+fn query(round: &Round, place: &Place, query: &str, field: &str) -> Outcome<BTreeMap<String, Json>> {
+    let (path, began) = (format!("/search/query/all?wt=json&rows=5000&fl=_yz_rk,{field}&q={query}"), Instant::now());
+    let answer = loop {
+        match Http::open(place)?.get(&path)? {
+            answer if answer.status == 503 && began.elapsed() < PATIENCE && !round.has_failed() => thread::sleep(TICK),
+            answer => break answer.json()?,
+        }
+    };
+    let hits = answer["response"]["docs"].as_array().unwrap().iter();
+    let hits: BTreeMap<_, _> =
+        hits.map(|hit| (hit["_yz_rk"].as_str().unwrap().to_owned(), hit[field].clone())).collect();
+    assert_eq!(answer["response"]["numFound"], hits.len(), "a key is there twice");
+    Ok(hits)
+}
+
+pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
+    let ledger = round.any_ledger(random, |it| matches!(it.family.shape, Shape::NestedMap)).unwrap();
+    let own =
+        |bucket_type, key: u32| format!("/v1/types/{bucket_type}/buckets/{OWN}searched-{}/keys/{key}", key % BUCKETS);
+    call(round, "PUT", "/search/index/all", json!({}));
+    // The writer's bucket may have properties of its own, and may lose them.
+    for name in ["maps", TIMED, &format!("maps/buckets/{}", ledger.bucket)] {
+        call(round, "PUT", &format!("/types/{name}/props"), json!({ "props": { "search_index": "all" } }));
+    }
+    let (mut model, mut is_last) = (BTreeMap::new(), false);
+    while !is_last {
+        for _ in 0..30 {
+            let (key, value) = (random.u32(..KEYS), json!(random.u64(..).to_string()));
+            match random.u8(..100) {
+                // The server may add files meanwhile, so that some stay.
+                0 => drop(round.place().map(|place| fs::remove_dir_all(place.data_dir.join("search")))),
+                1..20 => {
+                    call(round, "DELETE", &own("maps", key), Json::Null);
+                    model.remove(&key.to_string());
+                }
+                20..40 => call(round, "PUT", &own(TIMED, key), json!({ "json": { "own_s": value } })),
+                _ => {
+                    call(round, "POST", &own("maps", key), json!({ "update": { "own_register": value } }));
+                    model.insert(key.to_string(), value);
+                }
+            }
+        }
+        is_last = round.is_over();
+        // An index that has a new key has all earlier writes.
+        let (mut window, mark, began) = (ledger.open(), random.u32(KEYS..), Instant::now());
+        let (found, visits) = insist(round, |place| {
+            for attempt in 0.. {
+                assert!(began.elapsed() < PATIENCE, "a write is never found");
+                if attempt % 100 == 0 {
+                    call(round, "POST", &own("maps", mark), json!({ "update": { "mark_flag": true } }));
+                }
+                if !query(round, place, &format!("_yz_rk:{mark}"), "mark_flag")?.is_empty() {
+                    break;
+                }
+                thread::sleep(2 * TICK);
+            }
+            let visits = query(round, place, &format!("_yz_rb:{}", ledger.bucket), "visits_counter")?;
+            Ok((query(round, place, "own_register:*", "own_register")?, visits))
+        });
+        assert_eq!(found, model, "the index differs");
+        for id in ledger.ids() {
+            let found = visits.get(&ledger.key(id).name());
+            ledger.expect(&mut window, id, &found, |key| match key.value() {
+                Value::Map(fields) => found == Some(&fields["visits"]),
+                _ => found.is_none(),
+            });
+        }
+    }
+    let (timed, began) = (&format!("_yz_rt:{TIMED}+AND+_yz_rb:{OWN}searched*"), Instant::now());
+    let left = |place: &Place| Http::open(place)?.get(&format!("/search/query/all?wt=json&q={timed}"));
+    while !insist(round, left).json().is_ok_and(|answer| answer["response"]["numFound"] == 0) {
+        assert!(began.elapsed() < PATIENCE, "the index keeps what has expired");
+        thread::sleep(10 * TICK);
+    }
+    Ok(())
+}
