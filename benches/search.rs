@@ -1,0 +1,217 @@
+//! Search on the embedded store: the rate of a build, the time of a query, what an index costs writers, the delay until a
+//! write is found, that delay beside a large set, and the memory.
+//!
+//! `cargo bench --bench search [query] [rates] [delay] [set]`. `KEYS` is the number of maps and of members, and `DURATION`
+//! that of each load in seconds.
+
+#[path = "../tests/support/mod.rs"]
+mod support;
+#[path = "../tests/support/v1.rs"]
+#[allow(dead_code, reason = "this bench uses its part")]
+mod v1;
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value as Json, json};
+
+use self::support::Server;
+use self::v1::Client;
+
+const ROUNDS: usize = 5;
+const HITS: usize = 1000;
+const POLL: Duration = Duration::from_millis(10);
+
+fn setting(name: &str, default: usize) -> usize {
+    std::env::var(name).map_or(default, |number| number.parse().unwrap())
+}
+
+fn keys() -> usize {
+    setting("KEYS", 1_000_000).next_multiple_of(HITS)
+}
+
+fn quantile(figures: &[f64], share: f64) -> f64 {
+    let mut figures = figures.to_vec();
+    figures.sort_by(f64::total_cmp);
+    figures[((figures.len() - 1) as f64 * share).ceil() as usize]
+}
+
+fn summary(seconds: &[f64]) -> String {
+    let [p50, p99, most] = [0.5, 0.99, 1.0].map(|share| 1000.0 * quantile(seconds, share));
+    format!("p50 {p50:.1} ms, p99 {p99:.1} ms, at most {most:.1} ms of {}", seconds.len())
+}
+
+fn count(client: &mut Client, query: &str) -> usize {
+    client.get(&format!("/search/query/i?wt=json&rows=0&q={query}"))["response"]["numFound"].as_u64().unwrap() as usize
+}
+
+/// Returns the seconds that it has taken.
+fn wait_for(client: &mut Client, query: &str) -> f64 {
+    let began = Instant::now();
+    while count(client, query) == 0 {
+        thread::sleep(POLL);
+    }
+    began.elapsed().as_secs_f64()
+}
+
+fn attach(client: &mut Client, bucket_type: &str) {
+    client.write("PUT", &format!("/types/{bucket_type}/buckets/b/props"), json!({ "props": { "search_index": "i" } }));
+}
+
+/// Prints how far the memory of the whole server rises during some work, without mapped files.
+fn with_memory(server: &Server, work: impl FnOnce() + Send) {
+    let mib = || server.memory("RssAnon").unwrap_or(0) >> 20;
+    let (before, mut peak) = (mib(), 0);
+    thread::scope(|scope| {
+        let working = scope.spawn(work);
+        while !working.is_finished() {
+            peak = peak.max(mib());
+            thread::sleep(POLL);
+        }
+    });
+    println!("  the server's memory, with the store's caches: {before} MiB before, and at most {peak} MiB");
+}
+
+fn fill(server: &Server) {
+    let (client, cities) = (&mut Client::patient(server), keys() / HITS);
+    let write = |key: usize| {
+        let update = json!({
+            "name_register": format!("user {key}"),
+            "city_register": format!("c{}", key % cities),
+            "age_counter": fastrand::u8(1..100),
+            "active_flag": true,
+            "tags_set": { "add_all": [format!("t{}", key % 7), format!("u{}", key % 101)] },
+        });
+        json!({ "key": format!("user-{key:08}"), "update": update })
+    };
+    for first in (0..keys()).step_by(HITS) {
+        let writes = json!({ "writes": Vec::from_iter((first..first + HITS).map(write)) });
+        let (status, answer) = client.text("POST", "/v1/types/maps/buckets/b/write", &writes.to_string());
+        assert!(status == 200 && !answer.contains("detail"), "{answer}");
+    }
+    server.printed(&["compact"]);
+}
+
+fn build(server: &Server) {
+    let (client, began) = (&mut Client::patient(server), Instant::now());
+    client.write("PUT", "/search/index/i", json!({}));
+    attach(client, "maps");
+    assert_eq!(count(client, "*:*"), keys());
+    println!("a build of {} maps: {:.0} a second", keys(), keys() as f64 / began.elapsed().as_secs_f64());
+}
+
+fn query(server: &Server) {
+    let client = &mut Client::of(server);
+    for field in ["age_counter", "name_register"] {
+        let time = |_| {
+            let (city, began) = (fastrand::usize(..keys() / HITS), Instant::now());
+            let answer = client.get(&format!("/search/query/i?wt=json&q=city_register:c{city}&sort={field}+desc"));
+            assert!(answer["response"]["numFound"] == HITS && answer["response"]["docs"][9].is_object());
+            began.elapsed().as_secs_f64()
+        };
+        println!("ten rows of {HITS} hits by {field}: {}", summary(&Vec::from_iter((0..1000).map(time))));
+    }
+}
+
+/// Updates so many maps, and returns the rate.
+fn load(server: &Server, bucket: &str, keys: usize, options: &[&str]) -> f64 {
+    let [keys, seconds] = [keys, setting("DURATION", 10)].map(|number| number.to_string());
+    let bench =
+        ["bench", "map", "--bucket", bucket, "--connections", "64", "--keys", &keys, "--seconds", &seconds, "--json"];
+    let figures: Json = serde_json::from_str(&server.printed(&[&bench, options].concat())).unwrap();
+    figures["requests_per_second"].as_f64().unwrap()
+}
+
+/// The seconds from the sending of a write until it is found.
+fn probe(client: &mut Client) -> f64 {
+    let (key, began) = (format!("probe{}", fastrand::u64(..)), Instant::now());
+    client.write("POST", &v1::key("maps", &key), json!({ "update": { "n_counter": 1 } }));
+    wait_for(client, &format!("_yz_rk:{key}"));
+    began.elapsed().as_secs_f64()
+}
+
+/// Sends probes at a steady rate, whether or not the earlier ones are found.
+fn delays_during(server: &Server, work: impl FnOnce() + Send) -> String {
+    let (client, run) = (&mut Client::patient(server), fastrand::u64(..));
+    let (mut sent, mut delays) = (Vec::new(), Vec::new());
+    thread::scope(|scope| {
+        let working = scope.spawn(work);
+        while !working.is_finished() || delays.len() < sent.len() {
+            if !working.is_finished() {
+                sent.push(Instant::now());
+                let update = json!({ "update": { "run_register": run.to_string() } });
+                client.write("POST", &v1::key("maps", &format!("{run}-{}", sent.len())), update);
+            }
+            thread::sleep(POLL);
+            let found = count(client, &format!("run_register:{run}"));
+            delays.extend(sent[delays.len()..found].iter().map(|sent| sent.elapsed().as_secs_f64()));
+        }
+    });
+    summary(&delays)
+}
+
+fn rates(server: &Server) {
+    for keys in [keys() / 100, keys()] {
+        let round = |_| {
+            let [off, on] = ["unattached", "b"].map(|bucket| load(server, bucket, keys, &[]));
+            let lag = probe(&mut Client::patient(server));
+            println!("  a second: {off:.0} updates without an index, {on:.0} with it; it has all {lag:.1} s later");
+            on / off
+        };
+        let share = quantile(&Vec::from_iter((0..ROUNDS).map(round)), 0.5);
+        println!("with an index, updates of {keys} maps run at {share:.2}");
+    }
+}
+
+fn delay(server: &Server) {
+    let idle = || thread::sleep(Duration::from_secs(setting("DURATION", 10) as u64));
+    println!("until a write is found, without load: {}", delays_during(server, idle));
+    for (keys, options) in [(keys(), &["--rate", "5000"][..]), (keys() / 100, &[]), (keys(), &[])] {
+        let mut rate = 0.0;
+        let delays = delays_during(server, || rate = load(server, "b", keys, options));
+        println!("until a write is found, at {rate:.0} updates a second of {keys} maps: {delays}");
+    }
+}
+
+fn set(server: &Server) {
+    let (client, key) = (&mut Client::patient(server), &v1::key("sets", "large"));
+    for first in (0..keys()).step_by(HITS) {
+        client.write("POST", key, json!({ "add_all": Vec::from_iter((first..first + HITS).map(|it| it.to_string())) }));
+    }
+    attach(client, "sets");
+    assert_eq!(count(client, "set:0"), 1, "the set is rejected");
+    let mut own = Vec::new();
+    let others = delays_during(server, || {
+        for round in 0..ROUNDS {
+            client.write("POST", key, json!({ "add": format!("new{round}") }));
+            own.push(wait_for(client, &format!("set:new{round}")));
+        }
+    });
+    println!("until a new member of a set of {} is found: {}", keys(), summary(&own));
+    println!("until other writes are found meanwhile: {others}");
+}
+
+fn main() {
+    let wanted: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
+    let dir = tempfile::tempdir().unwrap();
+    // Each part has a new process, whose allocator has kept no memory.
+    let run = |part: fn(&Server)| {
+        let mut server = Server::start_on(&dir.path().join("data"), &[("OMBAK_SEARCH_WAIT_MS", "600000")]);
+        with_memory(&server, || {
+            Client::patient(&server).text("GET", "/search/query/i?q=*:*", "");
+            part(&server);
+        });
+        // A query that waits for a build is slow.
+        server.warnings();
+        server.signal("TERM");
+        server.wait();
+    };
+    println!("writing {} maps", keys());
+    run(fill);
+    run(build);
+    for (name, part) in [("query", query as fn(&Server)), ("rates", rates), ("delay", delay), ("set", set)] {
+        if wanted.is_empty() || wanted.iter().any(|word| word == name) {
+            run(part);
+        }
+    }
+}
