@@ -76,7 +76,7 @@ pub struct Buckets {
 
 /// The properties of one moment.
 pub(super) struct FrozenProps {
-    known: Known,
+    known: Box<Known>,
     default_props: Arc<BucketProps>,
 }
 
@@ -296,7 +296,7 @@ impl Buckets {
 
     /// Tells the properties of each bucket as they are now, whatever changes later.
     pub(super) fn frozen(&self) -> FrozenProps {
-        FrozenProps { known: self.shared.known().clone(), default_props: self.default_props.clone() }
+        FrozenProps { known: Box::new(self.shared.known().clone()), default_props: self.default_props.clone() }
     }
 
     /// The properties of all active types, and of all buckets that have their own, each with the name of the type.
