@@ -1,13 +1,13 @@
-//! A connection to `/v1`, for the commands that follow changes.
+//! A connection over HTTP, for the commands that search or follow changes.
 
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::Request;
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::Value as Json;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -55,7 +55,7 @@ pub(super) async fn in_time<T>(work: impl Future<Output = T>) -> Result<T, Break
 
 pub(super) struct HttpClient<'a> {
     server: &'a Server,
-    sender: SendRequest<Empty<Bytes>>,
+    sender: SendRequest<Full<Bytes>>,
 }
 
 impl<'a> HttpClient<'a> {
@@ -89,19 +89,33 @@ impl<'a> HttpClient<'a> {
 
     /// The body of a successful answer.
     pub(super) async fn get(&mut self, path: &str) -> Result<Incoming, Break> {
-        let mut request = Request::get(path).header("host", &self.server.address);
-        if let Some(login) = &self.server.entry.login {
-            let credentials = BASE64_STANDARD.encode(format!("{}:{}", login.user, *login.password));
-            request = request.header("authorization", format!("Basic {credentials}"));
-        }
-        let request = request.body(Empty::new()).map_err(|error| Break::Refused(error.to_string()))?;
-        in_time(self.sender.ready()).await?.map_err(lost)?;
-        let (head, body) = in_time(self.sender.send_request(request)).await?.map_err(lost)?.into_parts();
+        let (head, body) = in_time(self.send(Method::GET, path, None)).await??.into_parts();
         if head.status.is_success() {
             return Ok(body);
         }
         Err(problem(&whole(body, PROBLEM_BYTES_MAX).await?)
             .unwrap_or_else(|| lost(format_args!("the answer is {}", head.status))))
+    }
+
+    /// Sends a request, perhaps with a body of some media type. This waits for as long as the server takes.
+    pub(super) async fn send(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<(&str, String)>,
+    ) -> Result<Response<Incoming>, Break> {
+        let mut request = Request::builder().method(method).uri(path).header("host", &self.server.address);
+        if let Some((media_type, _)) = &body {
+            request = request.header("content-type", *media_type);
+        }
+        if let Some(login) = &self.server.entry.login {
+            let credentials = BASE64_STANDARD.encode(format!("{}:{}", login.user, *login.password));
+            request = request.header("authorization", format!("Basic {credentials}"));
+        }
+        let request =
+            request.body(body.unwrap_or_default().1.into()).map_err(|error| Break::Refused(error.to_string()))?;
+        self.sender.ready().await.map_err(lost)?;
+        self.sender.send_request(request).await.map_err(lost)
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) mod props;
 pub(crate) mod put;
 mod riak_names;
 pub(crate) mod riak_output;
+pub(crate) mod search;
 pub(crate) mod security;
 mod serve;
 pub(crate) mod status;

@@ -44,6 +44,7 @@ use self::v1::{Shared, V1, V1_PATH};
 use crate::door::{Accepted, Accepting, Budget, Listener, accept};
 use crate::engine::{Engine, WatchOptions};
 use crate::riak::ServiceOptions;
+use crate::search::Search;
 use crate::security::Logins;
 use crate::telemetry::report::Report;
 use crate::tls::{self, Entrance, Protocols};
@@ -84,6 +85,7 @@ impl HttpService {
             is_for_report,
             stats,
             address,
+            search: None,
         };
         Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak), v1: None }
     }
@@ -108,10 +110,18 @@ impl HttpService {
         self
     }
 
-    /// The same service, with `/v1` and the console. They show the report that it has now.
+    pub(crate) fn with_search(mut self, search: Option<Search>) -> Self {
+        Arc::make_mut(&mut self.riak).search = search;
+        self
+    }
+
+    /// The same service, with `/v1` and the console. They get the report and the search that it has now.
     pub(crate) fn with_v1(self, watches: WatchOptions) -> Self {
-        let RiakApi { engine, service, report, .. } = (*self.riak).clone();
-        Self { v1: Some(Arc::new(Shared { engine, service, report, watches, feed_turns: Default::default() })), ..self }
+        let RiakApi { engine, service, report, search, .. } = (*self.riak).clone();
+        Self {
+            v1: Some(Arc::new(Shared { engine, service, report, search, watches, feed_turns: Default::default() })),
+            ..self
+        }
     }
 
     /// The same service, which serves only health and metrics.

@@ -21,6 +21,7 @@ use crate::json::error::{Fault, OperationError};
 use crate::json::shape::Mismatch;
 use crate::receipt::{Cause, StoreError};
 use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
+use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -49,6 +50,7 @@ codes! {
     NO_SUCH_ROUTE "no_such_route" NOT_FOUND;
     NO_SUCH_TYPE "no_such_type" NOT_FOUND;
     NOT_FOUND "not_found" NOT_FOUND;
+    NO_SUCH_INDEX "no_such_index" NOT_FOUND;
     NO_SUCH_FIELD "no_such_field" NOT_FOUND;
     NO_SUCH_MEMBER "no_such_member" NOT_FOUND;
     WRONG_METHOD "wrong_method" METHOD_NOT_ALLOWED;
@@ -180,6 +182,20 @@ impl ApiError for Problem {
 impl From<EngineError> for Problem {
     fn from(error: EngineError) -> Self {
         Self::of_engine(&error)
+    }
+}
+
+impl From<SearchError> for Problem {
+    fn from(error: SearchError) -> Self {
+        let code = match &error {
+            SearchError::Engine(error) => return Self::of_engine(error),
+            SearchError::NoIndex => Code::NO_SUCH_INDEX,
+            SearchError::Unavailable(_) => Code::UNAVAILABLE,
+            SearchError::Query(IndexError::TooLarge(_) | IndexError::TooSlow) => Code::TOO_LARGE,
+            SearchError::Query(IndexError::Query(error)) => return Self::new(Code::INVALID, error.without_class()),
+            _ => Code::INVALID,
+        };
+        Self { severity: error.severity(), ..Self::new(code, &error) }
     }
 }
 

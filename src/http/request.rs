@@ -35,12 +35,7 @@ pub(super) struct Head {
 impl Head {
     pub(super) fn new(parts: Parts, caller: Caller) -> Self {
         let Parts { method, uri, headers, version, .. } = parts;
-        let pairs = uri.query().unwrap_or_default().split(['&', ';']).filter(|pair| !pair.is_empty());
-        let parameter = |pair: &str| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decoded(name), decoded(value))
-        };
-        let parameters = pairs.map(parameter).collect();
+        let parameters = form_pairs(uri.query().unwrap_or_default()).collect();
         // All requests of a connection share the bytes that need no budget.
         let requests_max = if version == Version::HTTP_2 { STREAMS_MAX as usize } else { 1 };
         Self {
@@ -101,6 +96,14 @@ impl Head {
             Cow::Owned(value) => String::from_utf8(value).ok().map(Cow::Owned),
         }
     }
+}
+
+/// The decoded names and values of a query string or a form.
+pub(super) fn form_pairs(text: &str) -> impl Iterator<Item = (Bytes, Bytes)> {
+    text.split(['&', ';']).filter(|pair| !pair.is_empty()).map(|pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (decoded(name), decoded(value))
+    })
 }
 
 /// Decodes a part of a URL. A `+` becomes a blank, and an invalid escape stays unchanged.

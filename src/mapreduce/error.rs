@@ -219,7 +219,7 @@ pub enum SendingError {
     /// The listing or the index query has failed.
     #[error(transparent)]
     Engine(EngineError),
-    /// The inputs are the results of a search, which is not supported.
+    /// The inputs are the results of a search, and search is off.
     #[error("search not enabled")]
     SearchUnavailable,
     /// The inputs come from an Erlang function, which cannot be run.

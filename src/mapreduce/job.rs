@@ -63,7 +63,7 @@ pub enum Inputs {
     },
     /// The keys that a secondary index query finds.
     Index(IndexInput),
-    /// The results of a search, which is not supported.
+    /// The results of a search. Only a server's own front ends can run it.
     Search,
     /// The results of an Erlang function, which cannot be run.
     Function {

@@ -18,6 +18,7 @@ mod parse;
 mod plan;
 mod reduce;
 mod run;
+mod search_input;
 mod source;
 
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub use self::javascript::{JavaScript, JavaScriptLimits, host_javascript_workers
 pub use self::job::{Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script};
 pub use self::output::{PhaseResults, Sent};
 pub use self::run::start;
+pub(crate) use self::run::start_with;
+pub(crate) use self::search_input::{Matches, SearchInput};
 use crate::erlang::external::TermLimits;
 
 #[doc(hidden)]

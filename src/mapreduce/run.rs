@@ -19,6 +19,7 @@ use super::map::{Mapper, check_made, misfit};
 use super::output::{Output, Sent};
 use super::plan::{Run, Stage, phase_number, plan};
 use super::reduce::Reducer;
+use super::search_input::Matches;
 use super::source::Source;
 use crate::domain::key::ObjectName;
 use crate::engine::Engine;
@@ -43,13 +44,27 @@ pub fn start(
     job: Job,
     options: &MapReduceOptions,
 ) -> Result<mpsc::Receiver<Sent>, JobError> {
+    start_with(engine, guard, job, None, options)
+}
+
+/// The same, with the matches of the job's search as its inputs.
+pub(crate) fn start_with(
+    engine: Engine,
+    guard: ReadGuard,
+    job: Job,
+    matches: Option<Matches>,
+    options: &MapReduceOptions,
+) -> Result<mpsc::Receiver<Sent>, JobError> {
     let budget = Budget::new(options.intermediate_bytes_max, engine.results_bytes());
     budget.admit(&job)?;
     let javascript = options.javascript.clone();
     let stages = plan(job.phases, javascript.is_some())?;
     let patience = job.timeout.min(options.timeout_max);
     // The inputs have a later deadline, so that the error is always the timeout of the job.
-    let source = Source::open(&engine, job.inputs, patience + Duration::from_secs(1), options.inputs_max)?;
+    let source = match matches {
+        Some(matches) => Source::of_search(matches, options.inputs_max),
+        None => Source::open(&engine, job.inputs, patience + Duration::from_secs(1), options.inputs_max)?,
+    };
     let (sender, receiver) = mpsc::channel(FRAMES_AHEAD);
     let memory = engine.budget().answers.clone();
     let output = Output::new(sender.clone(), job.encoding, stages.len(), options.intermediate_bytes_max, memory);

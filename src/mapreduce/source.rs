@@ -8,6 +8,7 @@ use super::error::{JobError, SendingError};
 use super::filter::KeyFilter;
 use super::input::key_term;
 use super::job::{IndexInput, Inputs};
+use super::search_input::{Matches, match_term};
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, EngineError, IndexQuery, Listing as KeyListing, Postings};
 use crate::erlang::Term;
@@ -26,7 +27,7 @@ pub(super) struct Source {
 }
 
 enum Kind {
-    Keys(std::vec::IntoIter<Term>),
+    Keys(Box<dyn Iterator<Item = Term> + Send>),
     Listing(Box<Listing>),
     Index(Box<Found>),
 }
@@ -60,7 +61,7 @@ impl Source {
             Err(error) => Err(sending(error, &bucket)),
         };
         let kind = match inputs {
-            Inputs::Keys(keys) => Kind::Keys(keys.into_iter()),
+            Inputs::Keys(keys) => Kind::Keys(Box::new(keys.into_iter())),
             Inputs::Bucket(bucket) => list(bucket, None)?,
             Inputs::Filtered { bucket, filters } => list(bucket, Some(KeyFilter::compile(&filters)?))?,
             Inputs::Index(IndexInput { bucket, range }) => {
@@ -76,6 +77,10 @@ impl Source {
             }
         };
         Ok(Self { kind, inputs_left: inputs_max, inputs_max })
+    }
+
+    pub(super) fn of_search(matches: Matches, inputs_max: usize) -> Self {
+        Self { kind: Kind::Keys(Box::new(matches.map(match_term))), inputs_left: inputs_max, inputs_max }
     }
 
     /// Reads the next page, or returns `None` at the end. A page may be empty although more inputs follow.

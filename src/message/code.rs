@@ -69,7 +69,7 @@ macro_rules! codes {
             /// Whether Ombak serves this code. A served request is answered. If a client sends the code of a served
             /// reply, the connection is closed. All other codes are answered as unknown. This is what Riak does, so
             /// code 0 is not served, although every error has it. Neither are 253 and 254, which have a meaning only
-            /// while a client logs in.
+            /// while a client logs in, nor the codes of search, which can be switched off.
             pub const fn is_served(self) -> bool {
                 match self {
                     $(Code::$name => codes!(@$service),)+
@@ -215,6 +215,11 @@ impl Code {
                 | Code::RpbCounterGetReq
                 | Code::DtFetchReq
         )
+    }
+
+    /// Whether this is a code of Riak Search.
+    pub(crate) const fn is_of_search(self) -> bool {
+        matches!(self.number(), 27 | 28 | 54..=60)
     }
 
     /// The number on the wire.

@@ -22,7 +22,8 @@ pub(crate) fn count_elements(code: u8, payload: &[u8], few: usize, max: usize) -
     if most <= few.min(max) {
         return Ok(most);
     }
-    let request = Code::from_number(code).filter(|code| code.is_served() && code.direction() != Direction::Reply);
+    let request = Code::from_number(code)
+        .filter(|code| (code.is_served() || code.is_of_search()) && code.direction() != Direction::Reply);
     match request.and_then(|request| SCHEMA.iter().find(|(name, _)| *name == request.name())) {
         Some((_, fields)) => match count(fields, payload, max, 1) {
             Err(_) if most <= max => Ok(most),

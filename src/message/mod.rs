@@ -13,6 +13,7 @@ pub mod map_op;
 mod payload;
 mod reply;
 mod request;
+pub(crate) mod search;
 pub(crate) mod text;
 pub mod value;
 

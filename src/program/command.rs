@@ -12,7 +12,7 @@ use crate::cli::completions::CompletionsArgs;
 use crate::cli::pbc::PbcCommand;
 use crate::cli::{
     self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help,
-    inspect, list, map, monitor, node, pbc, props, put, riak_output, security, status, update, watch,
+    inspect, list, map, monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
 };
 use crate::config::{Flags, Settings, Sources};
 use crate::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
@@ -84,6 +84,9 @@ enum Command {
     Watch(watch::WatchArgs),
     /// Print the keys of a bucket that change
     Changes(changes::ChangesArgs),
+    /// Find maps and objects by their fields
+    #[command(subcommand)]
+    Search(search::SearchCommand),
     /// Read, change and replicate Atomix maps: for Riak's maps, use `fetch` and `update`
     #[command(subcommand)]
     Map(map::MapCommand),
@@ -207,6 +210,7 @@ impl Arguments {
             Command::Update(args) => wait(update::run(args, &config()?))?,
             Command::Watch(args) => wait(watch::run(args, &config()?))?,
             Command::Changes(args) => wait(changes::run(args, &config()?))?,
+            Command::Search(command) => wait(search::run(command, &config()?))?,
             Command::Map(command) => wait(map::run(command, &config()?))?,
             Command::Buckets(args) => wait(list::buckets(args, &config()?))?,
             Command::Keys(args) => wait(list::keys(args, &config()?))?,

@@ -1,7 +1,7 @@
 //! The permissions that MapReduce jobs need.
 
 use crate::domain::key::BucketName;
-use crate::mapreduce::{Inputs, Job, ReadGuard};
+use crate::mapreduce::{Inputs, Job, ReadGuard, SearchInput};
 use crate::security::{Access, NoAccess, Permission, Place};
 
 /// Checks that a client may run a job. One permission is for finding the inputs, and another for running functions on
@@ -27,11 +27,11 @@ pub fn check_job(access: &Access, job: &Job) -> Result<(), NoAccess> {
     }
 }
 
-/// Like [`check_job`], for a job that may name the index of a search. As in Riak 3, nobody can have `search.query`.
-pub(crate) fn check_job_or_search(access: &Access, job: &Job, search_index: Option<&[u8]>) -> Result<(), NoAccess> {
-    let Some(index) = search_index else { return check_job(access, job) };
-    access.require(Permission::MAPREDUCE, Place::Type(index))?;
-    access.check("search.query", Place::Bucket(b"index", index))
+/// Like [`check_job`], for a job whose input may be a search.
+pub(crate) fn check_job_or_search(access: &Access, job: &Job, search: Option<&SearchInput>) -> Result<(), NoAccess> {
+    let Some(SearchInput { index, is_function, .. }) = search else { return check_job(access, job) };
+    access.require(Permission::MAPREDUCE, if *is_function { Place::Any } else { Place::Type(index) })?;
+    access.require(Permission::SEARCH_QUERY, super::search::index_place(index))
 }
 
 /// Checks the buckets that phases read. Phases can add inputs of their own, and the sender must be allowed to run jobs

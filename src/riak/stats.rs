@@ -101,7 +101,7 @@ const STEPS: &str = "pipeline_create pipeline_create_error read_repairs_fallback
     read_repairs_primary_notfound read_repairs_primary_outofdate search_index_fail search_index_throughput search_query_fail \
     search_query_throughput";
 
-/// The durations of Riak Search. Ombak has no search, so they are 0.
+/// The durations of Riak Search. They are 0: the metrics have the figures of search.
 const SEARCH: &str = "search_index_latency search_query_latency";
 
 /// Names without a suffix.

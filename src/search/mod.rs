@@ -12,11 +12,14 @@ mod index;
 mod indexer;
 mod limits;
 mod plan;
+mod query;
 mod status;
 mod update;
 mod window;
 mod writing;
 
-pub(crate) use self::catalog::{DEFAULT_SCHEMA, IndexInfo};
+pub(crate) use self::catalog::IndexInfo;
 pub(crate) use self::error::SearchError;
 pub(crate) use self::handle::{Search, SearchOptions};
+pub(crate) use self::index::{IndexError, Keys};
+pub(crate) use self::query::Output;

@@ -36,6 +36,8 @@ permissions! {
     LIST_KEYS "riak_kv.list_keys",
     MAPREDUCE "riak_kv.mapreduce",
     PUT "riak_kv.put",
+    SEARCH_ADMIN "search.admin",
+    SEARCH_QUERY "search.query",
 }
 
 /// A known permission.

@@ -105,7 +105,7 @@ impl FrontEnds {
                 .in_group(group)
                 .within(engine.budget())
         });
-        let riak = RiakFrontEnd::open(settings, sockets, limits.riak, &engine, &guard, budget, &report)?;
+        let riak = RiakFrontEnd::open(settings, sockets, limits.riak, (&engine, search), &guard, budget, &report)?;
         let ca_file = named(&config.tls_ca_file);
         let maps = maps.map(|maps| {
             let standbys = Box::new(Standbys { maps: maps.clone(), ca_file, feeds });
@@ -196,7 +196,7 @@ impl RiakFrontEnd {
         settings: &Settings,
         sockets: Sockets,
         connections_max: usize,
-        engine: &Engine,
+        (engine, search): (&Engine, Option<Search>),
         guard: &Guard,
         budget: Budget,
         report: &Report,
@@ -207,6 +207,7 @@ impl RiakFrontEnd {
         let service = |address| {
             HttpService::new(engine.clone(), service_options.clone(), http_options(config), budget.clone(), address)
                 .reporting(report.clone(), guard.metrics_token.clone())
+                .with_search(search.clone())
         };
         let for_report = |address| service(address).for_report_only();
         let watches = watch_options(settings);
@@ -228,7 +229,7 @@ impl RiakFrontEnd {
                 permits: Arc::new(Semaphore::new(connections_max)),
                 drain_timeout: Duration::from_millis(config.drain_timeout_ms),
             },
-            service: Service::new(engine.clone(), service_options).guarded_by(guard.logins.clone()),
+            service: Service::new(engine.clone(), service_options).guarded_by(guard.logins.clone()).with_search(search),
             budget,
             options: session_options(config),
         })

@@ -11,9 +11,10 @@ use super::raw_request::RawRequest;
 use super::refusal::Refusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
-use super::{error, login};
+use super::{error, login, search};
 use crate::engine::{EngineError, Turn};
 use crate::message::Reply;
+use crate::message::code::Code;
 use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
 use crate::receipt::Receipt;
 use crate::riak::job_error;
@@ -53,6 +54,9 @@ impl Service {
         self.catch_up().await;
         let answered = if state.login.is_some() {
             Box::pin(login::answer(self, state, code, payload)).await
+        } else if let Some(code) = Code::from_number(code).filter(|code| code.is_of_search()) {
+            let answering = Box::pin(search::answer(self, &state.access, code, payload, &mut receipt));
+            caught("a request", answering).await.unwrap_or_else(|panicked| Err(panicked.into()))
         } else {
             match decode(&self.engine, code, payload, &mut turn).await {
                 Ok(request) => {

@@ -6,13 +6,28 @@ use super::refusal::Refusal;
 use crate::domain::datatype::limits::LimitError;
 use crate::engine::{Engine, EngineError, LARGE_ELEMENTS_MIN, Turn, decode_aside, text_elements};
 use crate::message::code::Code;
-use crate::message::{Request, count_elements};
+use crate::message::{MessageError, Request, count_elements};
 
 /// Decodes a request when it has its turn, which is left in `turn`.
-pub(super) async fn decode(engine: &Engine, code: u8, payload: &Bytes, turn: &mut Turn) -> Result<Request, Refusal> {
+pub(super) fn decode(
+    engine: &Engine,
+    code: u8,
+    payload: &Bytes,
+    turn: &mut Turn,
+) -> impl Future<Output = Result<Request, Refusal>> {
+    decode_with(engine, code, payload, turn, move || Request::decode(code, payload.clone()))
+}
+
+pub(super) async fn decode_with<R>(
+    engine: &Engine,
+    code: u8,
+    payload: &Bytes,
+    turn: &mut Turn,
+    decode: impl FnOnce() -> Result<R, MessageError>,
+) -> Result<R, Refusal> {
     let elements = decode_aside(payload.len(), || elements(engine, code, payload))?;
     *turn = engine.turn_to_decode(elements).await?;
-    Ok(decode_aside(payload.len(), || Request::decode(code, payload.clone()))?)
+    Ok(decode_aside(payload.len(), decode)?)
 }
 
 /// Counts the elements of a request, unless it has so many that the engine would refuse it.

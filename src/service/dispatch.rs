@@ -39,7 +39,9 @@ pub(super) async fn dispatch(
         Request::CounterGet(request) => datatype::counter::get(service, request, receipt).await?,
         Request::DtFetch(request) => datatype::fetch::fetch(service, request, receipt).await?,
         Request::DtUpdate(request) => datatype::update::update(service, state, request, payload, receipt).await?,
-        Request::MapReduce(request) => return kv::map_reduce::map_reduce(service, state, request).map(Outcome::Stream),
+        Request::MapReduce(request) => {
+            return Box::pin(kv::map_reduce::map_reduce(service, state, request)).await.map(Outcome::Stream);
+        }
         Request::Index(request) => return index::query::query(service, *request, receipt).await,
         Request::CsBucket(request) => return index::cs_bucket::fold(service, *request).map(Outcome::Stream),
     };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::refusal::{AskedBy, Name, QueryFault, Refusal};
+use super::refusal::{AskedBy, Name, QueryFault, Refusal, SearchTask};
 use crate::domain::index::IndexFailure;
 use crate::domain::object::ObjectError;
 use crate::domain::props::Hook;
@@ -12,9 +12,11 @@ use crate::mapreduce::{JobError, SendingError};
 use crate::message::generated::RpbErrorResp;
 use crate::message::map_op::MapOpError;
 use crate::message::{MessageError, Reply};
+use crate::riak::search::error_text;
 use crate::riak::{
     FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, pattern_failure, store_error, update_error,
 };
+use crate::search::SearchError;
 use crate::security::NoAccess;
 
 /// The reply for an error.
@@ -83,6 +85,9 @@ pub(super) fn text(refusal: &Refusal) -> String {
             no_bucket_type(Some(bucket_type), AskedBy::Bucket)
         }
         Refusal::Job(error) => job_error::job(error),
+        Refusal::JobSearch(reason) => format!("Error sending inputs: {{error,{}}}", print::string(reason)),
+        Refusal::MissingQuery => "Missing query".into(),
+        Refusal::Search { task, name, error } => search(*task, name, error),
         // The connection stays open, unlike Riak's.
         Refusal::Panicked(_) => crashed(&"internal_error"),
     }
@@ -100,6 +105,19 @@ fn no_bucket_type(bucket_type: Option<&Bytes>, asked_by: AskedBy) -> String {
         AskedBy::Type => format!("Invalid bucket type: {}", binary(bytes)),
         AskedBy::DataType if bucket_type.is_none() => "Error no bucket type `undefined`".into(),
         AskedBy::DataType => format!("Error no bucket type `{}`", binary(bytes)),
+    }
+}
+
+fn search(task: SearchTask, name: &[u8], error: &SearchError) -> String {
+    let reason = error_text(error, name);
+    match (task, error) {
+        (SearchTask::Find, SearchError::NoIndex | SearchError::NoSchema(_)) => "notfound".into(),
+        (SearchTask::StoreSchema, _) => format!("Error storing schema {reason}\n"),
+        (_, SearchError::Query(_)) => format!("Query unsuccessful check the logs. {reason}"),
+        (_, SearchError::NoSchema(_)) => "Schema not found".into(),
+        (_, SearchError::UnusableSchema(_)) => format!("Error creating index '{}': {reason}", print::text(name)),
+        (_, SearchError::NotCreatedInTime(_)) => reason + "\n",
+        _ => reason,
     }
 }
 

@@ -18,6 +18,7 @@ mod outcome;
 mod permission;
 mod raw_request;
 mod refusal;
+mod search;
 mod state;
 mod stream;
 

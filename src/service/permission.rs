@@ -3,7 +3,7 @@
 use super::Service;
 use super::refusal::Refusal;
 use crate::domain::key::DEFAULT_TYPE;
-use crate::mapreduce::{Job, PhaseKind};
+use crate::mapreduce::{Job, PhaseKind, SearchInput};
 use crate::message::Request;
 use crate::message::code::Resource;
 use crate::riak;
@@ -32,9 +32,9 @@ pub(super) fn check_job(
     service: &Service,
     access: &Access,
     job: &Job,
-    search_index: Option<&[u8]>,
+    search: Option<&SearchInput>,
 ) -> Result<(), Refusal> {
-    riak::check_job_or_search(access, job, search_index)?;
+    riak::check_job_or_search(access, job, search)?;
     let follows_links = job.phases.iter().any(|phase| matches!(phase.kind, PhaseKind::Link(_)));
     // This also holds for connections from before security was switched on.
     if follows_links && service.asks_for_logins() { Err(Refusal::Links) } else { Ok(()) }

@@ -12,7 +12,8 @@ use crate::mapreduce::{Busy, JobError};
 use crate::message::MessageError;
 use crate::message::map_op::MapOpError;
 use crate::riak::props_message;
-use crate::riak::{Off, metadata_limit};
+use crate::riak::{NotStarted, Off, metadata_limit};
+use crate::search::SearchError;
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -115,12 +116,49 @@ pub(super) enum Refusal {
     /// The MapReduce job cannot run now.
     #[error(transparent)]
     Busy(#[from] Busy),
+    /// The search that is the input of a job has failed.
+    #[error("{0}")]
+    JobSearch(String),
+    #[error("the query is empty")]
+    MissingQuery,
+    /// A request about the index or schema of this name has failed.
+    #[error("{error}")]
+    Search { task: SearchTask, name: Bytes, error: Box<SearchError> },
     /// The request has failed after its write.
     #[error(transparent)]
     Applied(Box<Refusal>),
     /// The request has panicked.
     #[error(transparent)]
     Panicked(#[from] Panicked),
+}
+
+impl From<NotStarted> for Refusal {
+    fn from(error: NotStarted) -> Self {
+        match error {
+            NotStarted::Job(error) => error.into(),
+            NotStarted::Busy(busy) => busy.into(),
+            NotStarted::Search(reason) => Self::JobSearch(reason),
+        }
+    }
+}
+
+/// The kinds of requests that have different texts for the errors of search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SearchTask {
+    Query,
+    /// A get or a delete.
+    Find,
+    CreateIndex,
+    StoreSchema,
+}
+
+impl SearchTask {
+    pub(super) fn failed(self, name: &Bytes, error: SearchError) -> Refusal {
+        match error {
+            SearchError::Engine(error) => error.into(),
+            error => Refusal::Search { task: self, name: name.clone(), error: Box::new(error) },
+        }
+    }
 }
 
 /// A missing or unknown part of a message.
@@ -186,6 +224,7 @@ impl Refusal {
             Self::NoCertificate => Severity::Limit,
             Self::Panicked(_) | Self::Job(JobError::Interrupted) => Severity::Fault,
             Self::Busy(_) => Severity::Limit,
+            Self::Search { error, .. } => error.severity(),
             Self::Applied(refusal) => refusal.severity(),
             Self::Engine(error) => error.severity(),
             Self::Type(TypeError::Store(error)) => error.severity(),

@@ -7,6 +7,7 @@ use crate::door::Caller;
 use crate::engine::Engine;
 use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
 use crate::riak::ServiceOptions;
+use crate::search::Search;
 use crate::security::{Access, Logins};
 use crate::telemetry::refused;
 
@@ -17,12 +18,18 @@ pub struct Service {
     /// Checks logins. If it is `None`, nobody has to log in.
     pub(super) logins: Option<Logins>,
     pub(super) options: ServiceOptions,
+    /// `None` if search is off.
+    pub(super) search: Option<Search>,
 }
 
 impl Service {
     /// A service whose clients need no login.
     pub fn new(engine: Engine, options: ServiceOptions) -> Self {
-        Self { engine, logins: None, options }
+        Self { engine, logins: None, options, search: None }
+    }
+
+    pub(crate) fn with_search(self, search: Option<Search>) -> Self {
+        Self { search, ..self }
     }
 
     /// Makes clients log in while security is on.

@@ -1,5 +1,6 @@
 //! What a query has found, before a front end words it.
 
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use super::packed::{Fields, Items};
@@ -44,9 +45,25 @@ pub(crate) struct StoredField<'a> {
     values: Items<'a>,
 }
 
-impl StoredField<'_> {
-    pub(crate) fn values(&self) -> impl Iterator<Item = &str> {
+impl<'a> StoredField<'a> {
+    pub(crate) fn values(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.values.clone().map(|(_, value)| value)
+    }
+
+    /// Writes it as a member of a JSON object. Integers beyond `integer_max` become strings, as do infinite floats.
+    pub(crate) fn write_json(&self, out: &mut dyn Write, integer_max: u64) -> io::Result<()> {
+        serde_json::to_writer(&mut *out, self.name)?;
+        out.write_all(if self.is_multi_valued { b":[" } else { b":" })?;
+        separated(out, self.values(), |out, value| {
+            let is_string = match self.scalar {
+                Scalar::Str | Scalar::Date => true,
+                Scalar::Bool | Scalar::Int => false,
+                Scalar::Long => !value.parse().is_ok_and(|integer: i64| integer.unsigned_abs() <= integer_max),
+                Scalar::Float | Scalar::Double => value.ends_with(char::is_alphabetic),
+            };
+            if is_string { Ok(serde_json::to_writer(out, value)?) } else { out.write_all(value.as_bytes()) }
+        })?;
+        out.write_all(if self.is_multi_valued { b"]" } else { b"" })
     }
 }
 
@@ -58,4 +75,16 @@ impl Answer {
             StoredField { name, scalar: field.map_or(Scalar::Str, Field::scalar), is_multi_valued, values }
         })
     }
+}
+
+/// Writes items with commas between them.
+pub(crate) fn separated<T>(
+    out: &mut dyn Write,
+    items: impl IntoIterator<Item = T>,
+    mut write: impl FnMut(&mut dyn Write, T) -> io::Result<()>,
+) -> io::Result<()> {
+    items.into_iter().enumerate().try_for_each(|(at, item)| {
+        out.write_all(if at > 0 { b"," } else { b"" })?;
+        write(out, item)
+    })
 }

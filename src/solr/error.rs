@@ -21,7 +21,7 @@ impl Rejection {
         Self(format!("field '{}': {reason}", excerpt(name)))
     }
 
-    pub(super) fn too_large() -> Self {
+    pub(crate) fn too_large() -> Self {
         Self("it is too large for the memory of search".into())
     }
 
@@ -36,7 +36,15 @@ impl Rejection {
 #[error("{0}")]
 pub(crate) struct QueryError(pub(crate) String);
 
+/// Solr's text for a malformed query begins with this.
+pub(super) const SYNTAX_ERROR: &str = "org.apache.solr.search.SyntaxError: ";
+
 impl QueryError {
+    /// The text for those who do not expect Solr.
+    pub(crate) fn without_class(&self) -> &str {
+        self.0.trim_start_matches(SYNTAX_ERROR)
+    }
+
     pub(super) fn unsupported(what: impl Display) -> Self {
         Self(format!("{what} is not supported"))
     }

@@ -11,13 +11,14 @@ pub(crate) mod extract;
 pub(crate) mod packed;
 pub(crate) mod query;
 pub(crate) mod request;
+pub(crate) mod response;
 mod schema;
 pub(crate) mod sort;
 pub(crate) mod value;
 mod xml;
 
 pub(crate) use self::answer::Answer;
-pub(crate) use self::error::{QueryError, Rejection, SchemaError};
+pub(crate) use self::error::{QueryError, Rejection};
 pub(crate) use self::extract::{DataTypeExtractor, Documents};
 pub(crate) use self::request::Request;
 pub(crate) use self::schema::{Schema, check_schema, default_schema};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::error::{QueryError, excerpt};
 
-pub(crate) const PARAMETERS_MAX: usize = 1024;
-pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
+const PARAMETERS_MAX: usize = 1024;
+const REQUEST_BYTES_MAX: usize = 256 * 1024;
 const LISTED_FIELDS_MAX: usize = 1024;
 const GLOB_BYTES_MAX: usize = 256;
 
@@ -87,7 +87,6 @@ fn invalid(name: &str, value: &str) -> QueryError {
 impl Request {
     /// `now` is the time since 1970.
     pub(crate) fn parse(parameters: &[(String, String)], now: Duration) -> Result<Self, QueryError> {
-        check_size(parameters.len(), parameters.iter().map(|(name, value)| name.len() + value.len()).sum())?;
         let given = Parameters(parameters);
         refuse_unsupported(given)?;
         Ok(Self {
@@ -105,7 +104,22 @@ impl Request {
     }
 }
 
-/// A front end calls this before it copies the parameters.
+/// Turns the names and values of a request into text, unless there is too much.
+pub(crate) fn parameters(
+    given: impl IntoIterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
+) -> Result<Vec<(String, String)>, QueryError> {
+    let (mut parameters, mut bytes) = (Vec::new(), 0);
+    for (name, value) in given {
+        bytes += name.as_ref().len() + value.as_ref().len();
+        check_size(parameters.len() + 1, bytes)?;
+        match (str::from_utf8(name.as_ref()), str::from_utf8(value.as_ref())) {
+            (Ok(name), Ok(value)) => parameters.push((name.into(), value.into())),
+            _ => return Err(QueryError(format!("the parameter {} is not UTF-8", excerpt(name)))),
+        }
+    }
+    Ok(parameters)
+}
+
 pub(crate) fn check_size(parameters: usize, bytes: usize) -> Result<(), QueryError> {
     if parameters > PARAMETERS_MAX || bytes > REQUEST_BYTES_MAX {
         return Err(QueryError(format!(

@@ -167,6 +167,7 @@ impl Server {
     pub fn ombak(&self, arguments: &[&str]) -> Output {
         let mut command = ombak();
         command.arg("--data-dir").arg(&self.data_dir).env("OMBAK_PBC_LISTEN", self.address.to_string());
+        command.envs(self.http.map(|address| ("OMBAK_HTTP_LISTEN", address.to_string())));
         command.args(arguments).output().unwrap()
     }
 

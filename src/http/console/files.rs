@@ -31,6 +31,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("previews.js", include_str!("files/previews.js")),
     ("properties.js", include_str!("files/properties.js")),
     ("route.js", include_str!("files/route.js")),
+    ("search.js", include_str!("files/search.js")),
     ("set.js", include_str!("files/set.js")),
     ("show.js", include_str!("files/show.js")),
     ("sibling.js", include_str!("files/sibling.js")),

@@ -4,10 +4,11 @@ use hyper::Method;
 
 use super::error::Refusal;
 use super::fold::{Fold, Told};
-use super::route::Route;
+use super::route::{Route, SearchRoute};
 use crate::domain::key::BucketName;
 use crate::http::login::{NoLogin, log_in};
 use crate::http::request::Head;
+use crate::riak::search::{INDEXES, SCHEMAS, index_place};
 use crate::security::{Access, Logins, Permission, Place};
 
 /// The rights that a request needs.
@@ -55,6 +56,12 @@ fn need<'a>(route: &'a Route, method: &Method) -> Need<'a> {
         Route::Object(bucket, ..) | Route::DataType(bucket, _) => on(of_value, bucket),
         Route::Counter(name) => on(of_value, &name.bucket),
         Route::Index(bucket, ..) => on(Permission::INDEX, bucket),
+        Route::Search(SearchRoute::Query(index)) => Need::Permission(Permission::SEARCH_QUERY, index_place(index)),
+        Route::Search(SearchRoute::Indexes | SearchRoute::Index(_)) => {
+            Need::Permission(Permission::SEARCH_ADMIN, INDEXES)
+        }
+        Route::Search(SearchRoute::Schema(_)) => Need::Permission(Permission::SEARCH_ADMIN, SCHEMAS),
+        Route::Search(SearchRoute::Extract) => Need::Login,
         // Links can lead to any object.
         Route::Walk(..) => Need::More,
     }

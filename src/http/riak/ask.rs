@@ -17,6 +17,7 @@ use crate::http::request::Head;
 use crate::http::token::MetricsToken;
 use crate::receipt::Receipt;
 use crate::riak::ServiceOptions;
+use crate::search::Search;
 use crate::security::Access;
 use crate::telemetry::report::Report;
 
@@ -25,6 +26,8 @@ use crate::telemetry::report::Report;
 pub(in crate::http) struct RiakApi {
     pub(in crate::http) engine: Engine,
     pub(in crate::http) service: ServiceOptions,
+    /// `None` if search is off.
+    pub(in crate::http) search: Option<Search>,
     /// Whether the keys of a bucket may be listed in one answer.
     pub(in crate::http) lists_keys_whole: bool,
     /// Whether browsers may run code in stored values.

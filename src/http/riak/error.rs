@@ -24,7 +24,10 @@ use crate::http::login::CHALLENGE;
 use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
 use crate::receipt::{Cause, StoreError};
-use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but, job_error, metadata_limit, riak_text, update_error};
+use crate::riak::{
+    FAILURES_SHOWN_MAX, NotStarted, Off, applied_but, job_error, metadata_limit, riak_text, update_error,
+};
+use crate::search::SearchError;
 use crate::security::NoAccess;
 use crate::telemetry::request::Severity;
 use crate::telemetry::task::Panicked;
@@ -105,6 +108,15 @@ pub(in crate::http) enum Refusal {
     Job(#[from] JobError),
     #[error("{0}\n")]
     Busy(#[from] Busy),
+    /// The search that is the input of a job has failed.
+    #[error("{0}")]
+    JobSearch(String),
+    /// A request of search has failed. Each resource has its own body for that.
+    #[error("{error}")]
+    Search { error: Box<SearchError>, body: Bytes },
+    /// No extractor can read the value.
+    #[error("{0}\n")]
+    Extract(String),
     #[error("the metrics cannot be written: {0}\n")]
     Metrics(String),
     #[error("{0}\n")]
@@ -116,12 +128,29 @@ impl Refusal {
         Self::Malformed(text.into())
     }
 
+    pub(super) fn of_search(error: SearchError, body: impl Into<Bytes>) -> Self {
+        match error {
+            SearchError::Engine(error) => error.into(),
+            error => Self::Search { error: Box::new(error), body: body.into() },
+        }
+    }
+
     /// The refusal for a failed operation on an object.
     pub(super) fn of_object(error: EngineError, media_type: Option<&Bytes>) -> Self {
         match error {
             EngineError::Quorum(QuorumError::NVal(n_val)) => Self::Quorum { n_val, media_type: media_type.cloned() },
             EngineError::UpdateLimit(limit) => Self::Metadata(limit),
             other => other.into(),
+        }
+    }
+}
+
+impl From<NotStarted> for Refusal {
+    fn from(error: NotStarted) -> Self {
+        match error {
+            NotStarted::Job(error) => error.into(),
+            NotStarted::Busy(busy) => busy.into(),
+            NotStarted::Search(reason) => Self::JobSearch(reason),
         }
     }
 }
@@ -141,6 +170,7 @@ impl ApiError for Refusal {
             Self::Engine(error) => error.severity(),
             Self::Type(TypeError::Store(error)) => error.severity(),
             Self::Busy(_) => Severity::Limit,
+            Self::Search { error, .. } => error.severity(),
             _ => Severity::None,
         }
     }
@@ -151,6 +181,8 @@ fn response(refusal: &Refusal) -> Response {
     let (status, text) = match refusal {
         Refusal::Engine(error) => engine(error),
         Refusal::Job(error) => return job(error),
+        Refusal::JobSearch(reason) => return response::json(status(refusal), riak_json::error(reason)),
+        Refusal::Search { body, .. } => return response::text(status(refusal), body.clone()),
         Refusal::Props(error) => return response::json(StatusCode::BAD_REQUEST, props(error)),
         Refusal::Type(error) => return type_error(error),
         Refusal::NoValue(data_type) => {
@@ -205,7 +237,10 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
         Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
         Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
+        Refusal::Search { error, .. } => search_status(error),
         Refusal::Props(_)
+        | Refusal::JobSearch(_)
+        | Refusal::Extract(_)
         | Refusal::Type(_)
         | Refusal::AnswerTooLarge
         | Refusal::NotText(_)
@@ -214,6 +249,16 @@ fn status(refusal: &Refusal) -> StatusCode {
         | Refusal::Job(_)
         | Refusal::Metrics(_)
         | Refusal::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+pub(super) fn search_status(error: &SearchError) -> StatusCode {
+    match error {
+        SearchError::NoIndex => StatusCode::NOT_FOUND,
+        SearchError::Attached(_) => StatusCode::CONFLICT,
+        SearchError::NotCreatedInTime(_) => StatusCode::ACCEPTED,
+        SearchError::Unavailable(_) | SearchError::Engine(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
     }
 }
 

@@ -50,6 +50,17 @@ pub(in crate::http) enum Route {
     Membership,
     Queue,
     Fold(Fold),
+    Search(SearchRoute),
+}
+
+/// The resources of Riak Search, with the name of their index or schema.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::http) enum SearchRoute {
+    Query(Bytes),
+    Indexes,
+    Index(Bytes),
+    Schema(Bytes),
+    Extract,
 }
 
 impl Route {
@@ -67,6 +78,11 @@ impl Route {
             ["mapred"] => Self::MapReduce,
             ["membership_request"] => Self::Membership,
             ["queuename", _] => Self::Queue,
+            ["search", "query", index] | ["solr", index, "select"] => Self::Search(SearchRoute::Query(decoded(index))),
+            ["search", "index"] => Self::Search(SearchRoute::Indexes),
+            ["search", "index", index] => Self::Search(SearchRoute::Index(decoded(index))),
+            ["search", "schema", schema] => Self::Search(SearchRoute::Schema(decoded(schema))),
+            ["search", "extract"] => Self::Search(SearchRoute::Extract),
             ["riak"] => Self::Buckets(BucketName::new(None, Bytes::new()).bucket_type),
             ["riak", bucket] => Self::of_old_bucket(head, in_default(bucket))?,
             ["riak", bucket, ref object @ ..] => Self::of_object(in_default(bucket), object, Form::Old),
@@ -125,7 +141,7 @@ impl Route {
     }
 
     /// The names of all resources in logs, spans and metrics.
-    pub(super) const NAMES: [&str; 19] = [
+    pub(super) const NAMES: [&str; 23] = [
         "root",
         "ping",
         "stats",
@@ -145,6 +161,10 @@ impl Route {
         "membership",
         "queue",
         "fold",
+        "search query",
+        "search index",
+        "search schema",
+        "search extract",
     ];
 
     /// The name of the resource. It is one of [`NAMES`](Self::NAMES).
@@ -169,6 +189,10 @@ impl Route {
             Self::Membership => "membership",
             Self::Queue => "queue",
             Self::Fold(_) => "fold",
+            Self::Search(SearchRoute::Query(_)) => "search query",
+            Self::Search(SearchRoute::Indexes | SearchRoute::Index(_)) => "search index",
+            Self::Search(SearchRoute::Schema(_)) => "search schema",
+            Self::Search(SearchRoute::Extract) => "search extract",
         }
     }
 
@@ -257,7 +281,7 @@ mod tests {
             "/types/t/buckets/b/datatypes",
             "/riak/b?props=false",
             "/mapred/x",
-            "/search/query/i",
+            "/solr/i/update",
         ] {
             assert_eq!(route(Method::GET, target), None, "{target}");
         }

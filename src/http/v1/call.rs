@@ -18,6 +18,7 @@ use crate::http::problem::{Code, Problem};
 use crate::http::response::{self, JSON, Response};
 use crate::receipt::Receipt;
 use crate::riak::ServiceOptions;
+use crate::search::Search;
 use crate::security::{Access, Permission, Place};
 use crate::telemetry::report::Report;
 
@@ -26,6 +27,8 @@ pub(in crate::http) struct Shared {
     pub(in crate::http) engine: Engine,
     pub(in crate::http) service: ServiceOptions,
     pub(in crate::http) report: Report,
+    /// `None` if search is off.
+    pub(in crate::http) search: Option<Search>,
     pub(in crate::http) watches: WatchOptions,
     pub(in crate::http) feed_turns: FeedTurns,
 }
@@ -72,6 +75,8 @@ pub(super) fn require(access: &Access, need: Need, name: &ObjectName) -> Result<
         Need::Nothing | Need::Login => Ok(()),
         Need::OnType(permission) => access.require(permission, Place::Type(bucket_type)),
         Need::OnBucket(permission) => on_bucket(permission),
+        // The name of an object has no index.
+        Need::OnIndex(permission) => access.require(permission, Place::Any),
         Need::AnyWrite => {
             on_bucket(Permission::PUT).or_else(|denied| on_bucket(Permission::DELETE).map_err(|_| denied))
         }

@@ -3,8 +3,8 @@
 use hyper::Method;
 
 use super::parameters::Parameter::{
-    self, After, AfterField, Context, Documents, Etags, Events, Field, From, IgnoreAbsent, Limit, Prefix, ReturnBody,
-    Since, Term, To, ValueBytesMax, Values, Wait,
+    self, After, AfterField, Context, DefaultField, Documents, Etags, Events, Field, Filter, From, IgnoreAbsent, Limit,
+    Prefix, Query, ReturnBody, Since, Sort, Start, StoredFields, Term, To, ValueBytesMax, Values, Wait,
 };
 use crate::security::Permission;
 
@@ -17,6 +17,7 @@ pub(super) enum Action {
     Keys,
     Index,
     Changes,
+    Search,
     Props,
     GetMany,
     WriteMany,
@@ -39,6 +40,8 @@ pub(super) enum Need {
     Login,
     OnType(Permission),
     OnBucket(Permission),
+    /// On a search index.
+    OnIndex(Permission),
     /// To put or to delete in the bucket. Each item then needs its own.
     AnyWrite,
 }
@@ -83,7 +86,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 20] = [
+pub(super) static ENDPOINTS: [Endpoint; 21] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -160,6 +163,29 @@ pub(super) static ENDPOINTS: [Endpoint; 20] = [
         body: None,
         answer: Some("ChangePage"),
         summary: "Follow the changes of a bucket that has the property changes_retention_ms",
+    },
+    Endpoint {
+        action: Action::Search,
+        name: "v1_search",
+        method: Method::GET,
+        path: "/v1/search/{search_index}",
+        need: Need::OnIndex(Permission::SEARCH_QUERY),
+        parameters: &[
+            Query,
+            Filter,
+            DefaultField,
+            Sort,
+            StoredFields,
+            Start,
+            Limit,
+            Values,
+            ValueBytesMax,
+            Etags,
+            Documents,
+        ],
+        body: None,
+        answer: Some("SearchPage"),
+        summary: "Find objects by their fields, in a search index",
     },
     Endpoint {
         action: Action::Props,

@@ -16,6 +16,7 @@ mod parts;
 mod props;
 mod route;
 mod schemas;
+mod search;
 mod status;
 mod values;
 mod watch;
@@ -36,6 +37,7 @@ use super::response::{self, Response, set};
 use crate::domain::precondition::Version;
 use crate::engine::{Engine, Guarantees};
 use crate::receipt::Receipt;
+use crate::riak::search::index_place;
 use crate::security::Access;
 
 pub(super) use self::call::{Shared, V1};
@@ -98,7 +100,10 @@ impl V1 {
             }
             exchange.at_work.let_in();
         }
-        require(&access, endpoint.need, name)?;
+        match endpoint.need {
+            Need::OnIndex(permission) => access.require(permission, index_place(member))?,
+            need => require(&access, need, name)?,
+        }
         let parameters = Parameters::read(head, endpoint.parameters)?;
         let asked = if endpoint.writes() { headers::of_write(head)? } else { headers::of_read(head) };
         let guarantees = &Guarantees { ignores_absent: parameters.ignores_absent, infers_context: true, ..asked };
@@ -115,6 +120,7 @@ impl V1 {
             Action::Keys => lists::keys(call).await,
             Action::Index => Box::pin(lists::index(call)).await,
             Action::Changes => Box::pin(changes::changes(call)).await,
+            Action::Search => Box::pin(search::search(call)).await,
             Action::Props => props::props(&call),
             Action::GetMany => Box::pin(batches::get(call)).await,
             Action::WriteMany => Box::pin(batches::write(call)).await,

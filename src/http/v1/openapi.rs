@@ -19,8 +19,14 @@ const DESCRIPTION: &str = "Objects and convergent data types as JSON: whole, in 
     with `base64:`, is written as `base64:` and its base64.";
 
 /// The names in paths, each with an example.
-const NAMES: [(&str, &str); 5] =
-    [("index", "age_int"), ("type", "maps"), ("bucket", "users"), ("key", "alice"), ("member", "surf")];
+const NAMES: [(&str, &str); 6] = [
+    ("search_index", "people"),
+    ("index", "age_int"),
+    ("type", "maps"),
+    ("bucket", "users"),
+    ("key", "alice"),
+    ("member", "surf"),
+];
 
 pub(super) fn document() -> Bytes {
     static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| format!("{:#}\n", describe_all()).into());
@@ -67,7 +73,9 @@ fn describe(endpoint: &Endpoint) -> Json {
         Need::Nothing => "no login".to_owned(),
         Need::Login => "a login".to_owned(),
         Need::AnyWrite => "the permission riak_kv.put or riak_kv.delete for each write".to_owned(),
-        Need::OnType(permission) | Need::OnBucket(permission) => format!("the permission {}", permission.name()),
+        Need::OnType(permission) | Need::OnBucket(permission) | Need::OnIndex(permission) => {
+            format!("the permission {}", permission.name())
+        }
     };
     let mut operation = json!({
         "operationId": endpoint.name.trim_start_matches("v1_"),

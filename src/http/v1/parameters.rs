@@ -18,6 +18,7 @@ const LIMIT_DEFAULT: usize = 100;
 pub(super) const LIMIT_MAX: usize = 1000;
 const VALUE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const WAIT_MS_MAX: usize = 300_000;
+const START_MAX: usize = i32::MAX as usize;
 const EVENTS_MAX: usize = u32::MAX as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +41,12 @@ pub(super) enum Parameter {
     To,
     Since,
     Wait,
+    Query,
+    Filter,
+    DefaultField,
+    Sort,
+    StoredFields,
+    Start,
 }
 
 impl Parameter {
@@ -62,6 +69,12 @@ impl Parameter {
             Self::To => "to",
             Self::Since => "since",
             Self::Wait => "wait_ms",
+            Self::Query => "q",
+            Self::Filter => "filter",
+            Self::DefaultField => "default_field",
+            Self::Sort => "sort",
+            Self::StoredFields => "fields",
+            Self::Start => "start",
         }
     }
 
@@ -98,6 +111,15 @@ impl Parameter {
             Self::From => (text, "The first term of a range."),
             Self::To => (text, "The last term of a range."),
             Self::Since => (text, "The `next` of the last answer, or `now`. Without it, all present keys come first."),
+            Self::Query => (text, "A query in Solr's syntax, such as `age_counter:[18 TO *]`. Without it, all match."),
+            Self::Filter => (text, "A further query that each hit must match. It adds nothing to the score."),
+            Self::DefaultField => (text, "The field of words that name none."),
+            Self::Sort => (text, "Such as `age_counter desc,name_register asc`. The default is `score desc`."),
+            Self::StoredFields => (text, "The stored fields to show, with commas between them. The default is `*`."),
+            Self::Start => (
+                json!({ "type": "integer", "minimum": 0, "maximum": START_MAX, "default": 0 }),
+                "Leave out so many hits. For the next page, pass the `next` of the last one.",
+            ),
             Self::Wait => (
                 json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX, "default": 0 }),
                 "Wait for up to so many milliseconds while there is no change.",
@@ -131,6 +153,9 @@ pub(super) struct Parameters {
     pub(super) to: Option<Bytes>,
     pub(super) since: Option<Bytes>,
     pub(super) wait: Duration,
+    pub(super) start: usize,
+    /// Those of a search, under Solr's names.
+    pub(super) search: Vec<(&'static str, Bytes)>,
 }
 
 impl Parameters {
@@ -183,6 +208,12 @@ impl Parameters {
                 Parameter::Since => read.since = Some(value.clone()),
                 Parameter::Wait => read.wait = Duration::from_millis(number(0, WAIT_MS_MAX)? as u64),
                 Parameter::To => read.to = Some(value.clone()),
+                Parameter::Start => read.start = number(0, START_MAX)?,
+                Parameter::Query => read.search.push(("q", value.clone())),
+                Parameter::Filter => read.search.push(("fq", value.clone())),
+                Parameter::DefaultField => read.search.push(("df", value.clone())),
+                Parameter::Sort => read.search.push(("sort", value.clone())),
+                Parameter::StoredFields => read.search.push(("fl", value.clone())),
             }
         }
         Ok(read)

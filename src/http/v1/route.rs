@@ -71,7 +71,11 @@ impl Route {
         Self(Found::Target(Target {
             endpoint,
             name: ObjectName { bucket, key: named("key") },
-            member: named(if endpoint.action == Action::Index { "index" } else { "member" }),
+            member: named(match endpoint.action {
+                Action::Index => "index",
+                Action::Search => "search_index",
+                _ => "member",
+            }),
         }))
     }
 

@@ -72,7 +72,7 @@ impl Values {
             let small =
                 join_all(reads.iter_mut().map(|(name, value, receipt)| engine.get_small(name, value, receipt))).await;
             for ((name, mut value, of_read), small) in reads.into_iter().zip(small) {
-                if values.count > 0 && values.json.len() + values.dropped_bytes >= bytes_max.min(reply_bytes_max) {
+                if values.count > 0 && values.read_bytes() >= bytes_max.min(reply_bytes_max) {
                     break 'all;
                 }
                 receipt.absorb(of_read);
@@ -93,6 +93,10 @@ impl Values {
         }
         values.json.push(b']');
         Ok(values)
+    }
+
+    pub(super) fn read_bytes(&self) -> usize {
+        self.json.len() + self.dropped_bytes
     }
 
     /// Plain values that the answer will leave out are not loaded.

@@ -11,6 +11,7 @@ use crate::mapreduce::input::key_term;
 use crate::mapreduce::job::{
     Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script, TIMEOUT_DEFAULT,
 };
+use crate::mapreduce::search_input::{SearchInput, is_search};
 
 pub(super) fn parse(request: &[u8], limits: TermLimits) -> Result<Job, JobError> {
     let job = json::parse_counting_all(request, limits.terms_max)?;
@@ -22,10 +23,16 @@ pub(super) fn parse(request: &[u8], limits: TermLimits) -> Result<Job, JobError>
     Ok(Job { inputs, phases: query, timeout: timeout(job.get("timeout")), encoding: Encoding::Json })
 }
 
-pub(super) fn search_index(request: &[u8], limits: TermLimits) -> Option<bytes::Bytes> {
+pub(super) fn search(request: &[u8], limits: TermLimits) -> Option<SearchInput> {
     let job = json::parse_counting_all(request, limits.terms_max).ok()?;
     let inputs = Object::of(Object::of(&job)?.get("inputs")?)?;
-    inputs.get("index").or(inputs.get("bucket"))?.as_binary().cloned()
+    if let [Some(_), Some(_), Some(arg)] = ["module", "function", "arg"].map(|name| inputs.get(name)) {
+        return Some(SearchInput::of_function(arg));
+    }
+    let filter = inputs.get("filter").filter(|filter| !filter.is_atom("null"));
+    Some(SearchInput::new(
+        [inputs.get("index").or(inputs.get("bucket")), inputs.get("query"), filter].into_iter().flatten(),
+    ))
 }
 
 /// Parses a timeout. Anything but a positive number counts as absent.
@@ -103,8 +110,7 @@ fn parse_input_object(object: Object<'_>) -> Result<Option<Inputs>, InputsError>
 fn parse_function_inputs(object: Object<'_>) -> Option<Inputs> {
     let name = |member| object.get(member).and_then(Term::as_binary).cloned();
     let (module, function) = (name("module")?, name("function")?);
-    if (&module[..] == b"riak_search" || &module[..] == b"yokozuna") && &function[..] == b"mapred_search" {
-        // Clients request a search in this form.
+    if is_search(&module, &function) {
         return Some(Inputs::Search);
     }
     Some(Inputs::Function { module, function, arg: object.get("arg")?.clone() })

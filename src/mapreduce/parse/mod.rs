@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::error::{JobError, QueryError};
 use super::job::{Encoding, Inputs, Job};
+use super::search_input::{SearchInput, is_search};
 use crate::erlang::external::TermLimits;
 
 impl Job {
@@ -26,12 +27,15 @@ impl Job {
         Ok(job)
     }
 
-    /// The index that the job searches, if it names one. [`Inputs::Search`] does not keep the name, so this reads it
+    /// The search that is the job's input, if there is one. [`Inputs::Search`] does not keep it, so this reads it
     /// from the job's `request`.
-    pub(crate) fn search_index(&self, request: &Bytes, limits: TermLimits) -> Option<Bytes> {
+    pub(crate) fn search(&self, request: &Bytes, limits: TermLimits) -> Option<SearchInput> {
         match (&self.inputs, self.encoding) {
-            (Inputs::Search, Encoding::Json) => json::search_index(request, limits),
-            (Inputs::Search, Encoding::Term) => term::search_index(request, limits),
+            (Inputs::Search, Encoding::Json) => json::search(request, limits),
+            (Inputs::Search, Encoding::Term) => term::search(request, limits),
+            (Inputs::Function { module, function, arg }, _) if is_search(module, function) => {
+                Some(SearchInput::of_function(arg))
+            }
             _ => None,
         }
     }

@@ -12,6 +12,7 @@ use crate::mapreduce::input::bucket_name;
 use crate::mapreduce::job::{
     Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script, TIMEOUT_DEFAULT,
 };
+use crate::mapreduce::search_input::SearchInput;
 
 pub(super) fn parse(request: &Bytes, limits: TermLimits) -> Result<Job, JobError> {
     let Term::List(properties) = decode(request, limits)? else { return Err(JobError::NotAPropertyList) };
@@ -26,10 +27,10 @@ pub(super) fn parse(request: &Bytes, limits: TermLimits) -> Result<Job, JobError
     Ok(Job { inputs, phases, timeout, encoding: Encoding::Term })
 }
 
-pub(super) fn search_index(request: &Bytes, limits: TermLimits) -> Option<Bytes> {
+pub(super) fn search(request: &Bytes, limits: TermLimits) -> Option<SearchInput> {
     let Term::List(properties) = decode(request, limits).ok()? else { return None };
     let Term::Tuple(parts) = property(&properties, "inputs")? else { return None };
-    parts.get(1)?.as_binary().cloned()
+    Some(SearchInput::new(parts.iter().skip(1)))
 }
 
 fn parse_inputs(inputs: &Term) -> Result<Inputs, InputsError> {

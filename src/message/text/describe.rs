@@ -14,7 +14,7 @@ pub(crate) fn describe_codes() -> String {
 }
 
 fn role(code: Code) -> &'static str {
-    match (code.direction(), code.is_served() || code == Code::RpbAuthReq) {
+    match (code.direction(), code.is_served() || code.is_of_search() || code == Code::RpbAuthReq) {
         (Direction::Reply, _) => "reply",
         (_, true) => "request",
         (_, false) => "not served",

@@ -25,7 +25,6 @@ mod writer;
 pub(crate) use self::batch::Batch;
 pub(crate) use self::error::IndexError;
 pub(crate) use self::files::Index;
-pub(crate) use self::merge::Merge;
 pub(crate) use self::meter::Limits;
 pub(crate) use self::search::Keys;
-pub(crate) use self::writer::{Merging, Writer};
+pub(crate) use self::writer::Writer;

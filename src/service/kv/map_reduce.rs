@@ -2,18 +2,18 @@
 
 use tokio::sync::mpsc;
 
-use crate::mapreduce::{self, Charge, Job, Sent};
+use crate::mapreduce::{Charge, Job, Sent};
 use crate::message::Reply;
 use crate::message::generated::{RpbMapRedReq, RpbMapRedResp};
 use crate::receipt::Receipt;
-use crate::riak::{Switch, read_guard};
+use crate::riak::{Switch, start_job};
 use crate::service::fields::required;
 use crate::service::permission::check_job;
 use crate::service::refusal::Refusal;
 use crate::service::stream::{MakeReplies, Next, ReplyStream};
 use crate::service::{ClientState, Service};
 
-pub(in crate::service) fn map_reduce(
+pub(in crate::service) async fn map_reduce(
     service: &Service,
     state: &ClientState,
     request: RpbMapRedReq,
@@ -22,10 +22,10 @@ pub(in crate::service) fn map_reduce(
     service.options.check(Switch::MapReduce)?;
     let body = required(request.request);
     let job = Job::parse(&body, &required(request.content_type), options.term_limits())?;
-    check_job(service, &state.access, &job, job.search_index(&body, options.term_limits()).as_deref())?;
-    let guard = read_guard(&state.access);
-    let charge = mapreduce::reserve(&service.engine, &job, options)?;
-    let sent = mapreduce::start(service.engine.clone(), guard, job, options)?;
+    let search = job.search(&body, options.term_limits());
+    check_job(service, &state.access, &job, search.as_ref())?;
+    let (sent, charge) =
+        start_job(&service.engine, &state.access, job, service.search.as_ref().zip(search), options).await?;
     Ok(ReplyStream::new(Results { sent, _charge: charge }))
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::ops::Bound;
 
-use crate::solr::error::{QueryError, excerpt};
+use crate::solr::error::{QueryError, SYNTAX_ERROR, excerpt};
 
 const BLANKS: [char; 5] = [' ', '\t', '\n', '\r', '\u{3000}'];
 
@@ -52,7 +52,7 @@ impl<'a> Lexer<'a> {
     }
 
     pub(super) fn error(&self, reason: impl Display) -> QueryError {
-        QueryError(format!("org.apache.solr.search.SyntaxError: Cannot parse '{}': {reason}", excerpt(self.query)))
+        QueryError(format!("{SYNTAX_ERROR}Cannot parse '{}': {reason}", excerpt(self.query)))
     }
 
     fn error_here(&self, reason: impl Display) -> QueryError {

@@ -162,7 +162,7 @@ impl<'a> Parser<'a> {
             (Token::Quoted(text), slop) => {
                 return on.phrase(&lexer.unescape(text)?, slop.and_then(|slop| slop.0).unwrap_or(0.0) as u32);
             }
-            (Token::Wildcard("*"), _) => on.range(Bound::Unbounded, Bound::Unbounded)?,
+            (Token::Wildcard("*") | Token::Regex(".*"), _) => on.range(Bound::Unbounded, Bound::Unbounded)?,
             (Token::Wildcard(text), _) => match first_wildcard(text).map(|at| text.split_at(at)) {
                 Some((prefix, "*")) => on.prefix(&lexer.unescape(prefix)?)?,
                 _ => lexer.unescape(text).and_then(|_| on.wildcard(text))?,

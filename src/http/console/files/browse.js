@@ -11,6 +11,7 @@ import { keepPlace, pageLinks } from "./place.js";
 import { getWithValues, keyTable } from "./previews.js";
 import { propertiesPanel } from "./properties.js";
 import { heading, linkTo } from "./route.js";
+import { searchBox } from "./search.js";
 import { showBytes } from "./show.js";
 
 /** @import { Bytes } from "./bytes.js" */
@@ -91,5 +92,6 @@ export function listView(route, signal) {
     names.length > 0 && button("New key", () => createKey(names), { class: "primary" }),
   );
   const state = level === "keys" && followKeys(route, signal, refresh);
-  return [heading(names, state, buttons), level === "keys" && propertiesPanel(names, signal), h("div", { class: "card" }, search, problem, results)];
+  const byFields = level === "keys" && searchBox(route, signal, refresh);
+  return [heading(names, state, buttons), level === "keys" && propertiesPanel(names, signal), h("div", { class: "card" }, search, byFields, problem, results)];
 }

@@ -8,6 +8,7 @@ import { healthView } from "./health.js";
 import { keyView } from "./key.js";
 import { loginView } from "./login.js";
 import { parseRoute } from "./route.js";
+import { searchView } from "./search.js";
 import { followStatus, server } from "./status.js";
 
 const main = byId("view");
@@ -30,6 +31,7 @@ function showView() {
   byId("to-health").setAttribute("aria-current", route ? "false" : "page");
   byId("to-data").setAttribute("aria-current", route ? "page" : "false");
   if (!route) fill(main, ...healthView(view.signal));
+  else if (route.query && route.names.length === 2) fill(main, ...searchView(route, view.signal));
   else fill(main, ...(route.names.length === 3 ? keyView(route.names, view.signal) : listView(route, view.signal)));
   const start = (searching && main.querySelector("input")) || main.querySelector("h1");
   scrollTo(0, 0);

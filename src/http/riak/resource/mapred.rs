@@ -18,8 +18,8 @@ use crate::http::riak::decide::Resource;
 use crate::http::riak::error::{Refusal, job_failure};
 use crate::http::riak::multipart::Multipart;
 use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::mapreduce::{self, Charge, Job, PhaseResults, Sent};
-use crate::riak::{Switch, check_job_or_search, read_guard};
+use crate::mapreduce::{Charge, Job, PhaseResults, SearchInput, Sent};
+use crate::riak::{Switch, check_job_or_search, start_job};
 
 const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of the form:\n{\n \
     \"inputs\":[...list of inputs...],\n \"query\":[...list of map/reduce phases...]\n}\n";
@@ -28,7 +28,7 @@ const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of 
 #[derive(Default)]
 pub(super) struct MapReduce {
     job: Option<Job>,
-    search_index: Option<Bytes>,
+    search: Option<SearchInput>,
     turn: Turn,
 }
 
@@ -43,7 +43,7 @@ impl Resource for MapReduce {
         let body = without_bom(ask.body_to_check().await?)?;
         self.turn = ask.api.engine.turn_to_decode(text_elements(&body)).await?;
         let job = Job::parse(&body, &Bytes::from_static(JSON.as_bytes()), limits)?;
-        self.search_index = job.search_index(&body, limits);
+        self.search = job.search(&body, limits);
         self.job = Some(job);
         Ok(())
     }
@@ -51,7 +51,7 @@ impl Resource for MapReduce {
     async fn find(&mut self, ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
         ask.api.service.check(Switch::MapReduce)?;
         if let Some(job) = &self.job {
-            check_job_or_search(ask.let_in().await?, job, self.search_index.as_deref())?;
+            check_job_or_search(ask.let_in().await?, job, self.search.as_ref())?;
         }
         Ok(Some(Found::default()))
     }
@@ -64,10 +64,8 @@ impl Resource for MapReduce {
         let Some(job) = self.job else { return Err(Refusal::malformed(USAGE)) };
         let is_chunked = ask.head.says("chunked", "true");
         let kept = job.phases.iter().filter(|phase| phase.keep).count();
-        let service = &ask.api.service;
-        let guard = read_guard(ask.let_in().await?);
-        let mut charge = mapreduce::reserve(&ask.api.engine, &job, &service.map_reduce)?;
-        let results = mapreduce::start(ask.api.engine.clone(), guard, job, &service.map_reduce)?;
+        let (engine, service, search) = (&ask.api.engine, &ask.api.service, ask.api.search.as_ref().zip(self.search));
+        let (results, mut charge) = start_job(engine, ask.let_in().await?, job, search, &service.map_reduce).await?;
         drop(self.turn);
         if !is_chunked {
             let (gathered, bytes) = gather(results, service.reply_size_bytes_max, &mut charge).await?;

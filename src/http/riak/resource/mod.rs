@@ -17,6 +17,7 @@ mod ping;
 mod props;
 mod replication;
 mod root;
+mod search;
 mod stats;
 mod walk;
 
@@ -47,6 +48,8 @@ pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response
         Route::Index(bucket, index, values) => decide(index::Index::new(bucket, index, values), ask).await,
         Route::Counter(name) => decide(counter::Counter::new(name), ask).await,
         Route::DataType(bucket, key) => decide(datatype::Typed::new(bucket, key), ask).await,
+        // The future is large.
+        Route::Search(route) => Box::pin(search::dispatch(route, ask)).await,
         Route::Membership => decide(replication::Membership, ask).await,
         Route::Queue => decide(replication::Queue, ask).await,
         Route::Fold(fold) => decide(fold::Empty(fold), ask).await,

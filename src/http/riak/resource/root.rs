@@ -25,6 +25,13 @@ const RESOURCES: [(&str, &str); 13] = [
     ("riak_kv_wm_stats", "/stats"),
 ];
 
+const SEARCH_RESOURCES: [(&str, &str); 4] = [
+    ("yz_wm_extract", "/search"),
+    ("yz_wm_index", "/search"),
+    ("yz_wm_schema", "/search"),
+    ("yz_wm_search", "/search"),
+];
+
 /// The list of resources.
 pub(super) struct Root;
 
@@ -35,9 +42,10 @@ impl Resource for Root {
         Offer { types: vec![HTML.into(), JSON.into()], charset: None, encoding: Encoding::Plain }
     }
 
-    async fn answer(self, _ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+    async fn answer(self, ask: &mut Ask<'_>, chosen: &Chosen) -> Result<Response, Refusal> {
+        let resources = RESOURCES.iter().chain(SEARCH_RESOURCES.iter().filter(|_| ask.api.search.is_some()));
         let each = |form: &dyn Fn(&str, &str) -> String, between: &str| {
-            RESOURCES.iter().map(|(name, path)| form(name, path)).collect::<Vec<_>>().join(between)
+            resources.clone().map(|(name, path)| form(name, path)).collect::<Vec<_>>().join(between)
         };
         let (media_type, body) = if chosen.media_type == JSON {
             (JSON, format!("{{{}}}", each(&|name, path| format!("\"{name}\":\"{path}\""), ",")))

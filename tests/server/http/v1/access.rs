@@ -9,7 +9,7 @@ use crate::http::{ask, curl_trusting, exact_header, expect_status, start_with_ht
 use crate::support::{Server, ombak, text};
 use crate::v1::{Client, Watcher, key};
 
-const PERMISSIONS: [&str; 7] = ["index", "get_bucket", "get", "put", "delete", "list_keys", "list_buckets"];
+const PERMISSIONS: [&str; 8] = ["query", "index", "get_bucket", "get", "put", "delete", "list_keys", "list_buckets"];
 
 /// The permission of each operation that needs more than a login.
 fn permission_of(operation: &str) -> Option<&str> {
@@ -18,6 +18,7 @@ fn permission_of(operation: &str) -> Option<&str> {
         "buckets" => Some("list_buckets"),
         "keys" | "changes" => Some("list_keys"),
         "index" => Some("index"),
+        "search" => Some("query"),
         "props" => Some("get_bucket"),
         "get" | "get_many" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
         "put" | "update" | "write_many" => Some("put"),
@@ -31,6 +32,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
     let mut client = Client::of(server);
     client.write("POST", &key("maps", "k"), json!({ "update": { "s_set": { "add": "m" } } }));
     crate::changes::retain(server, "maps/b", 3_600_000);
+    server.printed(&["search", "create", "b", "maps/b"]);
     let mut operations = Vec::new();
     for (path, methods) in client.get("/v1/openapi.json")["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
@@ -50,17 +52,21 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
             operations.push([
                 name.into(),
                 method.to_uppercase(),
-                path.replace("{member}", "m").replace("{index}", "n_int") + query,
+                path.replace("{member}", "m").replace("{index}", "n_int").replace("{search_index}", "b") + query,
                 body.into(),
             ]);
         }
     }
-    assert_eq!(operations.len(), 20);
+    assert_eq!(operations.len(), 21);
     operations
 }
 
 fn full_name(permission: &str) -> String {
-    format!("riak_{}.{permission}", if permission == "get_bucket" { "core" } else { "kv" })
+    match permission {
+        "query" => "search.query".into(),
+        "get_bucket" => "riak_core.get_bucket".into(),
+        _ => format!("riak_kv.{permission}"),
+    }
 }
 
 fn security(server: &Server, command: &str) {
@@ -80,6 +86,7 @@ fn every_route_needs_its_grant_and_no_other() {
             format!("add-user only-{permission}"),
             format!("grant {granted} on maps{bucket} to only-{permission}"),
             format!("grant {granted} on default{bucket} to only-{permission}"),
+            format!("grant {granted} on index{bucket} to only-{permission}"),
             format!("add-user but-{permission}"),
             format!("grant {} on any to but-{permission}", others.join(",")),
             format!("grant {granted} on maps other to but-{permission}"),

@@ -1,0 +1,262 @@
+//! `ombak search`: makes, lists, queries and deletes search indexes, over HTTP.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use hyper::{Method, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use serde_json::{Value as Json, json};
+
+use super::connection::ServerArgs;
+use super::http_client::{Break, HttpClient, lost, whole};
+use super::output::escaped;
+use super::target::parse_bucket;
+use super::{CliError, Outcome};
+use crate::config::Config;
+use crate::json::url_name::segment;
+use crate::text_file;
+
+/// No answer of Ombak is so large.
+const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;
+const DETACHED: &str = "_dont_index_";
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = "\
+Examples:
+  ombak search create people maps/users
+  ombak search query people 'age_counter:[18 TO *]' --sort 'name_register asc'
+  ombak search delete people maps/users")]
+pub(crate) enum SearchCommand {
+    /// Make an index unless it exists, and attach buckets to it; their present objects are indexed too
+    Create(CreateArgs),
+    /// Print a line for each hit: its bucket, its key and its stored fields
+    Query(QueryArgs),
+    /// Print a line for each index: its name and its schema
+    List(HttpArgs),
+    /// Detach buckets from an index, and delete it; their objects stay
+    Delete(IndexArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(
+    mut_arg("host", |host| host.help("HTTP listener to talk to [default: http_listen, or https_listen with TLS]")),
+    mut_arg("starttls", |starttls| starttls.hide(true))
+)]
+pub(crate) struct HttpArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct IndexArgs {
+    /// Name of the index
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    index: String,
+    /// Bucket type and bucket, or a bucket of the type `default`
+    #[arg(value_name = "TYPE/BUCKET")]
+    buckets: Vec<OsString>,
+    #[command(flatten)]
+    http: HttpArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    /// Solr schema, which is stored under the name of the index [default: the schema _yz_default]
+    #[arg(long, value_name = "FILE")]
+    schema: Option<PathBuf>,
+    #[command(flatten)]
+    target: IndexArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct QueryArgs {
+    /// Name of the index
+    index: String,
+    /// Query in Solr's syntax; write `--` before one that begins with a minus
+    #[arg(default_value = "*:*")]
+    query: String,
+    /// Order, such as 'age_counter desc,name_register asc' [default: score desc]
+    #[arg(long, value_name = "ORDER")]
+    sort: Option<String>,
+    /// Stored fields to print, with commas between them [default: all]
+    #[arg(long, value_name = "NAMES")]
+    fields: Option<String>,
+    /// Largest number of hits, up to 1000
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: u32,
+    /// Leave out so many hits
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    start: u32,
+    /// Print the answer of /v1, with the total and the scores
+    #[arg(long)]
+    json: bool,
+    /// Add the objects to the JSON
+    #[arg(long, requires = "json")]
+    values: bool,
+    #[command(flatten)]
+    http: HttpArgs,
+}
+
+pub(crate) async fn run(command: &SearchCommand, config: &Config) -> Result<Outcome, CliError> {
+    let (http, buckets) = match command {
+        SearchCommand::Create(CreateArgs { target, .. }) | SearchCommand::Delete(target) => {
+            (&target.http, &target.buckets[..])
+        }
+        SearchCommand::Query(QueryArgs { http, .. }) | SearchCommand::List(http) => (http, &[][..]),
+    };
+    let buckets: Vec<_> = buckets.iter().map(Bucket::new).collect::<Result<_, _>>()?;
+    let (server, mut outcome) = (http.server.http_server(config)?, Outcome::default());
+    let done = HttpClient::with(&server, async |client| {
+        let mut api = Api(client);
+        match command {
+            SearchCommand::Create(args) => api.create(args, &buckets).await?,
+            SearchCommand::Delete(args) => api.delete(&args.index, &buckets).await?,
+            SearchCommand::Query(args) => outcome = api.query(args).await?,
+            SearchCommand::List(_) => {
+                let line = |index: &Json| format!("{}\t{}\n", shown(&index["name"]), shown(&index["schema"]));
+                outcome.text = api.indexes().await?.iter().map(line).collect();
+            }
+        }
+        Ok(())
+    });
+    match done.await {
+        Ok(()) => Ok(outcome),
+        Err(Break::Output(error)) => Err(error),
+        Err(Break::Refused(reason) | Break::Gone(reason)) => Err(CliError::failed(reason)),
+        Err(Break::Lost(reason)) => {
+            Err(CliError::failed(format!("cannot ask {}, as HOST:PORT of an HTTP listener: {reason}", server.address)))
+        }
+    }
+}
+
+fn encoded(name: impl AsRef<[u8]>) -> String {
+    percent_encode(name.as_ref(), NON_ALPHANUMERIC).to_string()
+}
+
+fn shown(value: &Json) -> String {
+    escaped(value.as_str().map_or_else(|| value.to_string(), Into::into).as_bytes())
+}
+
+struct Bucket {
+    name: String,
+    props_path: String,
+}
+
+impl Bucket {
+    fn new(text: &OsString) -> Result<Self, CliError> {
+        let name = parse_bucket(text)?;
+        let props_path = format!("/types/{}/buckets/{}/props", encoded(name.bucket_type), encoded(name.bucket));
+        Ok(Self { name: text.display().to_string(), props_path })
+    }
+}
+
+struct Api<'a>(HttpClient<'a>);
+
+impl Api<'_> {
+    async fn ask(&mut self, method: Method, path: &str, body: Option<(&str, String)>) -> Result<Json, Break> {
+        let (head, body) = self.0.send(method, path, body).await?.into_parts();
+        let body = whole(body, ANSWER_BYTES_MAX).await?;
+        let json = serde_json::from_slice::<Json>(&body);
+        match head.status {
+            StatusCode::OK => json.map_err(lost),
+            StatusCode::NO_CONTENT => Ok(Json::Null),
+            StatusCode::NOT_FOUND if path == "/search/index" => {
+                Err(Break::Refused("search is off: see the key `search`".into()))
+            }
+            _ => Err(Break::Refused(match json.unwrap_or_default()["detail"].as_str() {
+                Some(detail) => detail.into(),
+                None => String::from_utf8_lossy(&body).trim().into(),
+            })),
+        }
+    }
+
+    async fn put(&mut self, path: &str, body: Json) -> Result<(), Break> {
+        self.ask(Method::PUT, path, Some(("application/json", body.to_string()))).await.map(drop)
+    }
+
+    async fn indexes(&mut self) -> Result<Vec<Json>, Break> {
+        serde_json::from_value(self.ask(Method::GET, "/search/index", None).await?).map_err(lost)
+    }
+
+    /// The properties of buckets. None of them may be in another of the `indexes`, since it would leave that.
+    async fn props(&mut self, buckets: &[Bucket], index: &str, indexes: &[Json]) -> Result<Vec<Json>, Break> {
+        let mut all = Vec::new();
+        for Bucket { name, props_path } in buckets {
+            let props = self.ask(Method::GET, props_path, None).await?["props"].clone();
+            let present = &props["search_index"];
+            if present != index && indexes.iter().any(|other| other["name"] == *present) {
+                return Err(Break::Refused(format!(
+                    "{name} is attached to the index {present} by its property search_index"
+                )));
+            }
+            all.push(props);
+        }
+        Ok(all)
+    }
+
+    async fn attach(&mut self, buckets: &[Bucket], index: &str) -> Result<(), Break> {
+        for bucket in buckets {
+            self.put(&bucket.props_path, json!({ "props": { "search_index": index } })).await?;
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, args: &CreateArgs, buckets: &[Bucket]) -> Result<(), Break> {
+        let (index, indexes) = (args.target.index.as_str(), self.indexes().await?);
+        let props = self.props(buckets, index, &indexes).await?;
+        if let Some(file) = &args.schema {
+            if let Some(known) = indexes.iter().find(|known| known["name"] == index && known["schema"] != index) {
+                return Err(Break::Refused(format!(
+                    "the index exists with the schema {}: delete it first",
+                    known["schema"]
+                )));
+            }
+            let unreadable =
+                |error| CliError::Argument { argument: "--schema", reason: format!("{}: {error}", file.display()) };
+            let xml = text_file::read(file).map_err(|error| Break::Output(unreadable(error)))?;
+            self.ask(Method::PUT, &format!("/search/schema/{}", encoded(index)), Some(("application/xml", xml)))
+                .await?;
+        }
+        let options = json!({ "schema": args.schema.as_ref().map(|_| index), "n_val": props.first().map(|props| &props["n_val"]) });
+        self.put(&format!("/search/index/{}", encoded(index)), options).await?;
+        self.attach(buckets, index).await
+    }
+
+    async fn delete(&mut self, index: &str, buckets: &[Bucket]) -> Result<(), Break> {
+        let indexes = self.indexes().await?;
+        if indexes.iter().all(|known| known["name"] != index) {
+            return Err(Break::Refused("there is no such search index".into()));
+        }
+        self.props(buckets, index, &indexes).await?;
+        self.attach(buckets, DETACHED).await?;
+        self.ask(Method::DELETE, &format!("/search/index/{}", encoded(index)), None).await.map(drop)
+    }
+
+    async fn query(&mut self, args: &QueryArgs) -> Result<Outcome, Break> {
+        let QueryArgs { index, query, limit, start, values, .. } = args;
+        let mut path = format!(
+            "/v1/search/{}?q={}&limit={limit}&start={start}&values={values}",
+            segment(index.as_bytes()),
+            encoded(query)
+        );
+        for (name, value) in [("sort", &args.sort), ("fields", &args.fields)] {
+            path.extend(value.as_ref().map(|value| format!("&{name}={}", encoded(value))));
+        }
+        let page = self.ask(Method::GET, &path, None).await?;
+        if args.json {
+            return Ok(Outcome::json(&page));
+        }
+        let line = |hit: &Json| {
+            let [bucket_type, bucket, key, fields] = ["type", "bucket", "key", "fields"].map(|name| shown(&hit[name]));
+            format!("{bucket_type}/{bucket}\t{key}\t{fields}\n")
+        };
+        let warning =
+            page["next"].as_u64().map(|next| format!("there are {} hits: go on with --start {next}", page["total"]));
+        Ok(Outcome {
+            text: page["hits"].as_array().into_iter().flatten().map(line).collect(),
+            warning,
+            ..Outcome::default()
+        })
+    }
+}

@@ -1,0 +1,96 @@
+// Finds the keys of a bucket by their fields, if it has a search index.
+
+import { get, pathOf } from "./api.js";
+import { toSegment } from "./bytes.js";
+import { fill, form, h, labelled, setText } from "./dom.js";
+import { loader } from "./live.js";
+import { keepPlace, pageLinks } from "./place.js";
+import { getWithValues, keyTable } from "./previews.js";
+import { heading, linkTo } from "./route.js";
+import { plural, showBytes, spell } from "./show.js";
+
+/** @import { Bytes } from "./bytes.js" */
+/** @import { Route } from "./route.js" */
+
+/**
+ * @param {Bytes[]} bucket with its type
+ * @param {AbortSignal} signal
+ * @returns {Promise<string | undefined>}
+ */
+async function indexOf(bucket, signal) {
+  const { search_index } = (await get(`${pathOf(bucket)}/props`, [], signal)).props;
+  return search_index === "_dont_index_" ? undefined : search_index;
+}
+
+/** @param {Bytes} bytes */
+function textOf(bytes) {
+  return typeof bytes === "string" ? bytes : spell(bytes);
+}
+
+/**
+ * An empty query leads back to the list of keys.
+ * @param {Route} route
+ * @param {() => void} refresh
+ */
+function queryForm({ names, query = "" }, refresh) {
+  const input = h("input", { placeholder: "age_counter:[18 TO *]", spellcheck: "false", autocapitalize: "off" });
+  input.value = textOf(query);
+  const node = form([labelled("Keys whose fields match", input)], [h("button", {}, "Search")], () => {
+    const link = linkTo({ names, query: input.value.trim() });
+    if (link === location.hash) refresh();
+    else location.hash = link;
+  });
+  node.setAttribute("role", "search");
+  node.setAttribute("aria-label", "By fields");
+  return node;
+}
+
+/**
+ * It stays empty unless the bucket has an index.
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ * @param {() => void} refresh
+ */
+export function searchBox(route, signal, refresh) {
+  const node = h("div");
+  // The panel of properties shows the failure of the same request.
+  indexOf(route.names, signal).then((index) => index && fill(node, queryForm(route, refresh)), () => {});
+  return node;
+}
+
+/**
+ * @param {Route} route of a bucket, with a query
+ * @param {AbortSignal} signal
+ */
+export function searchView(route, signal) {
+  const { names, query, after } = route;
+  // Other buckets may share the index.
+  const [type, bucket] = names.map((name) => textOf(name).replace(/["\\]/g, "\\$&"));
+  const filter = `_yz_rt:"${type}" AND _yz_rb:"${bucket}"`;
+  const [count, slot] = [h("p", { class: "hint", role: "status" }), h("div")];
+  const pager = pageLinks(route, "Pages");
+  const results = h("div", {}, count, slot, pager.node);
+  const restorePlace = keepPlace(results, signal);
+  const { problem, refresh } = loader(signal, async () => {
+    const index = await indexOf(names, signal);
+    if (!index) throw new Error("This bucket has no search index.");
+    const page = await getWithValues(`/search/${toSegment(index)}`, [["q", query], ["filter", filter], ["fields", "_yz_rk"], ["start", after]], signal);
+    // Each sibling that matches is a hit.
+    /** @type {any[]} */
+    const items = [...new Map((page.objects ?? page.hits).map((/** @type {any} */ item) => [item.key, item])).values()];
+    if (page.objects) {
+      const table = keyTable(names);
+      table.show(items);
+      fill(slot, table.node);
+    } else {
+      const links = items.map(({ key }) => h("li", {}, h("a", { href: linkTo({ names: [...names, key] }) }, showBytes(key))));
+      fill(slot, h("ul", { class: "names", "aria-label": "Keys" }, ...links));
+    }
+    setText(count, plural(page.total, "hit"));
+    pager.show(page.next === null ? null : String(page.next));
+    restorePlace();
+  });
+  refresh();
+  const back = h("a", { class: "end", href: linkTo({ names }) }, "All keys");
+  return [heading(names, back), h("div", { class: "card" }, queryForm(route, refresh), problem, results)];
+}

@@ -1,0 +1,23 @@
+//! The resources of Riak Search.
+
+mod extract;
+mod index;
+mod query;
+mod schema;
+
+use crate::http::response::Response;
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::decide;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::route::SearchRoute;
+
+pub(super) async fn dispatch(route: SearchRoute, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
+    let search = ask.api.search.clone().ok_or(Refusal::NoResource)?;
+    match route {
+        SearchRoute::Query(index) => decide(query::Query { search, index }, ask).await,
+        SearchRoute::Indexes => decide(index::Indexes(search), ask).await,
+        SearchRoute::Index(name) => decide(index::Index { search, name }, ask).await,
+        SearchRoute::Schema(name) => decide(schema::Schema { search, name }, ask).await,
+        SearchRoute::Extract => decide(extract::Extract, ask).await,
+    }
+}

@@ -1,0 +1,65 @@
+//! `/search/query/INDEX` and `/solr/INDEX/select`
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+
+use crate::http::request::{Head, form_pairs};
+use crate::http::response::{self, Response};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::{Refusal, search_status};
+use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::riak::search::error_text;
+use crate::search::{Output, Search, SearchError};
+use crate::solr::response::Response as SolrResponse;
+use crate::solr::{Answer, QueryError, request};
+
+pub(super) struct Query {
+    pub(super) search: Search,
+    pub(super) index: Bytes,
+}
+
+impl Resource for Query {
+    const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::POST];
+    const TAKES: Option<&'static str> = Some("application/x-www-form-urlencoded");
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::to_all()
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        let form = if ask.head.is_read() { Bytes::new() } else { ask.body().await? };
+        let began = Instant::now();
+        let refusal = |error: SearchError, parameters: &[_]| {
+            let (status, message) = (search_status(&error).as_u16(), error_text(&error, &self.index));
+            Refusal::of_search(error, SolrResponse::new(parameters, began.elapsed()).error(status, &message))
+        };
+        let parameters = Arc::new(parameters(ask.head, &form).map_err(|error| {
+            let format = request::parameters(ask.head.parameter("wt").map(|format| ("wt", format)));
+            refusal(error.into(), &format.unwrap_or_default())
+        })?);
+        let echoed = Arc::clone(&parameters);
+        let word = move |answer: &Answer, out: &mut Output| {
+            let response = SolrResponse::new(&echoed, began.elapsed());
+            response.write_answer(answer, out).map(|()| response.media_type())
+        };
+        let answered =
+            self.search.query(&self.index, &parameters, ask.api.service.reply_size_bytes_max, ask.receipt, word);
+        let (body, media_type) = answered.await.map_err(|error| refusal(error, &parameters))?;
+        Ok(response::with_body(StatusCode::OK, media_type, Bytes::from(body)))
+    }
+}
+
+/// Those of a form replace those of the URL.
+fn parameters(head: &Head, form: &[u8]) -> Result<Vec<(String, String)>, QueryError> {
+    // An escape has three bytes.
+    request::check_size(0, form.len() / 3)?;
+    match str::from_utf8(form) {
+        Ok("") => request::parameters(head.parameters().iter().cloned()),
+        Ok(form) => request::parameters(form_pairs(form)),
+        Err(_) => Err(QueryError("the form is not UTF-8".into())),
+    }
+}

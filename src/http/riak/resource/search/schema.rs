@@ -1,0 +1,48 @@
+//! `/search/schema/SCHEMA`
+
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
+
+use crate::http::response::{self, Response};
+use crate::http::riak::ask::Ask;
+use crate::http::riak::condition::Found;
+use crate::http::riak::decide::Resource;
+use crate::http::riak::error::Refusal;
+use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::riak::search::error_text;
+use crate::search::Search;
+
+const XML: &str = "application/xml";
+
+pub(super) struct Schema {
+    pub(super) search: Search,
+    pub(super) name: Bytes,
+}
+
+impl Resource for Schema {
+    const METHODS: &'static [Method] = &[Method::GET, Method::HEAD, Method::PUT];
+    const TAKES: Option<&'static str> = Some(XML);
+
+    async fn find(&mut self, _ask: &mut Ask<'_>) -> Result<Option<Found>, Refusal> {
+        Ok(self.search.schema(&self.name).map(|_| Found::default()))
+    }
+
+    fn offer(&self, _ask: &Ask<'_>) -> Offer {
+        Offer::to_all()
+    }
+
+    async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
+        if ask.head.is_read() {
+            return Ok(response::with_body(
+                StatusCode::OK,
+                XML,
+                self.search.schema(&self.name).ok_or(Refusal::NotFound(None))?,
+            ));
+        }
+        self.search.put_schema(self.name.clone(), ask.body().await?).await.map_err(|error| {
+            let body = format!("Error storing schema: {}\n", error_text(&error, &self.name));
+            Refusal::of_search(error, body)
+        })?;
+        Ok(response::empty(StatusCode::NO_CONTENT))
+    }
+}

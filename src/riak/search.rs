@@ -1,0 +1,39 @@
+//! The permissions and error texts of Riak Search.
+
+use crate::domain::key::BucketName;
+use crate::erlang::print::{binary, text};
+use crate::search::SearchError;
+use crate::security::Place;
+
+/// Where `search.admin` is needed.
+pub(crate) const INDEXES: Place<'static> = Place::Type(b"index");
+pub(crate) const SCHEMAS: Place<'static> = Place::Type(b"schema");
+
+/// Where `search.query` is needed.
+pub(crate) fn index_place(index: &[u8]) -> Place<'_> {
+    Place::Bucket(b"index", index)
+}
+
+/// The text of an error about the index or schema `name`, as far as both front ends agree on it.
+pub(crate) fn error_text(error: &SearchError, name: &[u8]) -> String {
+    match error {
+        SearchError::NoIndex => format!("No index {} found.", binary(name)),
+        SearchError::IndexName => "Invalid character in index name".into(),
+        SearchError::SchemaName if name.contains(&b'/') => "Invalid character '/' in schema name".into(),
+        SearchError::NotCreatedInTime(timeout) => {
+            format!("Index {} not created on all the nodes within {} ms timeout", text(name), timeout.as_millis())
+        }
+        SearchError::Attached(buckets) => {
+            let bucket = |name: &BucketName| match name.is_default_type() {
+                true => binary(&name.bucket),
+                false => format!("{{{},{}}}", binary(&name.bucket_type), binary(&name.bucket)),
+            };
+            format!(
+                "Can't delete index with associate buckets [{}]",
+                buckets.iter().map(bucket).collect::<Vec<_>>().join(",")
+            )
+        }
+        SearchError::Engine(error) => super::store_error::stream_error(error),
+        _ => error.to_string(),
+    }
+}

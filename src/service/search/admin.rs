@@ -1,0 +1,64 @@
+//! The requests for indexes and schemas.
+
+use std::time::Duration;
+
+use crate::engine::Engine;
+use crate::message::Reply;
+use crate::message::generated::*;
+use crate::message::search::{indexes_reply, schema_reply};
+use crate::receipt::Receipt;
+use crate::search::{IndexInfo, Search, SearchError};
+use crate::service::fields::required;
+use crate::service::refusal::{Refusal, SearchTask};
+
+pub(super) fn get_index(search: &Search, request: RpbYokozunaIndexGetReq) -> Result<Reply, Refusal> {
+    let indexes = match request.name {
+        Some(name) => vec![search.index(&name).ok_or_else(|| SearchTask::Find.failed(&name, SearchError::NoIndex))?],
+        None => search.indexes(),
+    };
+    let message = |index: IndexInfo| RpbYokozunaIndex {
+        name: Some(index.name),
+        schema: Some(index.schema),
+        n_val: Some(index.n_val),
+    };
+    Ok(indexes_reply(indexes.into_iter().map(message).collect()))
+}
+
+pub(super) async fn put_index(search: &Search, request: RpbYokozunaIndexPutReq) -> Result<Reply, Refusal> {
+    let RpbYokozunaIndex { name, schema, n_val } = request.index.unwrap_or_default();
+    let (name, timeout) = (required(name), request.timeout.map(|ms| Duration::from_millis(ms.into())));
+    search
+        .create_index(name.clone(), schema, n_val, timeout)
+        .await
+        .map_err(|error| SearchTask::CreateIndex.failed(&name, error))?;
+    Ok(Reply::Put(RpbPutResp::default()))
+}
+
+pub(super) async fn delete_index(search: &Search, request: RpbYokozunaIndexDeleteReq) -> Result<Reply, Refusal> {
+    let name = required(request.name);
+    search.delete_index(&name).await.map_err(|error| SearchTask::Find.failed(&name, error))?;
+    Ok(Reply::Delete)
+}
+
+pub(super) async fn get_schema(
+    search: &Search,
+    engine: &Engine,
+    request: RpbYokozunaSchemaGetReq,
+    receipt: &mut Receipt,
+) -> Result<Reply, Refusal> {
+    let name = required(request.name);
+    let content =
+        search.schema(&name).ok_or_else(|| SearchTask::Find.failed(&name, SearchError::NoSchema(name.clone())))?;
+    engine.afford(content.len(), receipt).await?;
+    Ok(schema_reply(RpbYokozunaSchema { name: Some(name), content: Some(content) }))
+}
+
+pub(super) async fn put_schema(search: &Search, request: RpbYokozunaSchemaPutReq) -> Result<Reply, Refusal> {
+    let RpbYokozunaSchema { name, content } = request.schema.unwrap_or_default();
+    let name = required(name);
+    search
+        .put_schema(name.clone(), content.unwrap_or_default())
+        .await
+        .map_err(|error| SearchTask::StoreSchema.failed(&name, error))?;
+    Ok(Reply::Put(RpbPutResp::default()))
+}

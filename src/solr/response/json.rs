@@ -1,0 +1,54 @@
+//! `wt=json`
+
+use std::io::{self, Write};
+
+use serde_json::to_writer;
+
+use super::tree::Node;
+use crate::solr::answer::{Answer, separated};
+use crate::solr::value::print_float;
+
+pub(super) fn write(out: &mut dyn Write, node: &Node<'_>, counts_are_maps: bool) -> io::Result<()> {
+    match node {
+        Node::Int(number) => write!(out, "{number}"),
+        Node::Str(text) => Ok(to_writer(out, text)?),
+        Node::Strs(texts) => Ok(to_writer(out, texts)?),
+        Node::Result(answer) => result(out, answer),
+        Node::List(members) => {
+            out.write_all(b"{")?;
+            separated(out, members, |out, (name, node)| {
+                to_writer(&mut *out, name)?;
+                out.write_all(b":")?;
+                write(out, node, counts_are_maps)
+            })?;
+            out.write_all(b"}")
+        }
+        Node::Counts(counts) => {
+            let ([open, between, close], missing) =
+                if counts_are_maps { (['{', ':', '}'], Some("")) } else { (['[', ',', ']'], None) };
+            write!(out, "{open}")?;
+            separated(out, *counts, |out, (value, count)| {
+                to_writer(&mut *out, &value.as_deref().or(missing))?;
+                write!(out, "{between}{count}")
+            })?;
+            write!(out, "{close}")
+        }
+    }
+}
+
+fn result(out: &mut dyn Write, answer: &Answer) -> io::Result<()> {
+    write!(out, r#"{{"numFound":{},"start":{},"#, answer.found, answer.start)?;
+    if let Some(score) = answer.max_score {
+        write!(out, r#""maxScore":{},"#, print_float(score))?;
+    }
+    out.write_all(br#""docs":["#)?;
+    separated(out, &answer.hits, |out, hit| {
+        out.write_all(b"{")?;
+        separated(out, answer.fields(hit), |out, field| field.write_json(out, u64::MAX))?;
+        if let Some(score) = hit.score {
+            write!(out, r#"{}"score":{}"#, if hit.stored.is_empty() { "" } else { "," }, print_float(score))?;
+        }
+        out.write_all(b"}")
+    })?;
+    out.write_all(b"]}")
+}

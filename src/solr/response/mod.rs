@@ -1,0 +1,8 @@
+//! Solr's answers over HTTP, in JSON and XML.
+
+mod json;
+mod outline;
+mod tree;
+mod xml;
+
+pub(crate) use self::outline::Response;
