@@ -12,15 +12,11 @@ use crate::search::{IndexInfo, SearchError, catalog};
 /// Riak's default.
 const N_VAL: u32 = 3;
 
-/// Returns the names of the source's indexes, or why it does not show any.
+/// Returns the names of the source's indexes, or why it does not show any. That matters only to buckets that name one.
 pub(super) async fn visit(job: &Job, link: &mut Link, is_first: bool) -> Result<Answer<Vec<Bytes>>, Stop> {
     let indexes = match link.search_indexes().await? {
-        Ok(Ok(indexes)) => indexes,
-        Ok(Err(refusal)) => return Ok(Err(refusal)),
-        Err(reason) => {
-            job.problem("search indexes", &format!("they cannot be listed: {reason}")).await;
-            return Ok(Err(reason));
-        }
+        Ok(indexes) => indexes,
+        Err(reason) => return Ok(Err(reason)),
     };
     let mut names = Vec::new();
     for index in indexes {

@@ -185,19 +185,15 @@ impl Link {
     }
 
     async fn props(&mut self, request: Request) -> Result<Answer<Props>, Stop> {
-        Ok(self.ask(&request, |client, request| Box::pin(client.props(request))).await?.map_err(|fault| fault.text()))
+        self.ask(&request, |client, request| Box::pin(client.props(request))).await
     }
 
-    /// The inner error is that of a source without search, or of a user who may not administer it.
-    pub(super) async fn search_indexes(&mut self) -> Result<Answer<Answer<Vec<RpbYokozunaIndex>>>, Stop> {
-        Ok(match self.ask(&(), |client, ()| Box::pin(client.search_indexes())).await? {
-            Err(fault) if fault.advice().is_none() => Err(fault.text()),
-            answer => Ok(answer.map_err(|fault| fault.text())),
-        })
+    pub(super) async fn search_indexes(&mut self) -> Result<Answer<Vec<RpbYokozunaIndex>>, Stop> {
+        self.ask(&(), |client, ()| Box::pin(client.search_indexes())).await
     }
 
     pub(super) async fn search_schema(&mut self, name: &Bytes) -> Result<Answer<Bytes>, Stop> {
-        Ok(self.ask(name, |client, name| Box::pin(client.search_schema(name))).await?.map_err(|fault| fault.text()))
+        self.ask(name, |client, name| Box::pin(client.search_schema(name))).await
     }
 
     /// Makes a call with one reply.
@@ -205,7 +201,7 @@ impl Link {
         &mut self,
         argument: &A,
         call: for<'a> fn(&'a mut Client, &'a A) -> BoxFuture<'a, Result<T, ClientError>>,
-    ) -> Result<Result<T, Fault>, Stop> {
+    ) -> Result<Answer<T>, Stop> {
         let mut failures = 0;
         loop {
             let fault = match within(self.access.timeout, call(self.client().await?, argument)).await {
@@ -213,7 +209,7 @@ impl Link {
                 Err(fault) => fault,
             };
             if !self.survives(&fault, &mut failures) {
-                return Ok(Err(fault));
+                return Ok(Err(fault.text()));
             }
             pause(failures).await;
         }
