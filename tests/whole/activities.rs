@@ -123,7 +123,8 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("pagers", Job(job(3000, readers::pagers)), ""),
         entry("watches", Job(job(2000, watches::watch)), "GET KEY/watch, ombak watch"),
         entry("changes", Job(job(0, changes::mirror)), "GET /v1/types/{type}/buckets/{bucket}/changes, ombak changes"),
-        entry("search", Job(job(0, search::search)), ""),
+        entry("search", Job(job(0, search::search)), "route search query, route search index"),
+        entry("search-indexes", Job(job(2000, search::come_and_go)), "ombak search, route search schema, GET /v1/search/{search_index}"),
         entry("monitors", Job(job(2000, monitors::monitor)), "ombak monitor, ombak pbc encode, ombak pbc decode, ombak pbc call"),
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \

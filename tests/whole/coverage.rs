@@ -29,7 +29,7 @@ const EXCEPTIONS: [(&str, &str); 8] = [
     (
         "they read no objects, and their answers are small",
         "RpbPingReq, RpbGetClientIdReq, RpbSetClientIdReq, RpbGetServerInfoReq, RpbGetBucketKeyPreflistReq, route root, \
-         route ping, route stats, route livez, route membership, route queue, route fold, GET /v1/openapi.json, \
+         route search extract, route ping, route stats, route livez, route membership, route queue, route fold, GET /v1/openapi.json, \
          GET /v1/status, GET /v1/types, ClusterService/JoinCluster, PartitionService/JoinPartitionGroup, ombak ping, \
          ombak ringready, ombak wait-for-service, ombak services, ombak transfers, ombak bucket-type status, ombak bucket-type list",
     ),

@@ -53,6 +53,7 @@ fn capped(command: &Command) -> Command {
     command.env("OMBAK_STORE_MEMORY_BYTES_MAX", SETTINGS.memory_bytes.to_string());
     // A crowd reads the largest set one after the other. On a busy machine that takes more than the default minute.
     command.env("OMBAK_REQUEST_TIMEOUT_MS_DEFAULT", "120000");
+    command.env("OMBAK_SEARCH_WAIT_MS", "120000");
     command
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::insist;
 use crate::clients::http::{Http, JSON};
-use crate::clients::{Outcome, PATIENCE};
+use crate::clients::{Outcome, PATIENCE, json};
 use crate::ledger::TIMED;
 use crate::model::{Shape, Value};
 use crate::program::Place;
@@ -23,15 +23,10 @@ fn call(round: &Round, method: &str, path: &str, body: Json) {
     insist(round, |place| Http::open(place)?.call(method, path, JSON, body.to_string().as_bytes())?.ok());
 }
 
-/// The values of a field by key. An index that is not complete may refuse for a while.
-fn query(round: &Round, place: &Place, query: &str, field: &str) -> Outcome<BTreeMap<String, Json>> {
-    let (path, began) = (format!("/search/query/all?wt=json&rows=5000&fl=_yz_rk,{field}&q={query}"), Instant::now());
-    let answer = loop {
-        match Http::open(place)?.get(&path)? {
-            answer if answer.status == 503 && began.elapsed() < PATIENCE && !round.has_failed() => thread::sleep(TICK),
-            answer => break answer.json()?,
-        }
-    };
+/// The values of a field by key.
+fn query(place: &Place, query: &str, field: &str) -> Outcome<BTreeMap<String, Json>> {
+    let answer =
+        Http::open(place)?.get(&format!("/search/query/all?wt=json&rows=5000&fl=_yz_rk,{field}&q={query}"))?.json()?;
     let hits = answer["response"]["docs"].as_array().unwrap().iter();
     let hits: BTreeMap<_, _> =
         hits.map(|hit| (hit["_yz_rk"].as_str().unwrap().to_owned(), hit[field].clone())).collect();
@@ -75,13 +70,13 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
                 if attempt % 100 == 0 {
                     call(round, "POST", &own("maps", mark), json!({ "update": { "mark_flag": true } }));
                 }
-                if !query(round, place, &format!("_yz_rk:{mark}"), "mark_flag")?.is_empty() {
+                if !query(place, &format!("_yz_rk:{mark}"), "mark_flag")?.is_empty() {
                     break;
                 }
                 thread::sleep(2 * TICK);
             }
-            let visits = query(round, place, &format!("_yz_rb:{}", ledger.bucket), "visits_counter")?;
-            Ok((query(round, place, "own_register:*", "own_register")?, visits))
+            let visits = query(place, &format!("_yz_rb:{}", ledger.bucket), "visits_counter")?;
+            Ok((query(place, "own_register:*", "own_register")?, visits))
         });
         assert_eq!(found, model, "the index differs");
         for id in ledger.ids() {
@@ -93,10 +88,23 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
         }
     }
     let (timed, began) = (&format!("_yz_rt:{TIMED}+AND+_yz_rb:{OWN}searched*"), Instant::now());
-    let left = |place: &Place| Http::open(place)?.get(&format!("/search/query/all?wt=json&q={timed}"));
-    while !insist(round, left).json().is_ok_and(|answer| answer["response"]["numFound"] == 0) {
+    while !insist(round, |place| query(place, timed, "own_s")).is_empty() {
         assert!(began.elapsed() < PATIENCE, "the index keeps what has expired");
         thread::sleep(10 * TICK);
     }
+    Ok(())
+}
+
+/// Creates an index with a schema of its own, which must have an earlier write at once, and deletes it.
+pub fn come_and_go(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
+    let (name, schema) = (&format!("{OWN}{}", random.u64(..)), round.scratch.join("schema.xml"));
+    let (bucket, http) = (&format!("sets/{name}"), &mut Http::open(place)?);
+    fs::write(&schema, http.get("/search/schema/_yz_default")?.ok()?)?;
+    http.call("POST", &format!("/v1/types/sets/buckets/{name}/keys/k"), JSON, br#"{"add":"m"}"#)?.ok()?;
+    place.run(&["search", "create", name, bucket, "--schema", schema.to_str().unwrap()])?;
+    let found = json::parse(&round.hop(place).run(&["search", "query", name, "set:m", "--json", "--values"])?);
+    assert_eq!(json!([found["total"], found["objects"][0]["value"]]), json!([1, ["m"]]));
+    place.run(&["search", "delete", name, bucket])?;
+    assert!(!String::from_utf8_lossy(&round.hop(place).run(&["search", "list"])?).contains(name));
     Ok(())
 }
