@@ -9,7 +9,7 @@ pub(super) const SCHEMAS_MAX: usize = 1000;
 pub(super) const SCHEMA_BYTES_MAX: usize = 512 * 1024;
 pub(super) const SCHEMAS_BYTES_MAX: usize = 8 * MIB;
 
-/// Queries that run at once. Each has 4 MiB, and takes more from the budget for answers.
+/// Queries that run at once. Each has a few MiB, and takes more from the budget for answers.
 pub(super) const QUERIES_MAX: usize = 4;
 pub(super) const WINDOW_BYTES: usize = 4 * MIB;
 

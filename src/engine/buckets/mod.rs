@@ -26,8 +26,7 @@ use crate::telemetry::task;
 
 pub(crate) use self::creation::DeclaredType;
 pub use self::records::BucketType;
-pub(crate) use self::records::{decode_bucket_record, is_initial_record};
-pub(crate) use self::search::{CatalogChange, SearchSettings};
+pub(crate) use self::records::{CatalogChange, SearchSettings, decode_bucket_record, is_initial_record};
 
 /// Why a bucket type cannot be created.
 #[derive(Debug, Error)]

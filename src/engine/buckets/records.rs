@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -10,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ready_made::looks_ready_made;
-use super::search::{CatalogChange, SearchSettings};
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
@@ -123,6 +123,25 @@ pub(super) enum Change {
     /// A bucket. Without properties, its record is removed.
     Bucket(BucketName, Option<Arc<BucketProps>>),
     Catalog(CatalogChange),
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct SearchSettings {
+    /// Without search, `search_index` is not checked. The search feed goes on, for other servers and later starts.
+    pub(crate) is_on: bool,
+    pub(crate) retention: Duration,
+}
+
+impl Default for SearchSettings {
+    fn default() -> Self {
+        Self { is_on: false, retention: Duration::from_secs(3600) }
+    }
+}
+
+/// The new content of a record, by name.
+pub(crate) enum CatalogChange {
+    Index(Bytes, Option<IndexRecord>),
+    Schema(Bytes, SchemaRecord),
 }
 
 /// The epochs in a record.

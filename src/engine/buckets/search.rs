@@ -4,35 +4,15 @@
 //! has none, which counts as 0.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::Buckets;
-use super::records::{Change, Known};
+use super::records::{CatalogChange, Change, Known, SearchSettings};
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, PropertyError, PropsError, Reason};
-use crate::domain::search::{Attachment, Catalog, IndexRecord, SchemaRecord};
+use crate::domain::search::{Attachment, Catalog, IndexRecord};
 use crate::receipt::StoreError;
-
-#[derive(Clone, Copy)]
-pub(crate) struct SearchSettings {
-    /// Without search, `search_index` is not checked. The search feed goes on, for other servers and later starts.
-    pub(crate) is_on: bool,
-    pub(crate) retention: Duration,
-}
-
-impl Default for SearchSettings {
-    fn default() -> Self {
-        Self { is_on: false, retention: Duration::from_secs(3600) }
-    }
-}
-
-/// The new content of a record, by name.
-pub(crate) enum CatalogChange {
-    Index(Bytes, Option<IndexRecord>),
-    Schema(Bytes, SchemaRecord),
-}
 
 impl Buckets {
     pub(crate) fn set_search(&self, settings: SearchSettings) {
