@@ -71,8 +71,10 @@ impl Directory for Folder {
         Ok(BufWriter::new(Box::new(File { file, writes: Arc::clone(&self.writes) })))
     }
 
+    /// Tantivy has no checksum for its lists of segments and files. Damage there could bring deleted documents back.
     fn atomic_write(&self, path: &Path, data: &[u8]) -> io::Result<()> {
-        self.files.atomic_write(path, data).inspect_err(|error| self.writes.note(error))
+        let data = [data, &crc32fast::hash(data).to_be_bytes()].concat();
+        self.files.atomic_write(path, &data).inspect_err(|error| self.writes.note(error))
     }
 
     fn get_file_handle(&self, path: &Path) -> Result<Arc<dyn FileHandle>, OpenReadError> {
@@ -88,7 +90,14 @@ impl Directory for Folder {
     }
 
     fn atomic_read(&self, path: &Path) -> Result<Vec<u8>, OpenReadError> {
-        self.files.atomic_read(path)
+        match self.files.atomic_read(path)?.split_last_chunk() {
+            Some((data, sum)) if crc32fast::hash(data).to_be_bytes() == *sum => Ok(data.to_vec()),
+            _ => {
+                let error =
+                    io::Error::new(io::ErrorKind::InvalidData, format!("{} has a wrong checksum", path.display()));
+                Err(OpenReadError::wrap_io_error(error, path.to_owned()))
+            }
+        }
     }
 
     fn sync_directory(&self) -> io::Result<()> {

@@ -131,7 +131,7 @@ fn an_index_goes_on_after_a_crash_and_is_built_anew_if_its_files_are_bad() {
     reach(&server, "*:*", "a b");
     assert_eq!(metric(&server, "builds_total"), 0.0);
 
-    for part in [".store", "scope-", "meta.json"] {
+    for part in [".store", "scope-", "meta.json", "managed.json"] {
         stop(server);
         files(folder).iter().filter(|file| file.to_str().unwrap().contains(part)).for_each(|file| damage(file));
         server = Server::start_on(data, &[]);
