@@ -79,14 +79,14 @@ fn an_index_misses_nothing_that_happened_while_it_was_away() {
     let dir = tempfile::tempdir().unwrap();
     let (data, random) = (&dir.path().join("data"), &mut fastrand::Rng::with_seed(1));
     stop(indexing(Server::start_on(data, &[]), "maps"));
-    let (mut of_type, mut own, mut values) = ("i", BTreeMap::new(), BTreeMap::new());
+    let (mut of_type, mut own, mut written) = ("i", BTreeMap::new(), Vec::new());
     for round in 0..20 {
         let mut server = Server::start_on(data, &[OFF]);
         for step in 0..12 {
-            let (key, index) = (["a", "b"][random.usize(..2)], ["i", "i", "_dont_index_"][random.usize(..3)]);
-            let (bucket, value) = (&format!("maps/{key}"), format!("{round}.{step}"));
-            write(&server, bucket, key, &value);
-            values.insert(key, value);
+            let (name, index) = (["a", "b"][random.usize(..2)], ["i", "i", "_dont_index_"][random.usize(..3)]);
+            let (bucket, key) = (&format!("maps/{name}"), format!("{round:02}.{step:02}"));
+            write(&server, bucket, &key, "v");
+            written.push((name, key));
             match random.u8(..8) {
                 0 => {
                     attach(&server, "maps", index);
@@ -94,21 +94,18 @@ fn an_index_misses_nothing_that_happened_while_it_was_away() {
                 }
                 1..5 => {
                     attach(&server, bucket, index);
-                    own.insert(key, index);
+                    own.insert(name, index);
                 }
                 _ => {
-                    Client::of(&server).write("DELETE", &format!("/types/maps/buckets/{key}/props"), Json::Null);
-                    own.remove(key);
+                    Client::of(&server).write("DELETE", &format!("/types/maps/buckets/{name}/props"), Json::Null);
+                    own.remove(name);
                 }
             }
         }
         server.kill();
         let server = &Server::start_on(data, &[]);
-        for (key, value) in &values {
-            let expected = if *own.get(key).unwrap_or(&of_type) == "i" { key } else { "" };
-            let queries = [format!("_yz_rk:{key}"), format!("r_register:{value}")];
-            assert_eq!(queries.map(|query| found(server, &query)), [expected; 2], "round {round}");
-        }
+        let attached = written.iter().filter(|(bucket, _)| *own.get(bucket).unwrap_or(&of_type) == "i");
+        assert_eq!(found(server, "*:*"), Vec::from_iter(attached.map(|(_, key)| &key[..])).join(" "), "round {round}");
     }
 }
 
