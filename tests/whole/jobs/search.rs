@@ -62,9 +62,11 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
             }
         }
         is_last = round.is_over();
-        // An index that has a new key has all earlier writes.
-        let (mut window, mark, began) = (ledger.open(), random.u32(KEYS..), Instant::now());
+        let (mut window, began) = (ledger.open(), Instant::now());
         let (found, visits) = insist(round, |place| {
+            // A complete index that gets a new key has all earlier writes.
+            query(place, "mark_flag:false", "mark_flag")?;
+            let mark = random.u32(KEYS..);
             for attempt in 0.. {
                 assert!(began.elapsed() < PATIENCE, "a write is never found");
                 if attempt % 100 == 0 {
