@@ -38,16 +38,17 @@ pub(crate) struct FacetCounts {
 /// `None` stands for the documents without a value.
 pub(crate) type ValueCounts = Vec<(Option<String>, u64)>;
 
+#[derive(Clone, Copy)]
 pub(crate) struct StoredField<'a> {
     pub(crate) name: &'a str,
     pub(crate) scalar: Scalar,
     pub(crate) is_multi_valued: bool,
-    values: Items<'a>,
+    values: &'a str,
 }
 
 impl<'a> StoredField<'a> {
-    pub(crate) fn values(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.values.clone().map(|(_, value)| value)
+    pub(crate) fn values(self) -> impl Iterator<Item = &'a str> {
+        Items(self.values).map(|(_, value)| value)
     }
 
     /// Writes it as a member of a JSON object. Integers beyond `integer_max` become strings, as do infinite floats.
@@ -69,7 +70,7 @@ impl<'a> StoredField<'a> {
 
 impl Answer {
     pub(crate) fn fields<'a>(&'a self, hit: &'a Hit) -> impl Iterator<Item = StoredField<'a>> {
-        Fields(&hit.stored).map(|(name, values)| {
+        Fields(&hit.stored).map(|(name, Items(values))| {
             let field = self.schema.field(name);
             let is_multi_valued = field.is_none_or(|field| field.is_multi_valued);
             StoredField { name, scalar: field.map_or(Scalar::Str, Field::scalar), is_multi_valued, values }

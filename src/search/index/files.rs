@@ -74,7 +74,7 @@ impl Index {
         }
         let index = Self::new(inner, folder, schema)?;
         for segment in &index.view().segments {
-            // Only this misses the file of positions.
+            // A reader opens without this file.
             segment
                 .reader
                 .open_read(tantivy::index::SegmentComponent::Positions)

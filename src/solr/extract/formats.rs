@@ -91,7 +91,11 @@ fn flatten_json(term: &Term, path: &mut Vec<u8>, take: Take<'_>) -> Result<(), R
         Term::List(items) => items.iter().try_for_each(|item| flatten_json(item, path, take)),
         Term::Binary(text) => take(path, text),
         Term::Integer(number) => take(path, number.to_string().as_bytes()),
-        Term::Atom(word) if word != "null" => take(path, word.as_ref()),
+        Term::Atom(word) if word != "null" => match str::from_utf8(word).map(str::parse::<f64>) {
+            // Riak prints a fraction anew, so 2.50 is the string 2.5.
+            Ok(Ok(fraction)) if word.contains(&b'.') => take(path, format!("{fraction:?}").as_bytes()),
+            _ => take(path, word),
+        },
         _ => Ok(()),
     }
 }

@@ -71,12 +71,15 @@ impl Schema {
     /// A field that a request wants the terms of.
     pub(in crate::solr) fn searchable(&self, name: &str) -> Result<&Field, QueryError> {
         let field = self.field(name).ok_or_else(|| QueryError(format!("undefined field {}", excerpt(name))))?;
-        let class = match &*field.kind {
-            Kind::Place { .. } => "solr.LatLonType",
-            Kind::Unsupported(class) => class,
-            _ => return Ok(field),
-        };
-        Err(QueryError::unsupported(format_args!("the field {} needs {class}, which", excerpt(name))))
+        match &*field.kind {
+            Kind::Place { .. } => {
+                Err(QueryError::unsupported(format_args!("searching by the place {}", excerpt(name))))
+            }
+            Kind::Unsupported(class) => {
+                Err(QueryError::unsupported(format_args!("the field {} needs {class}, which", excerpt(name))))
+            }
+            _ => Ok(field),
+        }
     }
 
     /// The other fields that get a value of this one, each with its part of the value.
