@@ -22,3 +22,6 @@ pub(crate) use self::error::{QueryError, Rejection};
 pub(crate) use self::extract::{DataTypeExtractor, Documents};
 pub(crate) use self::request::Request;
 pub(crate) use self::schema::{Schema, check_schema, default_schema};
+
+#[cfg(test)]
+mod tests;

@@ -28,3 +28,6 @@ pub(crate) use self::files::Index;
 pub(crate) use self::meter::Limits;
 pub(crate) use self::search::Keys;
 pub(crate) use self::writer::Writer;
+
+#[cfg(test)]
+mod tests;

@@ -12,6 +12,7 @@ mod large;
 mod report;
 mod request_forms;
 mod riak_clocks;
+mod search;
 mod spelling;
 mod v1;
 

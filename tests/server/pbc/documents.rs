@@ -68,6 +68,7 @@ fn run_scripts(language: &str, interpreter: &str) {
         let script = script.replace("8098", &server.http.unwrap().port().to_string());
         let mut command = Command::new(interpreter);
         command.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
+        command.env("OMBAK_HTTP_LISTEN", server.http.unwrap().to_string());
         let output = command.env("PATH", path()).args(["-c", &script]).output();
         let output = output.unwrap_or_else(|error| panic!("this test needs {interpreter}: {error}"));
         expect_output(&document, &block, &output);
