@@ -122,7 +122,7 @@ case $1 in
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
         LOAD_SECONDS=1 ROUNDS=1 benches/archive.sh ;;
-    transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console) "tests/suites/$1/run.sh" ;;
+    transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console | search) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     generated-clients) tests/suites/openapi/clients.sh ;;
@@ -130,8 +130,9 @@ case $1 in
     examples) tests/suites/clients/examples.sh ;;
     java-client) tests/suites/clients/java.sh ;;
     python-client) tests/suites/clients/python.sh ;;
-    python-suite) client_suite python_suite.sh ;;
-    python-http) OVER_HTTP=1 client_suite python_suite.sh ;;
+    # The test of a search as the input of a job has a phase in JavaScript.
+    python-suite) OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh ;;
+    python-http) OVER_HTTP=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh ;;
     python-javascript) CLIENTS_ALL=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh test_mapreduce ;;
     node-*) client_suite node.sh "${1#node-}" ;;
     cassandra-servers)

@@ -17,6 +17,7 @@ import com.basho.riak.client.core.query.indexes.BigIntIndex;
 import com.basho.riak.client.core.query.indexes.LongIntIndex;
 import com.basho.riak.client.core.query.indexes.StringBinIndex;
 import com.basho.riak.client.core.query.links.RiakLink;
+import com.basho.riak.client.core.query.search.*;
 import com.basho.riak.client.core.util.BinaryValue;
 import java.io.File;
 import java.io.FileInputStream;
@@ -49,6 +50,7 @@ public class JavaAccept {
             indexes();
             dataTypes();
             mapReduce();
+            search();
             absentFeatures();
         }
         System.out.println(passed + " passed, " + failed + " failed");
@@ -348,11 +350,47 @@ public class JavaAccept {
         });
     }
 
+    static void search() {
+        var bucket = new Namespace("cats");
+        check("a search schema and an index are kept", () -> {
+            var xml = run(new FetchSchema.Builder("_yz_default").build()).getSchema().getContent();
+            run(new StoreSchema.Builder(new YokozunaSchema("copy", xml)).build());
+            refused("Schema not found", new StoreIndex.Builder(new YokozunaIndex("spare", "none")).build());
+            run(new StoreIndex.Builder(new YokozunaIndex("spare", "copy").withNVal(2)).build());
+            var index = run(new FetchIndex.Builder("spare").build()).getIndexes().get(0);
+            same(List.of("spare", "copy", 2), List.of(index.getName(), index.getSchema(), index.getNVal()));
+            run(new DeleteIndex.Builder("spare").build());
+            refused("notfound", new FetchIndex.Builder("spare").build());
+        });
+        check("a search filters, sorts and pages", () -> {
+            for (int age = 1; age <= 5; age++) {
+                var json = "{\"age_i\":" + age + ",\"note_t\":\"Cat number " + age + "\",\"toys_ss\":[\"ball\",\"wool\"]}";
+                run(store(new Location(bucket, "c" + age), text(json).setContentType("application/json")).build());
+            }
+            run(new StoreIndex.Builder(new YokozunaIndex("cats")).build());
+            run(new StoreBucketProperties.Builder(bucket).withSearchIndex("cats").build());
+            var query = new Search.Builder("cats", "note_t:cat").filter("age_i:[2 TO *]").sort("age_i desc");
+            var found = run(query.withStart(1).withRows(2).build());
+            same(4, found.numResults());
+            same(List.of("c4", "c3"), map(found.getAllResults(), hit -> hit.get("_yz_rk").get(0)));
+            var first = found.getAllResults().get(0);
+            same(Set.of("score", "_yz_id", "_yz_rt", "_yz_rb", "_yz_rk", "age_i", "toys_ss"), first.keySet());
+            same(List.of("ball", "wool"), sorted(first.get("toys_ss")));
+            same(found.getMaxScore(), Float.parseFloat(first.get("score").get(0)));
+            same(List.of(Map.of("age_i", List.of("2"))), run(new Search.Builder("cats", "age_i:2").returnFields("age_i").build()).getAllResults());
+            refused("Invalid Number: old", new Search.Builder("cats", "age_i:old").build());
+            refused("associate buckets", new DeleteIndex.Builder("cats").build());
+        });
+        check("MapReduce over a search", () -> {
+            var count = Function.newErlangFunction("riak_kv_mapreduce", "reduce_count_inputs");
+            var job = new SearchMapReduce.Builder().withIndex("cats").withQuery("age_i:[3 TO *]");
+            same(List.of("3"), results(run(job.withReducePhase(count, true).build())));
+        });
+    }
+
     /** Riak KV 3.2 lacks these too. */
     static void absentFeatures() {
-        check("search, time series and coverage plans are refused", () -> {
-            refused("Unknown message code: 27", new Search.Builder("index", "*:*").build());
-            refused("Unknown message code: 54", new FetchIndex.Builder("index").build());
+        check("time series and coverage plans are refused", () -> {
             refused("Unknown message code: 70", new CoveragePlan.Builder(new Namespace("jobs")).build());
             refused("Unknown message code: 104", new Query.Builder("select * from t").build());
             same(List.of("10"), values(fetch(at("default", "jobs", "k1"))));

@@ -32,7 +32,7 @@ if CA:
              RIAK_TEST_SECURITY_CERT=CA + '/riakuser-client-cert.pem',
              RIAK_TEST_SECURITY_KEY=CA + '/riakuser-client-key.pem')
 else:
-    for group in 'BTYPES CLIENT DATATYPES INDEXES KV MAPREDUCE POOL RESOLVE'.split():
+    for group in 'BTYPES CLIENT DATATYPES INDEXES KV MAPREDUCE POOL RESOLVE YZ'.split():
         E['RUN_' + group] = '1'
 
 # The TLS tests need the host name riak-test. This resolves it without a change to /etc/hosts.

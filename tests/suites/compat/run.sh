@@ -9,6 +9,8 @@ root=$(cd "$here/../../.." && pwd)
 # shellcheck source=../../support/server.sh
 . "$root/tests/support/server.sh"
 need_program
+# Riak 3.2 has no search.
+export OMBAK_SEARCH=false
 # shellcheck source=../../support/venv.sh
 . "$root/tests/support/venv.sh"
 

@@ -7,12 +7,13 @@ import bytes from "./bytes.mjs";
 import conflicts from "./conflicts.mjs";
 import dataTypes from "./datatypes.mjs";
 import feed from "./feed.mjs";
+import search from "./search.mjs";
 import lists from "./lists.mjs";
 import objects from "./objects.mjs";
 import { Server } from "./server.mjs";
 import views from "./views.mjs";
 
-const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...views, ...access });
+const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...search, ...views, ...access });
 const context = await launch();
 let passed = 0;
 let failed = 0;

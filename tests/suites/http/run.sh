@@ -8,6 +8,8 @@ root=$(cd "$here/../../.." && pwd)
 # shellcheck source=../../support/server.sh
 . "$root/tests/support/server.sh"
 need_program
+# Riak 3.2 has no search.
+export OMBAK_SEARCH=false
 
 work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT

@@ -44,9 +44,11 @@ def shorten_long_poll(context, case, kwargs):
 
 @schemathesis.hook
 def after_call(context, case, response):
-    """run.sh looks for this file, as refusals alone would pass too."""
+    """run.sh looks for these files, as refusals alone would pass too."""
     if name_of(case) == "changes" and response.status_code == 200 and response.content and response.json()["changes"]:
         Path("saw-changes").touch()
+    if name_of(case) == "search" and response.status_code == 200 and response.content and response.json()["hits"]:
+        Path("saw-hits").touch()
 
 
 @schemathesis.hook
@@ -54,7 +56,7 @@ def before_add_examples(context, examples):
     """A query needs `term`, or else `from` and `to`. These find the entry that run.sh has made."""
     for case in [case for case in examples if name_of(case) == "index"]:
         case.query = {"from": "18", "to": "65", "values": "true", "etags": "true", "json": "true"}
-    for case in [case for case in examples if name_of(case) == "changes"]:
+    for case in [case for case in examples if name_of(case) in ("changes", "search")]:
         case.query = {"values": "true", "etags": "true", "json": "true"}
 
 

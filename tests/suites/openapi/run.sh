@@ -27,15 +27,18 @@ ombak() { "$OMBAK" "$@" --host "127.0.0.1:$PORT" >/dev/null; }
 
 check() { # RUN
     cp "$here"/{schemathesis.toml,hooks.py} .
-    [ "$1" = any ] || printf '[parameters]\n"path.type" = "%s"\n"path.bucket" = "users"\n"path.key" = "alice"\n' "$1" >>schemathesis.toml
+    [ "$1" = any ] || printf '[parameters]\n"path.type" = "%s"\n"path.bucket" = "users"\n"path.key" = "alice"\n"path.search_index" = "people"\n' "$1" >>schemathesis.toml
     SCHEMATHESIS_HOOKS=hooks.py "$venv/bin/schemathesis" --no-color run "http://127.0.0.1:$HTTP_PORT/v1/openapi.json" --checks all \
         --max-examples "${EXAMPLES:-50}" --generation-database none ${SEED:+--seed "$SEED"}
     rm saw-changes || { echo "no answer of the change feed had a change" >&2; return 1; }
+    rm saw-hits || { echo "no answer of a search had a hit" >&2; return 1; }
 }
 
 for type in maps sets default; do
     "$OMBAK" --data-dir data props set "$type/users" '{"props": {"changes_retention_ms": 3600000}}' >/dev/null
 done
+ombak update maps/people bob '{"update": {"age_counter": 31, "likes_set": {"add": ["surf"]}, "admin_flag": "enable"}}'
+"$OMBAK" search create people maps/people --host "127.0.0.1:$HTTP_PORT"
 [ $# -gt 0 ] || set -- maps sets default any
 for run; do
     ombak del maps/users alice

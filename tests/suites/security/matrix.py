@@ -12,7 +12,7 @@ from replay import Schema, to_bytes  # noqa: F401  (only the messages by their n
 
 PERMISSIONS = (
     "riak_core.get_bucket riak_core.get_bucket_type riak_core.set_bucket riak_core.set_bucket_type riak_kv.delete riak_kv.get "
-    "riak_kv.get_preflist riak_kv.index riak_kv.list_buckets riak_kv.list_keys riak_kv.mapreduce riak_kv.put"
+    "riak_kv.get_preflist riak_kv.index riak_kv.list_buckets riak_kv.list_keys riak_kv.mapreduce riak_kv.put search.admin search.query"
 ).split()
 # The ways to grant a permission: the scope, and whether a user or a group gets it. {t} stands for each bucket type of
 # the requests.
@@ -20,7 +20,7 @@ WAYS = {
     "bucket": ("{t} b", "user"), "type": ("{t}", "user"), "any": ("any", "user"), "group": ("any", "group"),
     "other-bucket": ("{t} other", "user"), "other-type": ("mult", "user"),
 }
-TYPES = ["default", "counters"]
+TYPES = ["default", "counters", "index", "schema"]
 JOB = '{"inputs":[["b","k"]],"query":[{"map":{"language":"erlang","module":"riak_kv_mapreduce","function":"map_object_value"}}]}'
 LINKS = '{"inputs":"b","query":[]}'
 
@@ -40,6 +40,7 @@ TABLE = [
     (23, "RpbMapRedReq", {"request": JOB, "content_type": "application/json"}, ["riak_kv.mapreduce"], "default/b"),
     (23, "RpbMapRedReq", {"request": LINKS, "content_type": "application/json"}, ["riak_kv.list_keys", "riak_kv.mapreduce"], "default/b"),
     (25, "RpbIndexReq", {"bucket": "b", "index": "f_bin", "qtype": "eq", "key": "x"}, ["riak_kv.index"], "default/b"),
+    (27, "RpbSearchQueryReq", {"q": "*:*", "index": "b"}, ["search.query"], "index/b"),
     (29, "RpbResetBucketReq", {"bucket": "b"}, ["riak_core.set_bucket"], "default/b"),
     (31, "RpbGetBucketTypeReq", {"type": "counters"}, ["riak_core.get_bucket_type"], "counters"),
     (32, "RpbSetBucketTypeReq", {"type": "counters", "props": {"n_val": 3}}, ["riak_core.set_bucket_type"], "counters"),
@@ -48,13 +49,18 @@ TABLE = [
     (40, "RpbCSBucketReq", {"bucket": "b", "start_key": "a"}, ["riak_kv.index"], "default/b"),
     (50, "RpbCounterUpdateReq", {"bucket": "b", "key": "c", "amount": 1}, ["riak_kv.put"], "default/b"),
     (52, "RpbCounterGetReq", {"bucket": "b", "key": "c"}, ["riak_kv.get"], "default/b"),
+    (54, "RpbYokozunaIndexGetReq", {}, ["search.admin"], "index"),
+    (56, "RpbYokozunaIndexPutReq", {"index": {"name": "b", "schema": "none"}}, ["search.admin"], "index"),
+    (57, "RpbYokozunaIndexDeleteReq", {"name": "b"}, ["search.admin"], "index"),
+    (58, "RpbYokozunaSchemaGetReq", {"name": "b"}, ["search.admin"], "schema"),
+    (60, "RpbYokozunaSchemaPutReq", {"schema": {"name": "b"}}, ["search.admin"], "schema"),
     (80, "DtFetchReq", {"bucket": "b", "key": "k", "type": "counters"}, ["riak_kv.get"], "counters/b"),
     (82, "DtUpdateReq", {"bucket": "b", "key": "k", "type": "counters", "op": {"counter_op": {"increment": 1}}}, ["riak_kv.put"], "counters/b"),
 ]
 # Every user gets the same error for these, with or without permissions.
 REFUSED = {255: "Security not enabled; STARTTLS not allowed."}
 SERVED = {code for code, *_ in TABLE}
-REPLIES = {2, 4, 6, 8, 10, 12, 14, 16, 18, 20, 22, 24, 26, 30, 34, 41, 51, 53, 81, 83}  # these close the connection
+REPLIES = {2, 4, 6, 8, 10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 34, 41, 51, 53, 55, 59, 81, 83}  # these close the connection
 
 
 def users():

@@ -9,6 +9,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=../../support/server.sh
 . "$here/../../support/server.sh"
 need_program
+# Riak 3.2 has no search.
+export OMBAK_SEARCH=false
 need_tools python3 openssl ps
 OMBAK=$(realpath "$OMBAK")
 export OMBAK

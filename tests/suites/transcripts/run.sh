@@ -11,6 +11,8 @@ LOGS=${LOGS:-$root/target/transcripts/${OMBAK_STORE:-embedded}}
 # shellcheck source=../../support/server.sh
 . "$root/tests/support/server.sh"
 need_program
+# Riak 3.2 has no search.
+export OMBAK_SEARCH=false
 
 files=${*:-$(basename -s .jsonl "$here"/*.jsonl)}
 
