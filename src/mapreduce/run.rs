@@ -640,6 +640,8 @@ mod tests {
     async fn a_job_ends_at_its_timeout_or_when_nobody_waits() {
         let engine = numbers(5000).await;
         let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+        // The trim of change feeds ends at once on this store.
+        tokio::task::yield_now().await;
         let before = tasks();
         let values = || job_on(r#""b""#, &[phase("map", "map_object_value", "")]);
         let hurried = Job { timeout: Duration::ZERO, ..values() };
