@@ -262,7 +262,7 @@ mod tests {
     fn every_route_has_one_of_the_names() {
         let targets = "/ /ping /stats /livez /readyz /metrics /mapred /buckets /buckets/b/keys /buckets/b/props /types/t/props \
             /buckets/b/keys/k /riak/b/k/_,_,1 /buckets/b/index/i/1 /buckets/b/counters/k /types/t/buckets/b/datatypes/k \
-            /membership_request /queuename/q /tombs/buckets/b";
+            /membership_request /queuename/q /tombs/buckets/b /solr/i/select /search/index /search/schema/s /search/extract";
         let names = targets.split_whitespace().map(|target| route(Method::GET, target).unwrap().name());
         assert_eq!(names.collect::<Vec<_>>(), Route::NAMES);
     }

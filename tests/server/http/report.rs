@@ -59,6 +59,7 @@ const ABSENT: [&str; 19] = [
 fn every_metric_is_served() {
     let server = Server::start();
     server.printed(&["put", "b", "k", "v"]);
+    server.printed(&["search", "create", "i"]);
     let (_, scrape) = http_get(server.http.unwrap(), "/metrics", &[]);
     let all = metrics::ALL.iter().map(|metric| metric.name);
     let expected: BTreeSet<_> = // `tests/server/archive` reads those of archives.
