@@ -1,7 +1,7 @@
 //! Search on the embedded store: the rate of a build, the time of a query, what an index costs writers, the delay until a
 //! write is found, that delay beside a large set, and the memory.
 //!
-//! `cargo bench --bench search [query] [rates] [delay] [set]`. `KEYS` is the number of maps and of members, and `DURATION`
+//! `cargo bench --bench search [query] [rates] [delay] [set] [memory]`. `KEYS` is the number of maps and of members, and `DURATION`
 //! that of each load in seconds.
 
 #[path = "../tests/support/mod.rs"]
@@ -195,8 +195,9 @@ fn main() {
     let wanted: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let dir = tempfile::tempdir().unwrap();
     // Each part has a new process, whose allocator has kept no memory.
-    let run = |part: fn(&Server)| {
-        let mut server = Server::start_on(&dir.path().join("data"), &[("OMBAK_SEARCH_WAIT_MS", "600000")]);
+    let run_with = |part: fn(&Server), more: &[(&str, &str)]| {
+        let mut server =
+            Server::start_on(&dir.path().join("data"), &[&[("OMBAK_SEARCH_WAIT_MS", "600000")], more].concat());
         with_memory(&server, || {
             Client::patient(&server).text("GET", "/search/query/i?q=*:*", "");
             part(&server);
@@ -206,12 +207,19 @@ fn main() {
         server.signal("TERM");
         server.wait();
     };
+    let run = |part| run_with(part, &[]);
+    let is_wanted = |name| wanted.is_empty() || wanted.iter().any(|word| word == name);
     println!("writing {} maps", keys());
     run(fill);
     run(build);
     for (name, part) in [("query", query as fn(&Server)), ("rates", rates), ("delay", delay), ("set", set)] {
-        if wanted.is_empty() || wanted.iter().any(|word| word == name) {
+        if is_wanted(name) {
             run(part);
         }
+    }
+    if is_wanted("memory") {
+        println!("a new build, queries and the set, with 64 MiB for the store:");
+        std::fs::remove_dir_all(dir.path().join("data/search")).unwrap();
+        [query, set].into_iter().for_each(|part| run_with(part, &[("OMBAK_STORE_MEMORY_BYTES_MAX", "64MiB")]));
     }
 }
