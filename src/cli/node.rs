@@ -42,8 +42,8 @@ pub struct PingArgs {
 #[derive(Debug, Args)]
 #[command(after_help = WHICH_SERVER)]
 pub struct WaitArgs {
-    /// Service of Riak; both are up when the server is ready
-    #[arg(default_value = "riak_kv", value_parser = ["riak_kv", "riak_pipe"])]
+    /// Service of Riak; all are up when the server is ready
+    #[arg(default_value = "riak_kv", value_parser = ["riak_kv", "riak_pipe", "yokozuna"])]
     service: String,
     /// Name of the node, as Riak takes it; it has no effect
     node: Option<String>,

@@ -76,6 +76,9 @@ pub(crate) struct QueryArgs {
     /// Query in Solr's syntax; write `--` before one that begins with a minus
     #[arg(default_value = "*:*")]
     query: String,
+    /// Field of the words that name none
+    #[arg(long, visible_alias = "df", value_name = "NAME")]
+    default_field: Option<String>,
     /// Order, such as 'age_counter desc,name_register asc' [default: score desc]
     #[arg(long, value_name = "ORDER")]
     sort: Option<String>,
@@ -195,7 +198,7 @@ impl Api<'_> {
         Ok(all)
     }
 
-    async fn attach(&mut self, buckets: &[Bucket], index: &str) -> Result<(), Break> {
+    async fn attach(&mut self, buckets: impl IntoIterator<Item = &Bucket>, index: &str) -> Result<(), Break> {
         for bucket in buckets {
             self.put(&bucket.props_path, json!({ "props": { "search_index": index } })).await?;
         }
@@ -206,6 +209,12 @@ impl Api<'_> {
         let (index, indexes) = (args.target.index.as_str(), self.indexes().await?);
         let props = self.props(buckets, index, &indexes).await?;
         if let Some(file) = &args.schema {
+            if let Some(other) = indexes.iter().find(|other| other["name"] != index && other["schema"] == index) {
+                return Err(Break::Refused(format!(
+                    "the index {} has a schema of this name: choose another",
+                    other["name"]
+                )));
+            }
             if let Some(known) = indexes.iter().find(|known| known["name"] == index && known["schema"] != index) {
                 return Err(Break::Refused(format!(
                     "the index exists with the schema {}: delete it first",
@@ -228,9 +237,18 @@ impl Api<'_> {
         if indexes.iter().all(|known| known["name"] != index) {
             return Err(Break::Refused("there is no such search index".into()));
         }
-        self.props(buckets, index, &indexes).await?;
-        self.attach(buckets, DETACHED).await?;
-        self.ask(Method::DELETE, &format!("/search/index/{}", encoded(index)), None).await.map(drop)
+        let props = self.props(buckets, index, &indexes).await?;
+        let attached =
+            buckets.iter().zip(&props).filter(|(_, props)| props["search_index"] == index).map(|(bucket, _)| bucket);
+        let mut deleted = self.attach(attached.clone(), DETACHED).await;
+        if deleted.is_ok() {
+            deleted = self.ask(Method::DELETE, &format!("/search/index/{}", encoded(index)), None).await.map(drop);
+        }
+        // Only the attempt shows whether other buckets are attached too.
+        if let Err(Break::Refused(_)) = deleted {
+            self.attach(attached, index).await?;
+        }
+        deleted
     }
 
     async fn query(&mut self, args: &QueryArgs) -> Result<Outcome, Break> {
@@ -240,7 +258,7 @@ impl Api<'_> {
             segment(index.as_bytes()),
             encoded(query)
         );
-        for (name, value) in [("sort", &args.sort), ("fields", &args.fields)] {
+        for (name, value) in [("sort", &args.sort), ("fields", &args.fields), ("default_field", &args.default_field)] {
             path.extend(value.as_ref().map(|value| format!("&{name}={}", encoded(value))));
         }
         let page = self.ask(Method::GET, &path, None).await?;

@@ -17,7 +17,7 @@ use super::admin::{Admin, AdminError};
 use super::connection::{Connection, Served};
 use super::message::{ControlReply, MapKeyPage, NodeState};
 use super::request::Request;
-use super::security::administer;
+use super::security::{administer, refusal_without_search};
 use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, riak, standby};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
@@ -170,7 +170,10 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             found => Answer::reply(ControlReply::Inspected { found: found? }),
         },
         Request::Security { words } => {
-            let printed = administer(&admin.security, &words, &format!("uid {uid}")).await;
+            let printed = match refusal_without_search(&words).filter(|_| !admin.engine.buckets().has_search()) {
+                Some(refusal) => Ok(refusal),
+                None => administer(&admin.security, &words, &format!("uid {uid}")).await,
+            };
             printed.map_or_else(Answer::failed, |printed| Answer::Replies(printed.into_replies()))
         }
 

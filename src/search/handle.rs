@@ -107,6 +107,7 @@ impl Search {
         let read = index.clone();
         let running = task::spawn_blocking("a search query", move || {
             let _turn = turn;
+            read.check_untouched()?;
             work(&read)
         });
         let reason = match running.await {

@@ -62,6 +62,7 @@ impl Writing {
     }
 
     fn writer(&mut self) -> Result<&mut Writer, IndexError> {
+        self.index.check_untouched()?;
         let writer = self.writer.take().map_or_else(|| self.index.writer(), Ok)?;
         Ok(self.writer.insert(writer))
     }
@@ -116,12 +117,12 @@ impl Writing {
             }
             // A writer runs two merges at once.
             if merge.size_bytes <= TINY_MERGE_BYTES && self.merges.len() < 2 {
-                self.writer()?.start_merge(merge).wait()?;
+                self.writer()?.start_merge(merge)?.wait()?;
                 continue;
             }
             let slot = if merge.size_bytes <= SMALL_MERGE_BYTES { &slots.small_merge } else { &slots.large_merge };
             let Ok(slot) = slot.clone().try_acquire_owned() else { return Ok(()) };
-            let merging = self.writer()?.start_merge(merge);
+            let merging = self.writer()?.start_merge(merge)?;
             self.merges.push(task::spawn_blocking("a merge of a search index", move || {
                 let _slot = slot;
                 merging.wait()

@@ -100,6 +100,14 @@ pub(super) async fn administer(security: &Security, words: &SecurityWords, by: &
     }
 }
 
+/// A Riak without search does not know its permissions. A file may still have them, so that the server starts.
+pub(super) fn refusal_without_search(words: &SecurityWords) -> Option<Printed> {
+    let mut words = words.iter();
+    words.next().filter(|command| *command == "grant" || *command == "revoke")?;
+    let name = words.next()?.split(',').find(|name| name.starts_with("search."))?;
+    Some(Printed { is_refused: true, ..format!("{}\n", Refusal::UnknownPermission(name.to_owned())).into() })
+}
+
 /// Runs the commands of a file, one per line and quoted as in a shell. Either all take effect or none. If somebody else
 /// has changed users or permissions meanwhile, nothing changes.
 ///

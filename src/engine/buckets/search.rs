@@ -19,6 +19,10 @@ impl Buckets {
         self.shared.update(|known| known.search = settings);
     }
 
+    pub(crate) fn has_search(&self) -> bool {
+        self.shared.known().search.is_on
+    }
+
     pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.shared.known().feeds.catalog.clone()
     }

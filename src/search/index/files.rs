@@ -8,6 +8,7 @@ use tantivy::{IndexReader, ReloadPolicy, Searcher, SegmentReader};
 use super::columns::Columns;
 use super::directory::{Folder, Writes};
 use super::error::IndexError;
+use super::integrity::{self, Stamps};
 use super::layout;
 use crate::solr::Schema;
 
@@ -15,6 +16,7 @@ use crate::solr::Schema;
 #[derive(Clone)]
 pub(crate) struct Index {
     schema: Arc<Schema>,
+    pub(super) directory: Arc<Path>,
     pub(super) inner: tantivy::Index,
     pub(super) writes: Arc<Writes>,
     /// Its lock keeps an older view from replacing a newer one.
@@ -26,6 +28,7 @@ pub(crate) struct Index {
 pub(super) struct View {
     pub(super) searcher: Searcher,
     pub(super) segments: Vec<Segment>,
+    stamps: Stamps,
 }
 
 pub(super) struct Segment {
@@ -36,7 +39,7 @@ pub(super) struct Segment {
 
 impl View {
     /// Takes over what the segments of the view before have opened.
-    fn new(searcher: Searcher, before: &[Segment]) -> Result<Arc<Self>, IndexError> {
+    fn new(searcher: Searcher, stamps: Stamps, before: &[Segment]) -> Result<Arc<Self>, IndexError> {
         let mut segments = Vec::new();
         for reader in searcher.segment_readers() {
             let (columns, size_bytes) =
@@ -46,7 +49,7 @@ impl View {
                 };
             segments.push(Segment { reader: reader.clone(), columns, size_bytes });
         }
-        Ok(Arc::new(Self { searcher, segments }))
+        Ok(Arc::new(Self { searcher, segments, stamps }))
     }
 }
 
@@ -54,7 +57,12 @@ impl Index {
     /// Makes an empty index in a directory that exists.
     pub(crate) fn create(directory: &Path, schema: Arc<Schema>) -> Result<Self, IndexError> {
         let folder = Folder::open(directory)?;
-        Self::new(tantivy::Index::create(folder.clone(), layout::schema(), layout::settings())?, folder, schema)
+        Self::new(
+            tantivy::Index::create(folder.clone(), layout::schema(), layout::settings())?,
+            directory,
+            folder,
+            schema,
+        )
     }
 
     /// Opens an index that was made with this schema, and verifies the checksums of its files.
@@ -64,15 +72,8 @@ impl Index {
         if inner.schema() != layout::schema() {
             return Err(IndexError::Damaged("it has the format of another version".into()));
         }
-        for file in inner.load_metas()?.list_segment_files() {
-            // Not every listed file exists. One that is needed and missing is noticed below.
-            let Ok(metadata) = directory.join(&file).metadata() else { continue };
-            // Tantivy reads the last eight bytes without looking whether there are so many.
-            if metadata.len() < 8 || !inner.directory().validate_checksum(&file).map_err(tantivy::TantivyError::from)? {
-                return Err(IndexError::Damaged(format!("{} has a wrong checksum", file.display())));
-            }
-        }
-        let index = Self::new(inner, folder, schema)?;
+        integrity::verify(&inner, directory, |_| true)?;
+        let index = Self::new(inner, directory, folder, schema)?;
         for segment in &index.view().segments {
             // A reader opens without this file.
             segment
@@ -83,12 +84,19 @@ impl Index {
         Ok(index)
     }
 
-    fn new(inner: tantivy::Index, folder: Folder, schema: Arc<Schema>) -> Result<Self, IndexError> {
+    fn new(inner: tantivy::Index, directory: &Path, folder: Folder, schema: Arc<Schema>) -> Result<Self, IndexError> {
         inner.tokenizers().register(layout::FORMAT, layout::Unpacker);
         let reader: IndexReader =
             inner.reader_builder().reload_policy(ReloadPolicy::Manual).doc_store_cache_num_blocks(0).try_into()?;
-        let view = Arc::new(Mutex::new(View::new(reader.searcher(), &[])?));
-        Ok(Self { schema, inner, writes: folder.writes, reader: Arc::new(Mutex::new(reader)), view })
+        let view = Arc::new(Mutex::new(View::new(reader.searcher(), Stamps::take(&inner, directory)?, &[])?));
+        Ok(Self {
+            schema,
+            directory: directory.into(),
+            inner,
+            writes: folder.writes,
+            reader: Arc::new(Mutex::new(reader)),
+            view,
+        })
     }
 
     pub(crate) fn schema(&self) -> &Arc<Schema> {
@@ -108,6 +116,11 @@ impl Index {
         self.view().segments.iter().map(|segment| segment.size_bytes).sum()
     }
 
+    /// Call this before a query or a writer reads the files.
+    pub(crate) fn check_untouched(&self) -> Result<(), IndexError> {
+        self.view().stamps.check()
+    }
+
     pub(super) fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -115,9 +128,10 @@ impl Index {
     /// Lets queries see the last commit or merge.
     pub(super) fn refresh(&self) -> Result<(), IndexError> {
         let reader = self.reader.lock().unwrap_or_else(PoisonError::into_inner);
-        reader.reload()?;
         let before = self.view();
-        let view = View::new(reader.searcher(), &before.segments)?;
+        before.stamps.check()?;
+        reader.reload()?;
+        let view = View::new(reader.searcher(), Stamps::take(&self.inner, &self.directory)?, &before.segments)?;
         *self.view.lock().unwrap_or_else(PoisonError::into_inner) = view;
         Ok(())
     }

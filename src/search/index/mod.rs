@@ -12,6 +12,7 @@ mod error;
 mod facets;
 mod files;
 mod hits;
+mod integrity;
 mod layout;
 mod leaf;
 mod merge;

@@ -120,7 +120,8 @@ fn results_equal_a_model_through_replacements_and_merges() {
     let ((_dir, index), mut rng, mut model) = (empty(), Rng::with_seed(seed), BTreeMap::new());
     let (mut writer, mut merges) = (index.writer().unwrap(), 0);
     for round in 0..12 {
-        let (mut batch, merging) = (Batch::default(), writer.next_merge().map(|merge| writer.start_merge(merge)));
+        let (mut batch, merging) =
+            (Batch::default(), writer.next_merge().map(|merge| writer.start_merge(merge).unwrap()));
         // The first segment is larger than the window of tantivy's unions.
         for step in 0..if round == 0 { 7000 } else { 300 } {
             let name = name(["b", "b\0", "bb"][rng.usize(..3)], rng.u32(..5000));
@@ -187,7 +188,7 @@ fn one_huge_replaced_document_is_merged_away() {
     write(&index, [json!({ "x_ss": vec!["x".repeat(30_000); 20] }), json!({}), json!({}), json!({})]);
     write(&index, [json!({})]);
     let mut writer = index.writer().unwrap();
-    writer.start_merge(writer.next_merge().unwrap()).wait().unwrap();
+    writer.start_merge(writer.next_merge().unwrap()).unwrap().wait().unwrap();
     assert!(index.size_bytes() < 10_000 && index.document_count() == 4 && writer.next_merge().is_none());
 }
 
@@ -215,4 +216,17 @@ fn damage_to_any_file_is_found_when_it_is_opened() {
         fs::write(&file, whole).unwrap();
     }
     assert_eq!(open().unwrap().payload().unwrap().unwrap(), "payload");
+}
+
+#[test]
+fn damage_is_not_merged() {
+    let (dir, index) = empty();
+    write(&index, [json!({ "x_ss": vec!["x".repeat(30_000); 20] }), json!({})]);
+    write(&index, [json!({})]);
+    let mut writer = index.writer().unwrap();
+    let merge = writer.next_merge().unwrap();
+    let file =
+        fs::File::options().write(true).open(dir.path().join(merge.segments[0].uuid_string() + ".store")).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, b"y", 1000).unwrap();
+    assert!(matches!(writer.start_merge(merge), Err(IndexError::Damaged(_))));
 }

@@ -1,5 +1,6 @@
 //! Commits batches, and runs merges beside them.
 
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use tantivy::index::SegmentId;
@@ -10,6 +11,7 @@ use tantivy::{Directory as _, FutureResult, IndexWriter, SegmentMeta, TantivyErr
 use super::batch::Batch;
 use super::error::IndexError;
 use super::files::Index;
+use super::integrity;
 use super::layout::{BUCKET, NAME};
 use super::merge::{self, Merge};
 
@@ -88,11 +90,15 @@ impl Writer {
         )
     }
 
-    pub(crate) fn start_merge(&mut self, merge: Merge) -> Merging {
+    pub(crate) fn start_merge(&mut self, merge: Merge) -> Result<Merging, IndexError> {
+        // The merge would give damaged bytes a valid checksum.
+        let is_merged =
+            |file: &Path| merge.segments.iter().any(|id| file.to_string_lossy().starts_with(&id.uuid_string()));
+        integrity::verify(&self.index.inner, &self.index.directory, is_merged)?;
         self.merging.retain(|segments| segments.strong_count() > 0);
         self.merging.push(Arc::downgrade(&merge.segments));
         let result = self.inner().map_or_else(FutureResult::from, |inner| inner.merge(&merge.segments));
-        Merging { index: self.index.clone(), result, _segments: merge.segments }
+        Ok(Merging { index: self.index.clone(), result, _segments: merge.segments })
     }
 }
 

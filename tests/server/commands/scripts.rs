@@ -50,7 +50,8 @@ fn probes_fail_when_the_server_does() {
     assert_eq!(printed(&server, &format!("ping {host} --data-dir /none")), "pong\n");
     assert_eq!(printed(&server, &format!("wait-for-service {host} --data-dir /none")), "riak_kv is up\n");
     fails(&server, &format!("ping {host} --tls"), "does not speak TLS");
-    assert_eq!(run(&server, "wait-for-service yokozuna", b"").status.code(), Some(2));
+    assert_eq!(printed(&server, "wait-for-service yokozuna"), "yokozuna is up\n");
+    assert_eq!(run(&server, "wait-for-service riak_repl", b"").status.code(), Some(2));
     printed(&server, "test");
     printed(&server, "test");
     assert_eq!(printed(&server, "buckets"), "");

@@ -133,6 +133,7 @@ fn no_meaning_changes_without_a_warning() {
         ("ring_size = 8\nbitcask.expiry = 0s", "ring_size = 8", ""),
         ("delete_mode = keep", r#"delete_mode = "keep""#, ""),
         ("delete_mode = 500", "delete_mode = 500", ""),
+        ("ring_size = 8\nsearch = off", "search = false", ""),
         ("secondary_index_timeout = 20000", "index_timeout_ms = 20000", ""),
         ("cluster.job.riak_kv.list_keys = disabled", "list_keys_enabled = false", ""),
         ("ring_size = 8\nstrong_consistency = on\nconditional_put_mode = prefer_token", "ring_size = 8", ""),

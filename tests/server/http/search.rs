@@ -215,7 +215,9 @@ fn commands_create_query_and_delete() {
     assert!(refusal("search create j boats").contains("boats is attached to the index \"i\""));
     assert!(refusal("search create j none/b").contains("bucket type"));
     assert!(refusal("search delete j").contains("no such search index"));
-    assert!(refusal("search delete i").contains("associate buckets"));
+    assert!(refusal("search delete i boats").contains("associate buckets"));
+    assert!(server.printed(&["search", "query", "i", "gull", "--df", "_yz_rk"]).contains("default/boats"));
+    assert!(refusal("search create _yz_default --schema none").contains("has a schema of this name"));
     server.printed(&["search", "delete", "i", "boats", "maps/users"]);
 
     server.printed(&["props", "set", "maps/users", r#"{"props": {"n_val": 1}}"#]);

@@ -265,3 +265,20 @@ fn indexes_and_schemas_are_limited_and_all_indexes_follow() {
         assert!(threads.count() < 256);
     }
 }
+
+#[test]
+fn an_index_whose_files_are_cut_while_it_is_open_is_built_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start_on(&dir.path().join("data"), &[]);
+    write(&server, "maps/b", "k", "v");
+    let mut server = indexing(server, "maps/b");
+    assert_eq!(found_in(&server, "i", "r_register:v"), "k");
+    let folder = dir.path().join("data/search").read_dir().unwrap().next().unwrap().unwrap().path();
+    let files = folder.read_dir().unwrap().map(|file| file.unwrap().path());
+    files
+        .filter(|file| file.extension().is_some_and(|it| it == "term"))
+        .for_each(|file| std::fs::write(file, "").unwrap());
+    until("it answers", || Client::of(&server).text("GET", ALL, "").0 == 200);
+    assert_eq!(found_in(&server, "i", "r_register:v"), "k");
+    server.warnings();
+}
