@@ -140,7 +140,7 @@ case $1 in
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
-        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,administration,backup,stop \
+        OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
             OMBAK_WHOLE_SECONDS=25 exec .ci/steps.sh whole promises ;;
     cassandra-login) tests/cassandra/login.sh ;;
     # The environment names the cluster.
