@@ -245,8 +245,15 @@ impl Api<'_> {
             deleted = self.ask(Method::DELETE, &format!("/search/index/{}", encoded(index)), None).await.map(drop);
         }
         // Only the attempt shows whether other buckets are attached too.
-        if let Err(Break::Refused(_)) = deleted {
-            self.attach(attached, index).await?;
+        if let Err(Break::Refused(reason)) = &mut deleted {
+            for bucket in attached {
+                match self.attach([bucket], index).await {
+                    Err(Break::Refused(why)) => {
+                        *reason += &format!("; {} cannot be attached again: {why}", bucket.name)
+                    }
+                    other => other?,
+                }
+            }
         }
         deleted
     }

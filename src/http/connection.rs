@@ -28,8 +28,9 @@ use crate::telemetry::task;
 /// The number of unread bytes of bodies that an HTTP/2 connection may send.
 const WINDOW_BYTES: u32 = SMALL_BYTES_MAX as u32;
 
-/// A small answer is made before the budget counts it. So each HTTP/2 connection has one seat for a request in work, and all share so many more.
-const SHARED_SEATS: usize = 512;
+/// A small answer is made before the budget counts it, and a listing takes a thread.
+/// So each HTTP/2 connection has one seat for a request in work, and all share so many more.
+const SHARED_SEATS: usize = 64;
 
 /// The client of a new connection.
 #[derive(Clone, Debug)]
