@@ -17,6 +17,10 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 #![forbid(unsafe_code)]
 
+// Unit tests share the simulated Cassandra with tests/core, which knows the library by its name.
+#[cfg(test)]
+extern crate self as ombak;
+
 // Administration
 mod archive;
 pub mod cli;

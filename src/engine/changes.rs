@@ -113,24 +113,6 @@ impl Engine {
         if age > feed.renew()? { Err(FeedError::Gone("it is older than changes_retention_ms")) } else { Ok(feed) }
     }
 
-    /// Whether each key of a page is deleted, the next token, and whether more follow. This is for the tests over a simulated
-    /// cluster, which have no `/v1`.
-    #[doc(hidden)]
-    pub async fn changed_keys(
-        &self,
-        bucket: BucketName,
-        since: &str,
-        limit: usize,
-    ) -> Result<(Vec<(Bytes, bool)>, String, bool), Box<dyn std::error::Error>> {
-        let mut feed = self
-            .change_feed(bucket, Bytes::new(), Token::decode(since.as_bytes()).map_or(Since::Start, Since::Token))
-            .await?;
-        let page = feed.page(limit, &mut Receipt::default()).await?;
-        let are_deleted = feed.are_deleted(&page.keys).await?;
-        feed.confirm(&page).await?;
-        Ok((page.keys.into_iter().zip(are_deleted).collect(), feed.token.encode(), page.has_more))
-    }
-
     /// The retention of a bucket's feed, if it has one.
     pub(crate) fn changes_retention(&self, bucket: &BucketName) -> Option<Duration> {
         self.feed_of(bucket).map(|(_, retention)| retention)
@@ -269,3 +251,6 @@ impl ChangeFeed {
         Ok(retention)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -4,7 +4,6 @@
 //! `OMBAK_SEEDS=from..to` plays other histories, and `OMBAK_WITHOUT=rule` plays them without a rule.
 
 mod answers;
-mod changes;
 mod check;
 pub mod cluster;
 mod costs;

@@ -13,8 +13,7 @@ use ombak::store::cassandra::database::{
 };
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Cluster, Network, REPLICAS, is_progress, timed_out};
-use crate::cassandra_sim::data::bytes_of;
+use super::{Cluster, Network, REPLICAS, bytes_of, is_progress, timed_out};
 
 /// The driver sends a request to a second node after this time.
 const SECOND_NODE_AFTER: Duration = Duration::from_millis(10);

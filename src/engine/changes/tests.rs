@@ -1,22 +1,63 @@
 //! A change feed misses no write of any server, however slow it is, or however late it hears of the feed.
 
+// tests/core uses the rest of them.
+#[allow(dead_code, unused_imports, unreachable_pub)]
+#[path = "../../../tests/core/cassandra_sim/cluster/mod.rs"]
+mod cluster;
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../tests/core/cassandra_sim/data.rs"]
+mod data;
+
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ombak::domain::dot::{ActorId, Time};
-use ombak::domain::key::BucketName;
-use ombak::domain::props::{Property, PropsChange};
-use ombak::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Call, Cluster, Message, Network, TestClock};
-use super::front::Front;
-use crate::requests::{counter, update};
+use self::cluster::{Call, Cluster, Message, Network, ServerLink, TestClock};
+use super::{FeedError, Since};
+use crate::domain::datatype::Operation;
+use crate::domain::dot::{ActorId, Time};
+use crate::domain::feed::Token;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::props::{Property, PropsChange};
+use crate::engine::{Engine, EngineError, EngineOptions, ExpiryOptions, Update, WriteOptions};
+use crate::receipt::Receipt;
+use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
+use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 const SECTION: Part = Part::Number(8);
+
+/// A server over the simulated cluster.
+struct Front {
+    cluster: Arc<Cluster>,
+    link: Arc<ServerLink>,
+    engine: Engine,
+}
+
+impl Front {
+    async fn join(cluster: Arc<Cluster>, number: usize, clock: Arc<TestClock>) -> Self {
+        let link = ServerLink::new(&cluster, number, Duration::ZERO);
+        let options = CassandraOptions { turns: 16, lease: 60 * MINUTE, ..CassandraOptions::new(number as u128 + 1) };
+        let store = Arc::new(CassandraStore::open(link.clone(), clock.clone(), options).await.unwrap());
+        let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
+        let wall_clock = Arc::new(move || Duration::from_micros(clock.wall().0));
+        let expiry = ExpiryOptions { wall_clock, ..ExpiryOptions::default() };
+        Self { cluster, link, engine: Engine::start_with(store, options, expiry).await.unwrap() }
+    }
+
+    async fn two() -> [Self; 2] {
+        let (cluster, clock) = (Cluster::new(Network::Calm, 0), clock());
+        [Self::join(cluster.clone(), 0, clock.clone()).await, Self::join(cluster, 1, clock).await]
+    }
+}
+
+fn clock() -> Arc<TestClock> {
+    TestClock::new(Instant::now(), MINUTE * 30_000_000)
+}
 
 fn bucket() -> BucketName {
     BucketName::new(Some("counters".into()), "b".into())
@@ -27,14 +68,17 @@ async fn retain(front: &Front, minutes: u64) -> Result<(), String> {
     front.engine.buckets().set_props(bucket(), PropsChange { properties }).await.map_err(|error| format!("{error:?}"))
 }
 
-async fn write(front: &Front, key: impl ToString) -> String {
-    front.outcome(&update("counters", &key.to_string(), counter(1))).await
+async fn write(front: &Front, key: impl ToString) -> Result<(), EngineError> {
+    let (name, mut receipt) = (ObjectName { bucket: bucket(), key: key.to_string().into() }, Receipt::default());
+    let update = Update { operation: Operation::Counter(1), context: None, options: WriteOptions::default() };
+    front.engine.update(&name, &front.engine.data_type_bucket(&name.bucket)?, update, None, &mut receipt).await?;
+    Ok(receipt.await?)
 }
 
 #[derive(Default)]
 struct Mirror {
     keys: BTreeSet<Bytes>,
-    token: String,
+    token: Option<Token>,
 }
 
 impl Mirror {
@@ -46,13 +90,17 @@ impl Mirror {
     }
 
     /// Returns the number of its keys.
-    async fn catch_up(&mut self, front: &Front, limit: usize) -> Result<usize, String> {
+    async fn catch_up(&mut self, front: &Front, limit: usize) -> Result<usize, FeedError> {
         loop {
-            let page = front.engine.changed_keys(bucket(), &self.token, limit).await;
-            let (changes, token, has_more) = page.map_err(|error| error.to_string())?;
-            self.keys.extend(changes.into_iter().filter(|(_, is_deleted)| !is_deleted).map(|(key, _)| key));
-            self.token = token;
-            if !has_more {
+            let since = self.token.clone().map_or(Since::Start, Since::Token);
+            let mut feed = front.engine.change_feed(bucket(), Bytes::new(), since).await?;
+            let page = feed.page(limit, &mut Receipt::default()).await?;
+            let are_deleted = feed.are_deleted(&page.keys).await?;
+            feed.confirm(&page).await?;
+            let changes = page.keys.into_iter().zip(are_deleted);
+            self.keys.extend(changes.filter(|(_, is_deleted)| !is_deleted).map(|(key, _)| key));
+            self.token = Some(feed.token().clone());
+            if !page.has_more {
                 return Ok(self.keys.len());
             }
         }
@@ -75,10 +123,7 @@ async fn a_reader_that_hops_passes_no_write_that_is_under_way() {
     let writing = async {
         for number in 0..20 {
             // Both have the same time.
-            assert_eq!(
-                tokio::join!(write(&fronts[0], number), write(&fronts[1], 100 + number)),
-                ("ok".into(), "ok".into())
-            );
+            tokio::try_join!(write(&fronts[0], number), write(&fronts[1], 100 + number)).unwrap();
         }
     };
     assert_eq!(tokio::join!(writing, mirror.follow(&fronts, 110)).1, 40);
@@ -90,7 +135,7 @@ async fn a_server_that_does_not_hear_of_the_feed_leaves_no_gap() {
     deaf.link.fail(|call| matches!(call, Call::RecordsVersion).then_some(DatabaseError::Overloaded));
     let writing = async {
         for number in 0..40 {
-            assert_eq!(write(&deaf, number).await, "ok");
+            write(&deaf, number).await.unwrap();
             sleep(SECOND / 2).await;
         }
     };
@@ -103,17 +148,16 @@ async fn no_object_is_written_without_its_entry() {
     let fronts = Front::two().await;
     retain(&fronts[0], 1).await.unwrap();
     fronts[1].link.fail(|call| matches!(call, Call::Publish).then_some(DatabaseError::Overloaded));
-    assert_ne!(write(&fronts[1], "k").await, "ok");
+    write(&fronts[1], "k").await.unwrap_err();
     assert!(Mirror::begin(&fronts[0]).await.keys.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_that_appears_after_its_deadline_gets_another_entry() {
-    let clock = TestClock::new(Instant::now(), MINUTE * 30_000_000);
-    let fronts = [Front::join(Cluster::new(Network::ByHand, 0), 0, clock, |_| {}).await];
+    let fronts = [Front::join(Cluster::new(Network::ByHand, 0), 0, clock()).await];
     let (cluster, mut mirror) = (&fronts[0].cluster, Mirror::begin(&fronts[0]).await);
     cluster.hold(|_, _, message| message == Message::Write(Table::Objects));
-    assert_eq!(write(&fronts[0], "k").await, "timeout");
+    assert!(matches!(write(&fronts[0], "k").await, Err(EngineError::Timeout)));
     assert_eq!(mirror.follow(&fronts, 20).await, 0);
     cluster.release().await;
     assert_eq!(mirror.follow(&fronts, 60).await, 1);
@@ -124,13 +168,13 @@ async fn entries_last_for_their_retention_and_then_leave_one_row() {
     let [first, second] = Front::two().await;
     let (mut early, mut late) = (Mirror::begin(&first).await, Mirror::begin(&first).await);
     for minute in 0..100 {
-        assert_eq!(write(&first, minute).await, "ok");
+        write(&first, minute).await.unwrap();
         sleep(MINUTE).await;
     }
-    assert_eq!(early.catch_up(&second, 1000).await, Ok(100));
+    assert_eq!(early.catch_up(&second, 1000).await.unwrap(), 100);
     sleep(135 * MINUTE).await;
     retain(&first, 1000).await.unwrap();
-    assert!(late.catch_up(&first, 1000).await.unwrap_err().contains("no longer has the entries"));
+    assert!(late.catch_up(&first, 1000).await.unwrap_err().to_string().contains("no longer has the entries"));
     let mut rows = 0;
     for partition in first.cluster.own_partitions() {
         let query =
