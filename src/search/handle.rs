@@ -104,11 +104,10 @@ impl Search {
         let Ok(Ok(turn)) = timeout_at(Instant::now() + options.wait, queries.clone().acquire_owned()).await else {
             return Err(SearchError::Unavailable("too many search queries are running: see search_wait_ms".to_owned()));
         };
-        let read = index.clone();
         let running = task::spawn_blocking("a search query", move || {
             let _turn = turn;
-            read.check_untouched()?;
-            work(&read)
+            index.check_untouched()?;
+            work(&index)
         });
         let reason = match running.await {
             Ok(Err(error @ (IndexError::Damaged(_) | IndexError::Io(_)))) => error.to_string(),
@@ -119,7 +118,8 @@ impl Search {
         Err(SearchError::Unavailable(format!("the search index cannot be read, and will be checked: {reason}")))
     }
 
-    /// Waits until an index has the schema and all the buckets that the catalog gives it now.
+    /// Waits until an index has the schema and all the buckets that the catalog gives it now. Returns it as it is then:
+    /// before the query has its turn, a new build may have removed a bucket.
     async fn complete(&self, name: &[u8]) -> Result<(IndexId, Index), SearchError> {
         let Shared { engine, options, board, .. } = &*self.shared;
         let find = || {
@@ -128,7 +128,7 @@ impl Search {
         };
         let (id, revision) = find()?;
         let complete = board.until(id, |status| match status {
-            Some(status) => status.complete_for(revision).cloned().map(Ok),
+            Some(status) => status.complete_for(revision).map(Index::pinned).map(Ok),
             None => (!find().is_ok_and(|(now, _)| now == id)).then_some(Err(SearchError::NoIndex)),
         });
         match timeout_at(Instant::now() + options.wait, complete).await {
@@ -143,5 +143,50 @@ impl Search {
 
     pub(crate) fn notices(&self) -> Vec<Notice> {
         self.shared.board.report(&self.shared.engine.buckets().catalog(), Status::notice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::poll;
+
+    use super::super::index::Batch;
+    use super::*;
+    use crate::domain::content::Content;
+    use crate::domain::dot::{ActorId, Dot, Time};
+    use crate::domain::key::{BucketName, ObjectName};
+    use crate::engine::EngineOptions;
+    use crate::solr::{Documents, Schema, default_schema};
+    use crate::store::memory::MemoryStore;
+
+    #[tokio::test]
+    async fn a_query_that_waits_for_its_turn_does_not_see_a_new_build_begin() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::start(Arc::new(MemoryStore::new(ActorId(1))), EngineOptions::default()).await.unwrap();
+        catalog::create_index(&engine, &IndexInfo::with_defaults("i".into(), None, None, 3)).await.unwrap();
+        let catalog = engine.buckets().catalog();
+        let id = catalog.indexes[&b"i"[..]].id;
+        let search = Search::new(engine, SearchOptions { dir: dir.path().into(), wait: Duration::from_secs(600) });
+
+        let index = Index::create(dir.path(), Arc::new(Schema::parse(default_schema().as_bytes()).unwrap())).unwrap();
+        let name = ObjectName { bucket: BucketName::new(None, "b".into()), key: "k".into() };
+        let sibling = (Dot { actor: ActorId(1), time: Time(1) }, &Content::default());
+        let (mut writer, mut addition, mut removal) = (index.writer().unwrap(), Batch::default(), Batch::default());
+        addition.replace(&name, Documents::of_siblings(index.schema(), &name, &[sibling], 1 << 20).unwrap());
+        writer.commit(addition, "").unwrap();
+        let Shared { board, queries, .. } = &*search.shared;
+        board.keep(&[id]);
+        board.update(id, |status| (status.index, status.complete) = (Some(index.clone()), Some(catalog.revision(id))));
+
+        let others = queries.acquire_many(QUERIES_MAX as u32).await.unwrap();
+        let mut query = pin!(search.read(b"i", |index| Ok(index.document_count())));
+        assert!(poll!(&mut query).is_pending());
+        board.update(id, |status| status.complete = None);
+        removal.remove_bucket(&name.bucket);
+        writer.commit(removal, "").unwrap();
+        drop(others);
+        assert_eq!((query.await.unwrap(), index.document_count()), (1, 0));
     }
 }

@@ -99,6 +99,11 @@ impl Index {
         })
     }
 
+    /// A handle for a query. It stays at the last commit, whatever is committed later.
+    pub(crate) fn pinned(&self) -> Self {
+        Self { view: Arc::new(Mutex::new(self.view())), ..self.clone() }
+    }
+
     pub(crate) fn schema(&self) -> &Arc<Schema> {
         &self.schema
     }
