@@ -13,6 +13,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::feed::{Position, SEARCH_FEED, searched_object};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::fault;
 use crate::receipt::{Receipt, StoreError};
 use crate::store::OpenObject;
 use crate::store::change_log::ChangeLog;
@@ -67,7 +68,9 @@ impl SearchFeed<'_> {
     /// The first entries after a position. `None` if some are gone.
     pub(crate) async fn read(self, after: Position, limit: usize) -> Result<Option<Written>, StoreError> {
         let Some(entries) = self.log.read(&SEARCH_FEED, after, limit).await? else { return Ok(None) };
-        let objects = entries.keys.into_iter().map(|(position, key)| Some((position, searched_object(key)?)));
+        let is_sound = |name: &ObjectName| !(fault::is_planted("damaged_search_entry") && name.key == "damaged");
+        let objects =
+            entries.keys.into_iter().map(|(position, key)| Some((position, searched_object(key).filter(is_sound)?)));
         let objects = objects.collect::<Option<_>>().ok_or(StoreError::Damaged { what: "entries of a change feed" })?;
         Ok(Some(Written { objects, next: entries.next, has_more: entries.has_more }))
     }

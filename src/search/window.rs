@@ -12,6 +12,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::SearchFeed;
 use crate::fault;
+use crate::receipt::StoreError;
 
 const ENTRIES_TOGETHER: usize = 1000;
 const READ_TIME: Duration = Duration::from_millis(100);
@@ -37,7 +38,11 @@ impl Window {
         let (mut objects, began) = (HashMap::<ObjectName, Entries>::default(), Instant::now());
         let (mut end, mut bytes) = (after, 0);
         let has_more = loop {
-            let written = feed.read(end, ENTRIES_TOGETHER).await?.ok_or_else(gap)?;
+            let written = match feed.read(end, ENTRIES_TOGETHER).await {
+                // A new build begins behind the damage.
+                Err(error @ StoreError::Damaged { .. }) => return Err(UpdateError::Unusable(error.to_string())),
+                read => read?.ok_or_else(gap)?,
+            };
             for (position, name) in written.objects {
                 let is_lost = fault::is_planted("search_skips_entries") && position % 5 == 0;
                 let Some(index) = catalog.index_of(&name.bucket).filter(|_| !is_lost) else { continue };

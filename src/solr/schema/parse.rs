@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::fields::{CopyField, Field, Kind, Schema};
 use super::{check, classes};
@@ -69,6 +70,9 @@ impl Schema {
         // Riak fills these in each document, so a schema may require them.
         let stays_empty = ["_yz_ed", "_yz_pn", "_yz_fpn"].contains(&name);
         let default = element.get("default");
+        if default.is_some_and(|default| field.scalar().term(default, Duration::ZERO).is_none()) {
+            return Err(problem(element, name, &format!("has a default that is no {}", field.scalar().name())));
+        }
         if default.is_some() || (flag("required", false) && !stays_empty) {
             self.required.push((name.into(), default.map(Into::into)));
         }

@@ -151,6 +151,31 @@ fn a_build_of_thousands_of_buckets_goes_on_after_a_crash_and_never_shows_a_part(
 }
 
 #[test]
+#[cfg(debug_assertions)]
+fn an_index_behind_a_damaged_entry_of_the_feed_is_built_again() {
+    let server = &indexing(Server::start_with(&[("PLANTED_FAULT", "damaged_search_entry")]), "maps/b");
+    assert_eq!(found(server, "*:*"), "");
+    for (key, all) in [("damaged", "damaged"), ("later", "damaged later")] {
+        write(server, "maps/b", key, "v");
+        reach(server, "*:*", all);
+    }
+    assert_eq!(metric(server, "builds_total"), 2.0);
+}
+
+#[test]
+fn an_index_gets_no_schema_whose_default_would_reject_every_object() {
+    let server = &indexing(Server::start(), "maps/b");
+    let with = |default| {
+        let field = format!(r#"<fields><field name="p" type="int" default="{default}"/>"#);
+        put_schema(server, "_yz_default", &schema_with(server, "StrField").replace("<fields>", &field))
+    };
+    assert!(with("zz").unwrap_err().contains("has a default that is no"));
+    with("7").unwrap();
+    write(server, "maps/b", "k", "v");
+    reach(server, "p:7", "k");
+}
+
+#[test]
 fn a_change_of_allow_mult_shows_and_hides_siblings() {
     let server = &indexing(Server::start(), "default/b");
     set_props(server, "default/b", json!({ "allow_mult": true }));
