@@ -1,5 +1,6 @@
 //! `ombak search`: makes, lists, queries and deletes search indexes, over HTTP.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -14,6 +15,8 @@ use super::output::escaped;
 use super::target::parse_bucket;
 use super::{CliError, Outcome};
 use crate::config::Config;
+use crate::domain::key::BucketName;
+use crate::domain::search::{attached_text, bucket_term};
 use crate::json::url_name::segment;
 use crate::text_file;
 
@@ -142,15 +145,16 @@ fn shown(value: &Json) -> String {
 }
 
 struct Bucket {
+    id: BucketName,
     name: String,
     props_path: String,
 }
 
 impl Bucket {
     fn new(text: &OsString) -> Result<Self, CliError> {
-        let name = parse_bucket(text)?;
-        let props_path = format!("/types/{}/buckets/{}/props", encoded(name.bucket_type), encoded(name.bucket));
-        Ok(Self { name: text.display().to_string(), props_path })
+        let id = parse_bucket(text)?;
+        let props_path = format!("/types/{}/buckets/{}/props", encoded(&id.bucket_type), encoded(&id.bucket));
+        Ok(Self { id, name: text.display().to_string(), props_path })
     }
 }
 
@@ -185,7 +189,7 @@ impl Api<'_> {
     /// The properties of buckets. None of them may be in another of the `indexes`, since it would leave that.
     async fn props(&mut self, buckets: &[Bucket], index: &str, indexes: &[Json]) -> Result<Vec<Json>, Break> {
         let mut all = Vec::new();
-        for Bucket { name, props_path } in buckets {
+        for Bucket { name, props_path, .. } in buckets {
             let props = self.ask(Method::GET, props_path, None).await?["props"].clone();
             let present = &props["search_index"];
             if present != index && indexes.iter().any(|other| other["name"] == *present) {
@@ -208,6 +212,12 @@ impl Api<'_> {
     async fn create(&mut self, args: &CreateArgs, buckets: &[Bucket]) -> Result<(), Break> {
         let (index, indexes) = (args.target.index.as_str(), self.indexes().await?);
         let props = self.props(buckets, index, &indexes).await?;
+        let known = indexes.iter().find(|known| known["name"] == index);
+        let n_val = known.or(props.first()).map(|it| &it["n_val"]);
+        if let Some((bucket, _)) = buckets.iter().zip(&props).find(|(_, props)| Some(&props["n_val"]) != n_val) {
+            let n_val = n_val.map(shown).unwrap_or_default();
+            return Err(Break::Refused(format!("{} does not have the n_val of the index, {n_val}", bucket.name)));
+        }
         if let Some(file) = &args.schema {
             if let Some(other) = indexes.iter().find(|other| other["name"] != index && other["schema"] == index) {
                 return Err(Break::Refused(format!(
@@ -215,7 +225,7 @@ impl Api<'_> {
                     other["name"]
                 )));
             }
-            if let Some(known) = indexes.iter().find(|known| known["name"] == index && known["schema"] != index) {
+            if let Some(known) = known.filter(|known| known["schema"] != index) {
                 return Err(Break::Refused(format!(
                     "the index exists with the schema {}: delete it first",
                     known["schema"]
@@ -227,9 +237,20 @@ impl Api<'_> {
             self.ask(Method::PUT, &format!("/search/schema/{}", encoded(index)), Some(("application/xml", xml)))
                 .await?;
         }
-        let options = json!({ "schema": args.schema.as_ref().map(|_| index), "n_val": props.first().map(|props| &props["n_val"]) });
+        let options = json!({ "schema": args.schema.as_ref().map(|_| index), "n_val": n_val });
         self.put(&format!("/search/index/{}", encoded(index)), options).await?;
-        self.attach(buckets, index).await
+        for bucket in buckets {
+            match self.attach([bucket], index).await {
+                Err(Break::Refused(reason)) => {
+                    let name = &bucket.name;
+                    return Err(Break::Refused(format!(
+                        "the index exists, but {name} and the buckets after it are not attached: {reason}"
+                    )));
+                }
+                other => other?,
+            }
+        }
+        Ok(())
     }
 
     async fn delete(&mut self, index: &str, buckets: &[Bucket]) -> Result<(), Break> {
@@ -238,13 +259,27 @@ impl Api<'_> {
             return Err(Break::Refused("there is no such search index".into()));
         }
         let props = self.props(buckets, index, &indexes).await?;
-        let attached =
-            buckets.iter().zip(&props).filter(|(_, props)| props["search_index"] == index).map(|(bucket, _)| bucket);
+        // An index that is attached again must be built again. So nothing is detached unless that is all it takes.
+        let path = format!("/search/index/{}", encoded(index));
+        let refusal = match self.ask(Method::DELETE, &path, None).await {
+            Err(Break::Refused(refusal)) => refusal,
+            other => return other.map(drop),
+        };
+        let attached = buckets
+            .iter()
+            .zip(&props)
+            .filter(|(bucket, props)| props["search_index"] == index && refusal.contains(&bucket_term(&bucket.id)))
+            .map(|(bucket, _)| bucket);
+        let names: BTreeSet<_> = attached.clone().map(|bucket| bucket.id.clone()).collect();
+        if refusal != attached_text(&Vec::from_iter(names)) {
+            let hint = if refusal.contains("associate buckets") { ": name them all as TYPE/BUCKET" } else { "" };
+            return Err(Break::Refused(refusal + hint));
+        }
         let mut deleted = self.attach(attached.clone(), DETACHED).await;
         if deleted.is_ok() {
-            deleted = self.ask(Method::DELETE, &format!("/search/index/{}", encoded(index)), None).await.map(drop);
+            deleted = self.ask(Method::DELETE, &path, None).await.map(drop);
         }
-        // Only the attempt shows whether other buckets are attached too.
+        // A permission may be missing, or somebody has attached another bucket meanwhile.
         if let Err(Break::Refused(reason)) = &mut deleted {
             for bucket in attached {
                 match self.attach([bucket], index).await {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::key::BucketName;
+use crate::erlang::print::binary;
 
 /// The value of `search_index` that detaches a bucket.
 pub(crate) const DONT_INDEX: &[u8] = b"_dont_index_";
@@ -99,5 +100,19 @@ impl Catalog {
     pub(crate) fn index_of(&self, bucket: &BucketName) -> Option<IndexId> {
         let of_type = || self.types.get(&bucket.bucket_type).copied();
         Some(self.buckets.get(bucket).copied().unwrap_or_else(of_type)?.index)
+    }
+}
+
+/// Why an index that has these buckets is not deleted.
+pub(crate) fn attached_text(buckets: &[BucketName]) -> String {
+    let buckets: Vec<_> = buckets.iter().map(bucket_term).collect();
+    format!("Can't delete index with associate buckets [{}]", buckets.join(","))
+}
+
+/// A bucket in that text.
+pub(crate) fn bucket_term(name: &BucketName) -> String {
+    match name.is_default_type() {
+        true => binary(&name.bucket),
+        false => format!("{{{},{}}}", binary(&name.bucket_type), binary(&name.bucket)),
     }
 }

@@ -1,6 +1,6 @@
 //! The permissions and error texts of Riak Search.
 
-use crate::domain::key::BucketName;
+use crate::domain::search::attached_text;
 use crate::erlang::print::{binary, text};
 use crate::search::SearchError;
 use crate::security::Place;
@@ -23,16 +23,7 @@ pub(crate) fn error_text(error: &SearchError, name: &[u8]) -> String {
         SearchError::NotCreatedInTime(timeout) => {
             format!("Index {} not created on all the nodes within {} ms timeout", text(name), timeout.as_millis())
         }
-        SearchError::Attached(buckets) => {
-            let bucket = |name: &BucketName| match name.is_default_type() {
-                true => binary(&name.bucket),
-                false => format!("{{{},{}}}", binary(&name.bucket_type), binary(&name.bucket)),
-            };
-            format!(
-                "Can't delete index with associate buckets [{}]",
-                buckets.iter().map(bucket).collect::<Vec<_>>().join(",")
-            )
-        }
+        SearchError::Attached(buckets) => attached_text(buckets),
         SearchError::Engine(error) => super::store_error::stream_error(error),
         _ => error.to_string(),
     }

@@ -215,12 +215,18 @@ fn commands_create_query_and_delete() {
     assert!(refusal("search create j boats").contains("boats is attached to the index \"i\""));
     assert!(refusal("search create j none/b").contains("bucket type"));
     assert!(refusal("search delete j").contains("no such search index"));
+    let writes =
+        || server.printed(&["status", "--json"]).lines().find(|it| it.contains("rows_put")).unwrap().to_owned();
+    let before = writes();
     assert!(refusal("search delete i boats").contains("associate buckets"));
+    assert_eq!(writes(), before, "a refused delete has detached a bucket");
     assert!(server.printed(&["search", "query", "i", "gull", "--df", "_yz_rk"]).contains("default/boats"));
     assert!(refusal("search create _yz_default --schema none").contains("has a schema of this name"));
     server.printed(&["search", "delete", "i", "boats", "maps/users"]);
 
     server.printed(&["props", "set", "maps/users", r#"{"props": {"n_val": 1}}"#]);
+    assert!(refusal("search create own maps/users boats").contains("boats does not have the n_val of the index, 1"));
+    assert_eq!(server.printed(&["search", "list"]), "");
     let schema = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suites/search/tickets.xml");
     server.printed(&["search", "create", "own", "maps/users", "--schema", schema]);
     assert_eq!(server.printed(&["search", "list"]), "own\town\n");
