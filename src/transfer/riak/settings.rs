@@ -17,6 +17,15 @@ pub(super) struct Settings {
     change: PropsChange,
 }
 
+/// Something of a type or a bucket that does not work here as at the source.
+#[derive(PartialEq)]
+pub(super) enum Unserved {
+    /// No import can change that.
+    Remark(String),
+    /// The import has left it out.
+    Problem(String),
+}
+
 impl Settings {
     pub(super) fn new(message: Props) -> Result<Self, String> {
         let encoded = message.encode();
@@ -36,27 +45,31 @@ impl Settings {
     }
 
     /// What Ombak would not do as Riak does.
-    pub(super) fn unserved(&self, indexes: &Answer<Vec<Bytes>>) -> Vec<String> {
+    pub(super) fn unserved(&self, indexes: &Answer<Vec<Bytes>>) -> Vec<Unserved> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let of_hooks = |props: BucketProps| props.hook_warnings().pop();
+        let of_hooks = |props: BucketProps| props.hook_warnings().pop().map(Unserved::Remark);
         let unserved = self.change.properties.iter().filter_map(|property| match property {
             Property::Precommit(hooks) => of_hooks(BucketProps { precommit: hooks.clone(), ..BucketProps::default() }),
             Property::Postcommit(hooks) => {
                 of_hooks(BucketProps { postcommit: hooks.clone(), ..BucketProps::default() })
             }
-            Property::Backend(name) => Some(format!(
+            Property::Backend(name) => Some(Unserved::Remark(format!(
                 "it has the backend {}. If objects expire there, set the property expire_after_ms here",
                 text(name)
-            )),
+            ))),
             Property::SearchIndex(index) if !index.is_empty() && index != DONT_INDEX => {
-                let reason = match indexes {
-                    Ok(names) if names.contains(index) => return None,
-                    Ok(_) => "the source does not have it",
-                    Err(reason) => reason,
-                };
-                Some(format!("the search index {} is not copied: {reason}", text(index)))
+                let not_copied = |reason: &str| format!("the search index {} is not copied: {reason}", text(index));
+                match indexes {
+                    Ok(names) if names.contains(index) => None,
+                    Ok(_) => Some(Unserved::Remark(not_copied("the source does not have it"))),
+                    // The source has no search, so the property has no effect there either.
+                    Err(reason) if reason.contains("Unknown message code") => {
+                        Some(Unserved::Remark(not_copied(reason)))
+                    }
+                    Err(reason) => Some(Unserved::Problem(not_copied(reason))),
+                }
             }
-            Property::Search(true) => Some("Riak Search 1 is not served".to_owned()),
+            Property::Search(true) => Some(Unserved::Remark("Riak Search 1 is not served".to_owned())),
             _ => None,
         });
         unserved.collect()

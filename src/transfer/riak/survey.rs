@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::job::{Job, Type, Types};
 use super::names::{bucket_text, type_text};
 use super::plan::{Event, Mode};
-use super::settings::Settings;
+use super::settings::{Settings, Unserved};
 use super::source::{Answer, Link};
 use super::spool::{Sorted, Spool};
 use super::stop::Stop;
@@ -186,9 +186,13 @@ impl Survey<'_> {
         Ok(())
     }
 
-    async fn tell_unserved(&self, subject: &str, unserved: Vec<String>) {
-        for text in unserved.iter().filter(|_| self.is_first) {
-            self.job.remark(subject, text).await;
+    async fn tell_unserved(&self, subject: &str, unserved: Vec<Unserved>) {
+        for unserved in unserved {
+            match unserved {
+                Unserved::Remark(text) if self.is_first => self.job.remark(subject, &text).await,
+                Unserved::Remark(_) => {}
+                Unserved::Problem(text) => self.job.problem(subject, &text).await,
+            }
         }
     }
 

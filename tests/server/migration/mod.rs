@@ -69,6 +69,22 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
 }
 
 #[test]
+fn a_search_index_that_the_source_does_not_show_is_a_problem_only_if_a_bucket_names_it() {
+    let (source, server) = (Source::start(), Server::start());
+    source.data().search_refusal = Some("Permission denied");
+    source.data().types.insert("t".into(), RpbBucketProps::default());
+    source.put("t/b/k", vec![b'x']);
+    imported(&server, source.address, "--type t", 0);
+    let searched = RpbBucketProps { search_index: Some("i".into()), ..Default::default() };
+    source.data().buckets.insert(["t".into(), "b".into()], searched);
+    for arguments in ["--type t", "--type t --verify"] {
+        let output = import(&server, source.address, arguments);
+        let said = text(&output.stdout);
+        assert!(!output.status.success() && said.contains("t/b: the search index i is not copied: "), "{output:?}");
+    }
+}
+
+#[test]
 fn a_dry_run_needs_no_server_and_says_what_is_not_served() {
     let (source, dir) = (Source::start(), tempfile::tempdir().unwrap());
     let modfun = Some(RpbModFun { module: Some("m".into()), function: Some("f".into()) });

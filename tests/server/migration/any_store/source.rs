@@ -51,6 +51,8 @@ pub struct Data {
     pub faults: BTreeMap<Name, Vec<Fault>>,
     /// Whether each other request fails once, and listings have each key twice.
     pub is_unreliable: bool,
+    /// Why it lists no search indexes, if not for lack of search.
+    pub search_refusal: Option<&'static str>,
     pub gets: usize,
     pub listings: usize,
     failed: BTreeSet<(u8, Vec<u8>)>,
@@ -195,7 +197,7 @@ fn refusal(reason: &'static str) -> Reply {
 impl Data {
     fn answer(&mut self, code: u8, payload: Vec<u8>) -> (Vec<Reply>, Option<Fault>) {
         if code == GET_SEARCH_INDEXES {
-            return (vec![refusal("Unknown message code: 54")], None);
+            return (vec![refusal(self.search_refusal.unwrap_or("Unknown message code: 54"))], None);
         }
         let or_default = |name: &Option<Bytes>| name.clone().unwrap_or("default".into());
         let props = |props: Option<&RpbBucketProps>| match props {
