@@ -8,25 +8,29 @@ const FIVE_DIGITS: u64 = 62_u64.pow(5);
 /// Writes a number in base 62, without leading zeros. The number comes in bytes, the most significant first. Zero gives
 /// the empty text.
 pub fn encode<const BYTES: usize>(number: [u8; BYTES]) -> String {
-    let word = |bytes: &[u8]| bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte));
-    let mut words: Vec<u32> = number.rchunks(4).rev().map(word).collect();
-    // The last digit comes first.
-    let mut digits = Vec::with_capacity(BYTES * 3 / 2 + 5);
-    while words.iter().any(|&word| word != 0) {
+    // A length cannot be computed from `BYTES`, so only the first quarter is used.
+    let mut words = [0_u32; BYTES];
+    let words = &mut words[..BYTES.div_ceil(4)];
+    for (word, bytes) in words.iter_mut().rev().zip(number.rchunks(4)) {
+        *word = bytes.iter().fold(0, |word, byte| word << 8 | u32::from(*byte));
+    }
+    let mut digits = vec![DIGITS[0]; (BYTES * 3 / 2 + 1).next_multiple_of(5)];
+    for five in digits.rchunks_exact_mut(5) {
         let mut remainder = 0;
-        for word in &mut words {
+        for word in &mut *words {
             let dividend = remainder << 32 | u64::from(*word);
             // The quotient fits, because the last remainder was below the divisor.
             *word = (dividend / FIVE_DIGITS) as u32;
             remainder = dividend % FIVE_DIGITS;
         }
-        for _ in 0..5 {
-            digits.push(DIGITS[(remainder % 62) as usize]);
+        for digit in five.iter_mut().rev() {
+            *digit = DIGITS[(remainder % 62) as usize];
             remainder /= 62;
         }
     }
-    let digits = digits.iter().rev().skip_while(|digit| **digit == DIGITS[0]);
-    digits.map(|digit| char::from(*digit)).collect()
+    digits.drain(..digits.iter().take_while(|digit| **digit == DIGITS[0]).count());
+    // They are ASCII.
+    String::from_utf8(digits).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -40,6 +44,7 @@ mod tests {
         assert_eq!(encode([10]), "A");
         assert_eq!(encode([0, 61]), "z");
         assert_eq!(encode([62]), "10");
+        assert_eq!(encode([0xff; 20]).len(), 27);
         assert_eq!(encode(u128::MAX.to_be_bytes()).len(), 22);
     }
 
