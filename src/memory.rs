@@ -43,7 +43,7 @@ impl Process {
 
     /// The physical memory of the process in bytes. 0 if it is unknown.
     fn resident_bytes(&mut self) -> u64 {
-        let wanted = ProcessRefreshKind::nothing().with_memory();
+        let wanted = ProcessRefreshKind::nothing().with_memory().without_tasks();
         self.system.refresh_processes_specifics(ProcessesToUpdate::Some(&[self.own]), false, wanted);
         self.system.process(self.own).map_or(0, sysinfo::Process::memory)
     }
