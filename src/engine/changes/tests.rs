@@ -23,7 +23,7 @@ use crate::domain::feed::Token;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::{Property, PropsChange};
 use crate::engine::{Engine, EngineError, EngineOptions, ExpiryOptions, Update, WriteOptions};
-use crate::receipt::Receipt;
+use crate::receipt::{Receipt, StoreError};
 use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock};
 
@@ -71,6 +71,8 @@ async fn retain(front: &Front, minutes: u64) -> Result<(), String> {
 async fn write(front: &Front, key: impl ToString) -> Result<(), EngineError> {
     let (name, mut receipt) = (ObjectName { bucket: bucket(), key: key.to_string().into() }, Receipt::default());
     let update = Update { operation: Operation::Counter(1), context: None, options: WriteOptions::default() };
+    // As a front end does before each request.
+    front.engine.catch_up().await;
     front.engine.update(&name, &front.engine.data_type_bucket(&name.bucket)?, update, None, &mut receipt).await?;
     Ok(receipt.await?)
 }
@@ -157,7 +159,7 @@ async fn a_write_that_appears_after_its_deadline_gets_another_entry() {
     let fronts = [Front::join(Cluster::new(Network::ByHand, 0), 0, clock()).await];
     let (cluster, mut mirror) = (&fronts[0].cluster, Mirror::begin(&fronts[0]).await);
     cluster.hold(|_, _, message| message == Message::Write(Table::Objects));
-    assert!(matches!(write(&fronts[0], "k").await, Err(EngineError::Timeout)));
+    assert!(matches!(write(&fronts[0], "k").await, Err(EngineError::Store(StoreError::Unanswered { .. }))));
     assert_eq!(mirror.follow(&fronts, 20).await, 0);
     cluster.release().await;
     assert_eq!(mirror.follow(&fronts, 60).await, 1);
