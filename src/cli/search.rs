@@ -202,11 +202,8 @@ impl Api<'_> {
         Ok(all)
     }
 
-    async fn attach(&mut self, buckets: impl IntoIterator<Item = &Bucket>, index: &str) -> Result<(), Break> {
-        for bucket in buckets {
-            self.put(&bucket.props_path, json!({ "props": { "search_index": index } })).await?;
-        }
-        Ok(())
+    async fn attach(&mut self, bucket: &Bucket, index: &str) -> Result<(), Break> {
+        self.put(&bucket.props_path, json!({ "props": { "search_index": index } })).await
     }
 
     async fn create(&mut self, args: &CreateArgs, buckets: &[Bucket]) -> Result<(), Break> {
@@ -240,7 +237,7 @@ impl Api<'_> {
         let options = json!({ "schema": args.schema.as_ref().map(|_| index), "n_val": n_val });
         self.put(&format!("/search/index/{}", encoded(index)), options).await?;
         for bucket in buckets {
-            match self.attach([bucket], index).await {
+            match self.attach(bucket, index).await {
                 Err(Break::Refused(reason)) => {
                     let name = &bucket.name;
                     return Err(Break::Refused(format!(
@@ -275,14 +272,19 @@ impl Api<'_> {
             let hint = if refusal.contains("associate buckets") { ": name them all as TYPE/BUCKET" } else { "" };
             return Err(Break::Refused(refusal + hint));
         }
-        let mut deleted = self.attach(attached.clone(), DETACHED).await;
-        if deleted.is_ok() {
-            deleted = self.ask(Method::DELETE, &path, None).await.map(drop);
-        }
+        let mut detached = Vec::new();
+        let deleting = async {
+            for bucket in attached {
+                self.attach(bucket, DETACHED).await?;
+                detached.push(bucket);
+            }
+            self.ask(Method::DELETE, &path, None).await.map(drop)
+        };
+        let mut deleted = deleting.await;
         // A permission may be missing, or somebody has attached another bucket meanwhile.
         if let Err(Break::Refused(reason)) = &mut deleted {
-            for bucket in attached {
-                match self.attach([bucket], index).await {
+            for bucket in detached {
+                match self.attach(bucket, index).await {
                     Err(Break::Refused(why)) => {
                         *reason += &format!("; {} cannot be attached again: {why}", bucket.name)
                     }

@@ -269,6 +269,28 @@ fn each_route_needs_its_grants() {
 }
 
 #[test]
+fn a_delete_that_may_not_detach_all_buckets_attaches_again_only_what_it_has_detached() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = filled(start_with_https(dir.path()));
+    for command in [
+        "add-user u",
+        "add-source u 127.0.0.1/32 trust",
+        "grant search.admin,riak_core.get_bucket on any to u",
+        "grant riak_core.get_bucket,riak_core.set_bucket on default boats to u",
+        "enable",
+    ] {
+        server.printed(&["security"].into_iter().chain(command.split(' ')).collect::<Vec<_>>());
+    }
+    let mut delete = crate::support::ombak();
+    delete.args(["search", "delete", "i", "boats", "maps/users", "--user", "u", "--tls-ca"]);
+    delete.arg(dir.path().join("server.pem")).args(["--host", &server.https.unwrap().to_string()]);
+    let refusal = text(&delete.output().unwrap().stderr);
+    assert!(refusal.contains("riak_core.set_bucket") && !refusal.contains("attached again"), "{refusal}");
+    let url = format!("https://{}/types/default/buckets/boats/props", server.https.unwrap());
+    assert!(curl_trusting(dir.path(), &["-u", "u:x", &url]).contains(r#""search_index":"i""#));
+}
+
+#[test]
 fn without_search_its_requests_are_unknown() {
     let server = Server::start_with(&[("OMBAK_SEARCH", "false")]);
     for code in [27, 28, 54, 55, 56, 57, 58, 59, 60] {
