@@ -134,7 +134,15 @@ impl RecordKeeper {
         let (key, stored) = (cut(name, NAME_BYTES_KEPT), value.as_ref().map(|value| spelled(name, value)));
         if let Some(since) = since {
             let (version, asked) = (since + 1, Instant::now());
-            let is_written = self.put_since(since, &key, stored.as_ref()).await?;
+            let before = match &*self.known() {
+                known if known.version > since => return Err(StoreError::Overtaken),
+                Known { version, records: Some(records), .. } if *version == since => {
+                    Some(records.get(name).map(|value| spelled(name, value)))
+                }
+                _ => None,
+            };
+            let is_as_before = |value: Option<&Bytes>| before.as_ref().is_some_and(|before| before.as_ref() == value);
+            let is_written = self.put_since(since, &key, stored.as_ref(), is_as_before).await?;
             let mut known = self.known();
             if is_written && known.version == since {
                 known.take_in(name, value);
@@ -156,9 +164,18 @@ impl RecordKeeper {
         Err(StoreError::Overtaken)
     }
 
-    /// Writes a record if the records have the version `since`, and raises it. Returns `false` only if the change was
-    /// not made, and never will be.
-    async fn put_since(&self, since: u64, key: &Bytes, value: Option<&Bytes>) -> Result<bool, StoreError> {
+    /// Writes a record if the records have the version `since`, and raises it. Returns `false` only if the records have
+    /// nothing of the change, and never will.
+    ///
+    /// Transactions and serial reads that compete for long time out. Then the records tell the outcome, unless others have
+    /// given this one a third value.
+    async fn put_since(
+        &self,
+        since: u64,
+        key: &Bytes,
+        value: Option<&Bytes>,
+        is_as_before: impl Fn(Option<&Bytes>) -> bool,
+    ) -> Result<bool, StoreError> {
         let version = since + 1;
         for sent in 0..SENDS_MAX {
             match self.database.put_record(since, version, key, value).await {
@@ -167,10 +184,11 @@ impl RecordKeeper {
                 // This attempt or an earlier one has an unknown outcome.
                 _ => {}
             }
-            let (found, records) = self.database.records().await.map_err(|error| error.told(false))?;
-            let is_there = records.iter().find(|(name, _)| name == key).map(|(_, value)| value) == value;
-            if found == version || (found > version && is_there) {
-                return Ok(is_there);
+            let (found, records) =
+                repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(false))?;
+            let stored = records.iter().find(|(name, _)| name == key).map(|(_, value)| value);
+            if found == version || (found > version && (stored == value || is_as_before(stored))) {
+                return Ok(stored == value);
             }
             // Either a later change may have replaced this one, or it may still be on its way.
             if found > version {

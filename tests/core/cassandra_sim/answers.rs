@@ -106,6 +106,27 @@ async fn a_change_of_a_record_that_may_still_arrive_is_not_called_overtaken() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_that_times_out_among_others_is_in_doubt_only_if_they_change_its_record() {
+    let in_doubt = StoreError::Unanswered { wanted: 1, had: 0 };
+    for (changed, expected) in [("other", StoreError::Overtaken), ("r", in_doubt)] {
+        let front = Front::start(Network::Calm).await;
+        let since = front.store.records().await.unwrap().version;
+        let (cluster, mut once) = (front.cluster.clone(), Some(SILENCE));
+        front.link.fail(move |call| match call {
+            Call::PutRecord => {
+                cluster.change_records();
+                cluster.change_record(changed, "\0theirs");
+                Some(SILENCE)
+            }
+            Call::Records => once.take(),
+            _ => None,
+        });
+        let put = front.store.put_record("r".into(), Some("v".into()), Some(since), &mut Receipt::default()).await;
+        assert_eq!(put, Err(expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn default_quorums_are_met_with_one_node_down_whatever_the_n_val_is() {
     let front = Front::start(Network::Calm).await;
     front.link.fail(one_of_three_is_down);

@@ -26,6 +26,7 @@ pub enum Call<'a> {
     /// A read of a whole table.
     Scan,
     PutRecord,
+    Records,
     RecordsVersion,
     /// A write of a row that belongs to no object, such as the server's progress.
     Publish,
@@ -320,6 +321,9 @@ impl Database for ServerLink {
     }
 
     fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
+        if let Err(error) = self.pass(Call::Records) {
+            return Box::pin(async { Err(error) });
+        }
         Box::pin(self.when_awake(self.cluster.decide(|state| {
             let (version, records) = &state.records;
             (*version, records.iter().map(|(name, value)| (name.clone(), value.clone())).collect())

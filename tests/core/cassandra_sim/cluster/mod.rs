@@ -191,6 +191,12 @@ impl Cluster {
         self.state().records.0 += 1;
     }
 
+    /// The same with a value for one of them, as the table has it.
+    pub fn change_record(&self, name: &'static str, stored: &'static str) {
+        self.state().records.1.insert(name.into(), stored.into());
+        self.change_records();
+    }
+
     /// Loses a table on all replicas.
     pub fn lose(&self, table: Table) {
         self.state().replicas.iter_mut().for_each(|replica| replica.retain(|partition, _| partition.table != table));
