@@ -71,8 +71,8 @@ const MAP_NUMBERS: u8 = b'm';
 pub(super) const PREFIX_BYTES: usize = 1 + 16;
 /// The size of an actor at the end of a key, in bytes.
 const ACTOR_BYTES: usize = 8;
-/// The size of the key and the value of most cells, in bytes.
-const CELL_ROW_BYTES: usize = 256;
+/// The size of the key of most cells, in bytes.
+const CELL_KEY_BYTES: usize = 128;
 
 /// The tag of a floor. It sorts before the tags of all elements at the same path, and before the fields inside the
 /// path. So a scan finds the floor first.
@@ -322,8 +322,11 @@ fn try_parse_posting(rest: &[u8], kind: TermKind) -> Option<Posting> {
 }
 
 /// The key of a sibling.
-pub(super) fn sibling(id: RowId, slot: u32) -> Bytes {
-    [&table_of(SIBLINGS, id)[..], &slot.to_be_bytes()].concat().into()
+pub(super) fn sibling(id: RowId, slot: u32) -> [u8; PREFIX_BYTES + 4] {
+    let mut key = [0; PREFIX_BYTES + 4];
+    key[..PREFIX_BYTES].copy_from_slice(&table_of(SIBLINGS, id));
+    key[PREFIX_BYTES..].copy_from_slice(&slot.to_be_bytes());
+    key
 }
 
 /// The key of a cell.
@@ -342,21 +345,21 @@ pub(super) struct CellKeys<'a> {
 }
 
 impl<'a> CellKeys<'a> {
-    /// The buffer with the whole key of a cell. The caller may append to it.
+    /// The whole key of a cell.
     #[inline(always)]
-    pub(super) fn whole(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> &mut Vec<u8> {
+    pub(super) fn whole(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> &[u8] {
         match self.last {
             Some((last, path, end)) if path.is_clone_of(&key.path) && last == id => self.buffer.truncate(end),
             _ => self.begin(id, &key.path),
         }
         put_element(&mut self.buffer, &key.element);
         self.buffer.extend_from_slice(&actor.0.to_be_bytes());
-        &mut self.buffer
+        &self.buffer
     }
 
     fn begin(&mut self, id: RowId, path: &'a Path) {
         self.buffer.clear();
-        self.buffer.reserve(CELL_ROW_BYTES);
+        self.buffer.reserve(CELL_KEY_BYTES);
         self.buffer.extend_from_slice(&table_of(CELLS, id));
         put_path(&mut self.buffer, path);
         self.last = Some((id, path, self.buffer.len()));
@@ -365,7 +368,7 @@ impl<'a> CellKeys<'a> {
     /// The key of a cell's row.
     pub(super) fn row(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> Cow<'_, [u8]> {
         let whole = self.whole(id, key, actor);
-        if is_cut(whole) { Cow::Owned(RowKey::of(whole.clone()).row.into()) } else { Cow::Borrowed(whole) }
+        if is_cut(whole) { Cow::Owned(RowKey::of(whole.to_vec()).row.into()) } else { Cow::Borrowed(whole) }
     }
 }
 

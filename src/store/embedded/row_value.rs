@@ -143,15 +143,22 @@ pub(super) fn encode_cell(key: Option<&RowKey>, cell: &Cell) -> Bytes {
     out.into()
 }
 
-/// Appends the same value, for a key that is not cut.
+/// The size of that value for a key that is not cut, in bytes.
 #[inline]
-pub(super) fn put_cell(out: &mut Vec<u8>, cell: &Cell) {
+pub(super) fn cell_bytes(cell: &Cell) -> usize {
+    1 + 8 + payload_bytes(&cell.payload)
+}
+
+/// Writes it into so many bytes.
+#[inline]
+pub(super) fn write_cell(mut out: &mut [u8], cell: &Cell) {
     out.put_u8(VERSION);
-    put_time_and_payload(out, cell);
+    put_time_and_payload(&mut out, cell);
+    debug_assert!(out.is_empty());
 }
 
 #[inline]
-fn put_time_and_payload(out: &mut Vec<u8>, cell: &Cell) {
+fn put_time_and_payload(out: &mut impl BufMut, cell: &Cell) {
     out.put_u64(cell.dot.time.0);
     encode_payload(&cell.payload, out);
 }

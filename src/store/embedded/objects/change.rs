@@ -24,7 +24,6 @@ use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::changes::ROWS_ONE_BY_ONE_MAX;
 use crate::store::embedded::tree::view::{Range, View};
-use crate::store::encoding::payload::payload_bytes;
 
 /// Turns a delta into changed rows of one object.
 pub(crate) struct ObjectChange<'a> {
@@ -71,9 +70,6 @@ pub(crate) fn cut_contexts(delta: &mut Delta, header: Option<&Header>) {
 
 /// If the names of fields in all rows together take more bytes than this, the rows are written in bulk.
 const NAMES_BYTES_MAX: usize = 64 * 1024;
-
-/// The size of a short payload, in bytes.
-const SHORT_PAYLOAD_BYTES_MAX: usize = 512;
 
 /// Whether a delta has very many rows, or very long ones because of the fields around them.
 fn is_many(delta: &Delta) -> bool {
@@ -152,45 +148,42 @@ impl<'a> ObjectChange<'a> {
         self.header.rows(self.batch)
     }
 
-    /// Puts the row of a sibling or of another cell. Nobody may read the latter before it is written.
-    fn put_row(&mut self, key: Bytes, value: Bytes, is_read: bool) -> Result<(), StoreError> {
-        // A large value is not copied.
-        if value.len() > self.limits.packed_size_bytes_max {
+    /// Puts a packed row, and returns the room for its value. `None` if the object is spread, as it is for a large value.
+    #[inline]
+    fn put_packed(&mut self, key: &[u8], value_bytes: usize) -> Result<Option<&mut [u8]>, StoreError> {
+        if value_bytes > self.limits.packed_size_bytes_max {
             self.spread()?;
         }
+        self.header.packed.as_mut().map(|packed| packed.put(key, value_bytes)).transpose()
+    }
+
+    fn delete_row(&mut self, key: &[u8]) -> Result<(), StoreError> {
         match &mut self.header.packed {
-            Some(packed) => packed.put(&key, &value)?,
-            None if is_read => self.batch.put(key, value),
-            None => self.batch.write_unread(key, Some(value)),
+            Some(packed) => packed.delete(key)?,
+            None => self.batch.delete(Bytes::copy_from_slice(key)),
         }
         Ok(())
     }
 
-    fn delete_row(&mut self, key: Bytes) -> Result<(), StoreError> {
-        match &mut self.header.packed {
-            Some(packed) => packed.delete(&key)?,
-            None => self.batch.delete(key),
-        }
-        Ok(())
-    }
-
-    /// Puts the row of a data type's cell.
+    /// Puts the row of a data type's cell. Nobody may read it before it is written.
     #[inline]
     fn put_cell<'c>(&mut self, data_type: RowId, cell: &'c Cell, keys: &mut CellKeys<'c>) -> Result<(), StoreError> {
-        // A short row goes into the packed rows without memory of its own.
-        if let Some(packed) = &mut self.header.packed
-            && payload_bytes(&cell.payload) <= SHORT_PAYLOAD_BYTES_MAX
-            && let row = keys.whole(data_type, &cell.key, cell.dot.actor)
-            && !row_key::is_cut(row)
+        // A row goes into the packed rows without memory of its own.
+        if self.header.packed.is_some()
+            && let key = keys.whole(data_type, &cell.key, cell.dot.actor)
+            && !row_key::is_cut(key)
+            && let Some(room) = self.put_packed(key, row_value::cell_bytes(cell))?
         {
-            let key_bytes = row.len();
-            row_value::put_cell(row, cell);
-            let (key, value) = row.split_at(key_bytes);
-            return packed.put(key, value);
+            row_value::write_cell(room, cell);
+            return Ok(());
         }
         let row = row_key::cell(data_type, &cell.key, cell.dot.actor);
         let value = row_value::encode_cell(Some(&row), cell);
-        self.put_row(row.row, value, false)
+        match self.put_packed(&row.row, value.len())? {
+            Some(room) => room.copy_from_slice(&value),
+            None => self.batch.write_unread(row.row, Some(value)),
+        }
+        Ok(())
     }
 
     /// Deletes the row of a cell. It may be deleted more than once.
@@ -280,7 +273,12 @@ impl<'a> ObjectChange<'a> {
             indexed,
             summary: Summary::of(content),
         });
-        self.put_row(row_key::sibling(self.header.id, slot), row_value::encode_cell(None, cell), true)
+        let key = row_key::sibling(self.header.id, slot);
+        match self.put_packed(&key, row_value::cell_bytes(cell))? {
+            Some(room) => row_value::write_cell(room, cell),
+            None => self.batch.put(Bytes::copy_from_slice(&key), row_value::encode_cell(None, cell)),
+        }
+        Ok(())
     }
 
     /// Removes the cells that a floor covers.
@@ -304,7 +302,7 @@ impl<'a> ObjectChange<'a> {
                 let content = read::plain_value(&self.view(), self.header.id, &sibling)?;
                 self.ended.extend(content.index_entries());
             }
-            self.delete_row(row_key::sibling(self.header.id, sibling.slot))?;
+            self.delete_row(&row_key::sibling(self.header.id, sibling.slot))?;
         }
         Ok(())
     }

@@ -370,7 +370,8 @@ mod tests {
             if let Some(rows) = rows {
                 let packed = header.packed.insert(PackedRows::default());
                 for (suffix, value) in rows {
-                    packed.put(&[&[row_key::SIBLINGS], &id.0[..], &suffix].concat(), &value).unwrap();
+                    let key = [&[row_key::SIBLINGS], &id.0[..], &suffix].concat();
+                    packed.put(&key, value.len()).unwrap().copy_from_slice(&value);
                 }
             }
             header

@@ -140,19 +140,17 @@ impl PackedRows {
         Ok(self.bytes().get(end - value_bytes..end).map(|value| self.encoded().part(value)))
     }
 
-    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
+    /// Puts a row with a value of this size. The caller writes the value into the result.
+    pub(crate) fn put(&mut self, key: &[u8], value_bytes: usize) -> Result<&mut [u8], StoreError> {
         let key = Key::of(key);
-        match self.find(key)? {
+        let end = match self.find(key)? {
             // Most cells are written again with nothing but another time.
-            Ok((at, value_bytes)) if value_bytes == value.len() => {
-                let end = self.start(at + 1);
-                let changed = self.changed.get_or_insert_with(|| self.stored.to_vec());
-                changed.get_mut(end - value_bytes..end).ok_or(DAMAGED)?.copy_from_slice(value);
-            }
-            Ok((at, _)) => self.splice(at..at + 1, Some((key, value))),
-            Err(at) => self.splice(at..at, Some((key, value))),
-        }
-        Ok(())
+            Ok((at, stored_bytes)) if stored_bytes == value_bytes => self.start(at + 1),
+            Ok((at, _)) => self.splice(at..at + 1, Some((key, value_bytes))),
+            Err(at) => self.splice(at..at, Some((key, value_bytes))),
+        };
+        let changed = self.changed.get_or_insert_with(|| self.stored.to_vec());
+        changed.get_mut(end - value_bytes..end).ok_or(DAMAGED)
     }
 
     pub(crate) fn delete(&mut self, key: &[u8]) -> Result<(), StoreError> {
@@ -244,21 +242,22 @@ impl PackedRows {
         Ok(Err(from))
     }
 
-    /// Replaces the rows at some indexes by at most one other.
+    /// Replaces the rows at some indexes by at most one other, with a value of so many zeros. Returns the offset of the
+    /// next row.
     #[expect(clippy::indexing_slicing, reason = "the offsets are those of the rows")]
-    fn splice(&mut self, replaced: std::ops::Range<usize>, row: Option<(Key<'_>, &[u8])>) {
-        let part_bytes = |part: &[u8]| length_delimiter_len(part.len()) + part.len();
+    fn splice(&mut self, replaced: std::ops::Range<usize>, row: Option<(Key<'_>, usize)>) -> usize {
+        let part_bytes = |length: usize| length_delimiter_len(length) + length;
         let (start, end) = (self.start(replaced.start), self.start(replaced.end));
-        let new_end = start + row.map_or(0, |(key, value)| 1 + part_bytes(key.suffix) + part_bytes(value));
+        let new_end = start + row.map_or(0, |(key, length)| 1 + part_bytes(key.suffix.len()) + part_bytes(length));
         let before = self.bytes();
         let mut bytes = Vec::with_capacity(new_end + before.len() - end);
         bytes.extend_from_slice(&before[..start]);
-        if let Some((key, value)) = row {
+        if let Some((key, value_bytes)) = row {
             bytes.push(key.table);
-            for part in [key.suffix, value] {
-                encode_varint(part.len() as u64, &mut bytes);
-                bytes.extend_from_slice(part);
-            }
+            encode_varint(key.suffix.len() as u64, &mut bytes);
+            bytes.extend_from_slice(key.suffix);
+            encode_varint(value_bytes as u64, &mut bytes);
+            bytes.resize(new_end, 0);
         }
         bytes.extend_from_slice(&before[end..]);
         self.changed = Some(bytes);
@@ -266,6 +265,7 @@ impl PackedRows {
             index[replaced.end..].iter_mut().for_each(|entry| entry.start = entry.start - end + new_end);
             index.splice(replaced, row.map(|(key, _)| Entry { head: key.head(), start }));
         }
+        new_end
     }
 }
 
@@ -324,7 +324,7 @@ mod tests {
     fn rows() -> PackedRows {
         let mut rows = PackedRows::default();
         for (suffix, value) in [(&b"b"[..], "2"), (b"", ""), (b"a", "1"), (&[0xff; 200], "3"), (b"b", "4")] {
-            rows.put(&key(suffix), value.as_bytes()).unwrap();
+            rows.put(&key(suffix), value.len()).unwrap().copy_from_slice(value.as_bytes());
         }
         rows
     }
@@ -398,7 +398,7 @@ mod tests {
             let (mut rows, mut model) = (PackedRows::default(), BTreeMap::new());
             for (number, (suffix, length, is_stored)) in steps.into_iter().enumerate() {
                 if let Some(length) = length {
-                    rows.put(&key(&suffix), &vec![number as u8; length]).unwrap();
+                    rows.put(&key(&suffix), length).unwrap().fill(number as u8);
                     model.insert(key(&suffix), Bytes::from(vec![number as u8; length]));
                 } else {
                     rows.delete(&key(&suffix)).unwrap();
