@@ -1,5 +1,6 @@
 //! Plain objects: get, put, delete.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -260,7 +261,7 @@ impl Engine {
             Ok(Some(written.delta))
         };
         let race = self.race(name, &props);
-        let written = large.run(inner.overwrite(name, demand, once.attempt(), receipt, resolve)).await;
+        let written = large.run(pin!(inner.overwrite(name, demand, once.attempt(), receipt, resolve))).await;
         drop(once);
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;

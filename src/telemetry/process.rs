@@ -8,7 +8,7 @@ use super::metrics;
 /// The metrics of the process. Figures that the system does not report are absent.
 pub(super) fn measures() -> Vec<Measure> {
     let (Ok(mut system), Ok(own)) = (System::new(), sysinfo::get_current_pid()) else { return Vec::new() };
-    let wanted = ProcessRefreshKind::nothing().with_memory().with_cpu();
+    let wanted = ProcessRefreshKind::nothing().with_memory().with_cpu().without_tasks();
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[own]), false, wanted);
     let Some(own) = system.process(own) else { return Vec::new() };
     let files = [(&metrics::PROCESS_OPEN_FDS, own.open_files()), (&metrics::PROCESS_MAX_FDS, own.open_files_limit())];

@@ -1,16 +1,19 @@
 //! Starts all tasks of the server, so that no panic goes unseen. A panic is logged and counted, and whoever waits for
 //! the task gets a [`JoinError`].
+//!
+//! An `async fn` that takes a future holds it twice: as its argument, and where it awaits it. Nested ones multiply the size,
+//! and each move copies all of it. So the wrappers here are plain functions.
 
 use std::any::Any;
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Poll;
+use std::task::{Poll, ready};
 
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use thiserror::Error;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
@@ -42,18 +45,17 @@ pub(crate) fn spawn<T: Send + 'static>(
 ///
 /// # Errors
 /// When the work panicked.
-pub(crate) async fn finished<T: Send + 'static>(
+pub(crate) fn finished<T: Send + 'static>(
     what: &'static str,
-    work: impl Future<Output = T> + Send + 'static,
-) -> Result<T, Panicked> {
+    work: BoxFuture<'static, T>,
+) -> impl Future<Output = Result<T, Panicked>> {
     let mut unfinished = Unfinished(Some(Box::pin(caught(what, work))));
-    let result = poll_fn(|context| match &mut unfinished.0 {
-        Some(work) => work.as_mut().poll(context),
-        None => Poll::Pending,
-    });
-    let result = result.await;
-    unfinished.0 = None;
-    result
+    poll_fn(move |context| {
+        let Some(work) = &mut unfinished.0 else { return Poll::Pending };
+        let result = ready!(work.as_mut().poll(context));
+        unfinished.0 = None;
+        Poll::Ready(result)
+    })
 }
 
 /// Work that goes on when this is dropped.
@@ -146,8 +148,12 @@ impl Drop for ThreadPool {
 ///
 /// # Errors
 /// When the work panicked.
-pub(crate) async fn caught<T>(what: &'static str, work: impl Future<Output = T>) -> Result<T, Panicked> {
-    unwound(work).await.map_err(|panic| {
+pub(crate) fn caught<T>(
+    what: &'static str,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = Result<T, Panicked>> {
+    // The work is not polled again after a panic.
+    AssertUnwindSafe(work).catch_unwind().map_err(move |panic| {
         note(what, panic.as_ref());
         Panicked
     })
@@ -197,20 +203,10 @@ impl<T: Send + 'static> Default for Tasks<T> {
 ///
 /// Tokio's code for a task is compiled again for each type of work. With a box, there are few types.
 async fn watched<T>(what: &'static str, work: BoxFuture<'static, T>) -> T {
-    unwound(work).await.unwrap_or_else(|panic| {
+    AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| {
         note(what, panic.as_ref());
         resume_unwind(panic)
     })
-}
-
-async fn unwound<T>(work: impl Future<Output = T>) -> Result<T, Box<dyn Any + Send>> {
-    let mut work = pin!(work);
-    // The work is not polled again after a panic.
-    poll_fn(|context| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context))) {
-        Ok(polled) => polled.map(Ok),
-        Err(panic) => Poll::Ready(Err(panic)),
-    })
-    .await
 }
 
 /// Logs a panic and counts it.
@@ -315,14 +311,14 @@ mod tests {
             begun.await.unwrap();
             tell.send(7).unwrap();
         };
-        let mut working = Box::pin(finished("some work", work));
+        let mut working = Box::pin(finished("some work", Box::pin(work)));
         assert!(poll!(&mut working).is_pending());
         drop(working);
         begin.send(()).unwrap();
         assert_eq!(told.await, Ok(7));
-        assert_eq!(finished("some work", async { 7 }).await, Ok(7));
+        assert_eq!(finished("some work", Box::pin(async { 7 })).await, Ok(7));
         let number = std::hint::black_box(7);
-        assert_eq!(finished("some work", async move { assert_eq!(number, 8) }).await, Err(Panicked));
+        assert_eq!(finished("some work", Box::pin(async move { assert_eq!(number, 8) })).await, Err(Panicked));
     }
 
     #[test]

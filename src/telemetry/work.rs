@@ -7,6 +7,7 @@ use std::ops::Add;
 use std::pin::pin;
 use std::time::Instant;
 
+use futures_util::future::Either;
 use tracing::{Instrument, Level, Span, debug_span, span_enabled};
 
 use super::operation::Operation;
@@ -15,11 +16,8 @@ use super::operation::Operation;
 pub(crate) const REQUEST: &str = "ombak::request";
 
 thread_local! {
-    static ROWS_READ: Cell<u64> = const { Cell::new(0) };
-    static ROWS_WRITTEN: Cell<u64> = const { Cell::new(0) };
-    static STORE_NS: Cell<u64> = const { Cell::new(0) };
-    static WRITE: Cell<Option<Operation>> = const { Cell::new(None) };
-    static ENDED: Cell<Option<Instant>> = const { Cell::new(None) };
+    static WORK: Cell<Work> =
+        const { Cell::new(Work { rows_read: 0, rows_written: 0, store_ns: 0, write: None, ended: None }) };
     static BEGAN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
@@ -59,22 +57,22 @@ pub(super) fn is_listened_to() -> bool {
 
 /// Counts rows that were read.
 pub(crate) fn note_read(rows: u64) {
-    ROWS_READ.set(ROWS_READ.get() + rows);
+    update(|work| Work { rows_read: work.rows_read + rows, ..work });
 }
 
 /// Counts rows that were written or deleted.
 pub(crate) fn note_written(rows: u64) {
-    ROWS_WRITTEN.set(ROWS_WRITTEN.get() + rows);
+    update(|work| Work { rows_written: work.rows_written + rows, ..work });
 }
 
 /// Notes that the request writes an object.
 pub(super) fn note_write(write: Operation) {
-    WRITE.set(Some(write));
+    update(|work| Work { write: Some(write), ..work });
 }
 
 /// Notes that an operation on an object has ended.
 pub(super) fn note_end(at: Instant) {
-    ENDED.set(Some(at));
+    update(|work| Work { ended: Some(at), ..work });
 }
 
 /// The time at which the request that runs here has begun, for its first operation. Later operations must read the
@@ -83,15 +81,9 @@ pub(super) fn take_began() -> Option<Instant> {
     BEGAN.take()
 }
 
-/// Sets the counters of this thread. Returns what they were.
-fn replace(work: Work) -> Work {
-    Work {
-        rows_read: ROWS_READ.replace(work.rows_read),
-        rows_written: ROWS_WRITTEN.replace(work.rows_written),
-        store_ns: STORE_NS.replace(work.store_ns),
-        write: WRITE.replace(work.write),
-        ended: ENDED.replace(work.ended),
-    }
+/// Changes the counters of this thread.
+fn update(change: impl FnOnce(Work) -> Work) {
+    WORK.with(|work| work.update(change));
 }
 
 /// Makes the span of some work of the store. It is inside the span of the request.
@@ -101,7 +93,7 @@ fn store_span() -> Span {
 
 fn add_time_since(began: Instant) {
     let took = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-    STORE_NS.set(STORE_NS.get().saturating_add(took));
+    update(|work| Work { store_ns: work.store_ns.saturating_add(took), ..work });
 }
 
 /// Runs some work of the store. If somebody reads the spans of requests, the work has its own span, and this measures
@@ -117,14 +109,17 @@ pub(crate) fn in_store<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Does the same for a store that answers over a network.
-pub(crate) async fn in_remote_store<T>(work: impl Future<Output = T>) -> T {
+pub(crate) fn in_remote_store<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     if !is_listened_to() {
-        return work.await;
+        return Either::Left(work);
     }
-    let began = Instant::now();
-    let result = work.instrument(store_span()).await;
-    add_time_since(began);
-    result
+    // This future has twice the size of the work.
+    Either::Right(Box::pin(async {
+        let began = Instant::now();
+        let result = work.instrument(store_span()).await;
+        add_time_since(began);
+        result
+    }))
 }
 
 /// The span of the request that runs here. It is empty if nobody reads spans.
@@ -137,9 +132,9 @@ fn request_span() -> Span {
 pub(crate) fn for_another<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> (T, Work) {
     let request = request_span();
     move || {
-        let before = replace(Work::default());
+        let before = WORK.replace(Work::default());
         let result = request.in_scope(|| in_store(work));
-        (result, replace(before))
+        (result, WORK.replace(before))
     }
 }
 
@@ -151,8 +146,7 @@ pub(crate) fn for_task<T>(part: impl Future<Output = T>) -> impl Future<Output =
 
 /// Adds the work that another thread has done for this one.
 pub(crate) fn take(work: Work) {
-    let own = replace(Work::default());
-    replace(own + work);
+    update(|own| own + work);
 }
 
 /// Runs a request inside its span. Returns its result and its work. If the request has just begun, `began` is this time.
@@ -162,9 +156,9 @@ pub(crate) async fn counted<T>(span: Span, mut began: Option<Instant>, request: 
     let result = poll_fn(|context| {
         let _entered = span.enter();
         BEGAN.set(began.take());
-        let before = replace(work);
+        let before = WORK.replace(work);
         let polled = request.as_mut().poll(context);
-        work = replace(before);
+        work = WORK.replace(before);
         BEGAN.set(None);
         polled
     });
@@ -174,6 +168,12 @@ pub(crate) async fn counted<T>(span: Span, mut began: Option<Instant>, request: 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wrapper_holds_its_future_once() {
+        let wrapped = in_remote_store(crate::telemetry::task::caught("work", std::future::ready([0_u8; 1000])));
+        assert!(size_of_val(&wrapped) < 1100, "{}", size_of_val(&wrapped));
+    }
 
     #[tokio::test]
     async fn what_others_do_meanwhile_is_not_counted() {

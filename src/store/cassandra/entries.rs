@@ -4,6 +4,7 @@
 //! a query finds every value that exists. After a failure, there may be an entry without a value, but never a value
 //! without its entries.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -137,8 +138,8 @@ fn mutations(
         let (row, whole) = row_of(&term, &name.key, actor);
         changes.entry(index).or_default().push(change(row, whole, time));
     }
-    let shard = shard_of(&name.key, shards);
-    let mutation = |(index, changes)| Mutation { partition: partition(&name.bucket, &index, shard), changes };
+    let shard = LazyCell::new(|| shard_of(&name.key, shards));
+    let mutation = |(index, changes)| Mutation { partition: partition(&name.bucket, &index, *shard), changes };
     changes.into_iter().map(mutation).collect()
 }
 

@@ -387,9 +387,9 @@ impl CassandraStore {
         let ((flight, claim, mut key), skew) = (turn, self.options.clock_skew_max);
         let proof = key.as_mut().map(|key| key.prove(delta.dot.time)).transpose()?;
         let limits = (effort.consistency, self.write_deadline(claim.is_some()));
-        let writing = self.writer.clone().write(flight, name.clone(), delta, proof, found, limits);
-        let writing = async move {
-            let written = writing.await;
+        let (writer, name) = (self.writer.clone(), name.clone());
+        let writing = Box::pin(async move {
+            let written = writer.write(flight, name, delta, proof, found, limits).await;
             if let Some(mut claim) = claim.filter(|_| written.as_ref().is_err_and(|error| !error.is_certain())) {
                 // The write may still arrive. The next one must have a later time on any clock, and so win over it.
                 claim.lingers = skew * 2;
@@ -398,7 +398,7 @@ impl CassandraStore {
                 Box::pin(key.end(&written)).await;
             }
             written
-        };
+        });
         if !self.options.precautions.include(Precaution::TurnsAreKept) {
             return writing.await;
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::complete_writes::Known;
-use super::database::{Partition, Slice};
+use super::database::{Part, Partition, Slice};
 use super::lease::Leases;
 use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
@@ -71,6 +71,33 @@ pub(super) struct Found {
     pub(super) cells: Vec<Cell>,
     /// `None` if they were not selected.
     pub(super) siblings: Option<Vec<StoredSibling>>,
+}
+
+/// What selections take of the content of an object.
+struct SelectedContent<'a> {
+    paths: Vec<&'a Path>,
+    /// The places of single cells, in order.
+    places: Vec<Bytes>,
+}
+
+impl<'a> SelectedContent<'a> {
+    fn of(selections: &'a [Selection]) -> Self {
+        let (mut paths, mut places) = (Vec::new(), Vec::new());
+        for selection in selections.iter().filter(|selection| section(selection) == CONTENT) {
+            match selection {
+                Selection::Subtree(path) => paths.push(path),
+                Selection::Key(key) => places.push(rows::content_place(key)),
+                Selection::Siblings => {}
+            }
+        }
+        places.sort_unstable();
+        Self { paths, places }
+    }
+
+    /// Whether a row is worth decoding. An update needs few of them.
+    fn may_have(&self, row: &ObjectRow) -> bool {
+        row.section == CONTENT && (!self.paths.is_empty() || self.places.binary_search(&row.place).is_ok())
+    }
 }
 
 /// The large values whose chunks a read has asked for last, and how often in a row.
@@ -210,6 +237,7 @@ impl Reader {
         let mut read = Vec::new();
         while !self.requests.is_heavy(partition) {
             stream.go_on(&self.requests, effort).await?;
+            read.reserve(stream.rows.len());
             for row in stream.rows.drain(..) {
                 read.push(ObjectRow::read(row)?);
             }
@@ -285,12 +313,13 @@ impl Reader {
             siblings => Some(siblings),
         };
         let mut cells: Vec<Cell> = siblings.iter().flatten().map(StoredSibling::cell).collect();
-        for row in rows.iter().filter(|row| row.section == HEADS || (row.section == CONTENT && is_whole)) {
+        let content = SelectedContent::of(selections);
+        for row in rows.iter().filter(|row| row.section == HEADS || (is_whole && content.may_have(row))) {
             cells.push(rows::cell(row)?);
         }
         if !is_whole {
             let writers: Vec<ActorId> = Shown::by(&rows)?.writers_of_content().collect();
-            cells.extend(self.find_content(&partition, selections, &writers, effort).await?);
+            cells.extend(self.find_content(&partition, &content, &writers, effort).await?);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
         Ok(Found { cells, siblings })
@@ -300,23 +329,15 @@ impl Reader {
     async fn find_content(
         &self,
         partition: &Partition,
-        selections: &[Selection],
+        SelectedContent { paths, places }: &SelectedContent<'_>,
         writers: &[ActorId],
         effort: Effort,
     ) -> Result<Vec<Cell>, StoreError> {
-        let (mut paths, mut places) = (Vec::new(), Vec::new());
-        for selection in selections.iter().filter(|selection| section(selection) == CONTENT) {
-            match selection {
-                Selection::Subtree(path) => paths.push(path),
-                Selection::Key(key) => places.push(rows::content_place(key)),
-                Selection::Siblings => {}
-            }
-        }
         let stream = |slice| Stream::new(partition.clone(), slice, PAGE_ROWS);
         let streams = writers.iter().flat_map(|&actor| {
             let of_paths = paths.iter().map(move |path| stream(rows::content_rows(actor, path, None)));
-            let of_places = places.chunks(PLACES_TOGETHER);
-            of_paths.chain(of_places.map(move |places| stream(rows::content_of(actor)).among(places.to_vec())))
+            let of_places = places.chunks(PLACES_TOGETHER).map(|places| places.iter().cloned().map(Part::Blob));
+            of_paths.chain(of_places.map(move |places| stream(rows::content_of(actor)).among(places.collect())))
         });
         let reading = streams.map(|stream| self.requests.rows(stream, effort));
         let mut cells = Vec::new();

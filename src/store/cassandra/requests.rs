@@ -220,6 +220,7 @@ impl Stream {
             requests.heavy.insert(&self.query.partition, requests.clock.passed());
         }
         self.size.follow(rows.len(), bytes, rows.iter().any(|row| milestones::marks_deletions(table, row)));
+        self.rows.reserve(rows.len());
         self.rows.extend(rows.into_iter().filter_map(|row| milestones::told_by(table, row)));
         self.is_ended = next.is_none();
         self.query.after = next;

@@ -33,7 +33,7 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::receipt::StoreError;
 use crate::store::encoding::content_record;
-use crate::store::encoding::payload::{decode_payload, encode_payload};
+use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::store::encoding::place::{put_element, put_path, take_element, take_path};
 
 /// The place of a head. It stands for the presence of the root, and each actor has one.
@@ -127,8 +127,8 @@ pub(super) fn content_of(actor: ActorId) -> Slice {
 }
 
 /// The place of a cell in the rows of its actor.
-pub(super) fn content_place(key: &CellKey) -> Part {
-    Part::Blob(spell(key).0)
+pub(super) fn content_place(key: &CellKey) -> Bytes {
+    spell(key).0
 }
 
 /// The chunks of a sibling's value.
@@ -141,9 +141,12 @@ pub(super) fn chunk_rows(dot: Dot) -> Slice {
     }
 }
 
+/// The size of most places, in bytes.
+const PLACE_BYTES: usize = 48;
+
 /// Encodes a path. If it must shorten a name, it adds the whole name to `whole`.
 fn spell_path(path: &Path, whole: &mut Vec<Bytes>) -> Vec<u8> {
-    let mut place = Vec::new();
+    let mut place = Vec::with_capacity(PLACE_BYTES);
     if path.fields().iter().all(|field| field.name.len() <= FIELD_BYTES_KEPT) {
         put_path(&mut place, path);
         return place;
@@ -455,7 +458,7 @@ fn bounded_context(context: &CausalContext, dot: Dot, latest: Time) -> CausalCon
 
 pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> ObjectChanges {
     let dot = delta.dot;
-    let mut written = ObjectChanges::default();
+    let mut written = ObjectChanges { changes: Vec::with_capacity(delta.puts.len()), ..ObjectChanges::default() };
     let floors: Vec<Floor> = delta
         .floors
         .iter()
@@ -547,14 +550,14 @@ pub(super) fn delete_chunks(context: &CausalContext) -> Vec<Change> {
 
 fn put_cell(cell: &Cell) -> Change {
     let (place, whole) = spell(&cell.key);
-    let mut value = BytesMut::new();
+    let mut value = Vec::with_capacity(1 + payload_bytes(&cell.payload));
     value.put_u8(if whole.is_empty() { PAYLOAD } else { PAYLOAD_OF_CUT });
     for name in &whole {
         value.put_u32(u32::try_from(name.len()).unwrap_or(u32::MAX));
         value.put_slice(name);
     }
     encode_payload(&cell.payload, &mut value);
-    put(row_at(CONTENT, cell.dot.actor, place), [Some(value.freeze()), None], cell.dot.time)
+    put(row_at(CONTENT, cell.dot.actor, place), [Some(value.into()), None], cell.dot.time)
 }
 
 fn put_head(dot: Dot, delta: &Delta, around: &Surroundings<'_>) -> Change {

@@ -1,10 +1,11 @@
 //! The database over the network.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ahash::{HashMap, HashMapExt};
 use bytes::{Buf, Bytes};
 use futures_util::future::join_all;
 use scylla::client::session::Session;
@@ -158,8 +159,8 @@ impl CassandraSession {
         if let Some(&keyspace) = self.known().of_types.get(bucket_type) {
             return Ok(keyspace);
         }
-        // Without a setting, the type is not in use yet.
-        let Some(keyspace) = self.setting(&setting_of(bucket_type)).await? else { return Ok(MAIN) };
+        // Without a setting, the type is not in use yet. The future is large, and few requests need it.
+        let Some(keyspace) = Box::pin(self.setting(&setting_of(bucket_type))).await? else { return Ok(MAIN) };
         Ok(self.known_mut().learn(bucket_type, keyspace))
     }
 
@@ -243,10 +244,9 @@ fn level(consistency: Consistency) -> Level {
 }
 
 fn part(column: &RawColumn<'_, '_>) -> Part {
-    let bytes = column.slice.map(|slice| slice.to_bytes()).unwrap_or_default();
     match column.spec.typ() {
-        ColumnType::Native(NativeType::Blob) => Part::Blob(bytes),
-        _ => Part::Number(number(&bytes)),
+        ColumnType::Native(NativeType::Blob) => Part::Blob(column.slice.map(|it| it.to_bytes()).unwrap_or_default()),
+        _ => Part::Number(column.slice.map_or(0, |slice| number(slice.as_slice()))),
     }
 }
 
@@ -259,8 +259,10 @@ fn number(bytes: &[u8]) -> i64 {
 fn row(table: Table, mut columns: ColumnIterator<'_, '_>) -> Result<Row, DatabaseError> {
     let mut next = || columns.next().ok_or_else(|| strange("a column is missing"))?.map_err(strange);
     let described = table.columns();
-    let key = described.row.iter().map(|_| next().map(|column| part(&column))).collect::<Result<_, _>>()?;
-    let mut row = Row { key, columns: [None, None] };
+    let mut row = Row { key: Vec::with_capacity(described.row.len()), columns: [None, None] };
+    for _ in described.row {
+        row.key.push(part(&next()?));
+    }
     for (stored, _) in row.columns.iter_mut().zip(described.values) {
         let (value, time) = (next()?.slice, next()?.slice);
         *stored = value.zip(time).map(|(value, time)| {
@@ -286,8 +288,10 @@ impl Database for CassandraSession {
             let answer = match statement {
                 Sent::Prepared(mut prepared) => {
                     prepared.set_page_size(page_rows);
+                    // Each statement names its columns, and their types never change.
+                    prepared.set_use_cached_result_metadata(true);
                     set_options!(prepared, level(consistency), timeout, witness);
-                    without_yields(self.session.execute_single_page(&prepared, values, after)).await
+                    without_yields(pin!(self.session.execute_single_page(&prepared, values, after))).await
                 }
                 Sent::Text(mut text) => {
                     text.set_page_size(page_rows);
@@ -330,18 +334,16 @@ impl Database for CassandraSession {
                 [] => return Ok(()),
                 [Sent::Prepared(prepared)] => {
                     set_options!(prepared, level, timeout, witness);
-                    without_yields(self.session.execute_unpaged(prepared, &values[0])).await
+                    without_yields(pin!(self.session.execute_unpaged(prepared, &values[0]))).await
                 }
                 _ => {
-                    let mut batch = Batch::new(BatchType::Unlogged);
-                    for statement in statements {
-                        match statement {
-                            Sent::Prepared(prepared) => batch.append_statement(prepared),
-                            Sent::Text(text) => batch.append_statement(text),
-                        }
-                    }
+                    let statements = statements.into_iter().map(|statement| match statement {
+                        Sent::Prepared(prepared) => prepared.into(),
+                        Sent::Text(text) => text.into(),
+                    });
+                    let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements.collect());
                     set_options!(batch, level, timeout, witness);
-                    without_yields(self.session.batch(&batch, values)).await
+                    without_yields(pin!(self.session.batch(&batch, values))).await
                 }
             };
             answer.map(drop).map_err(|error| witness.told(error))

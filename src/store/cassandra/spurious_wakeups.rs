@@ -4,7 +4,7 @@
 //! thread, which polls the task again in vain.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
@@ -14,9 +14,8 @@ use futures_util::task::AtomicWaker;
 /// How often a future is polled in a row. If it yields even then, it gives way to other tasks.
 const POLLS_MAX: u32 = 3;
 
-/// Runs a future. If it wakes itself while it is polled, it is polled again at once.
-pub(super) async fn without_yields<T>(future: impl Future<Output = T>) -> T {
-    let mut future = pin!(future);
+/// Runs a future. If it wakes itself while it is polled, it is polled again at once. The caller pins it, so that it is not copied.
+pub(super) async fn without_yields<T>(mut future: impl Future<Output = T> + Unpin) -> T {
     let relay = Arc::new(Relay::default());
     let waker = Waker::from(relay.clone());
     let polled = poll_fn(|context| {
@@ -24,7 +23,7 @@ pub(super) async fn without_yields<T>(future: impl Future<Output = T>) -> T {
         for _ in 0..POLLS_MAX {
             relay.is_woken.store(false, Ordering::SeqCst);
             relay.is_polled.store(true, Ordering::SeqCst);
-            let polled = future.as_mut().poll(&mut Context::from_waker(&waker));
+            let polled = Pin::new(&mut future).poll(&mut Context::from_waker(&waker));
             relay.is_polled.store(false, Ordering::SeqCst);
             if polled.is_ready() || !relay.is_woken.load(Ordering::SeqCst) {
                 return polled;
@@ -59,6 +58,7 @@ impl Wake for Relay {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
     use std::sync::atomic::AtomicUsize;
 
     use futures_util::future::join_all;

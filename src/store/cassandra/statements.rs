@@ -8,6 +8,9 @@ use bytes::Bytes;
 use super::database::{Change, Part, Partition, Query, Slice, Table};
 use crate::domain::dot::Time;
 
+/// The most values that a statement has.
+const VALUES_MAX: usize = 9;
+
 /// The columns of a table.
 pub(super) struct Columns {
     pub(super) table: &'static str,
@@ -95,25 +98,27 @@ impl Statement {
     /// The statement that changes rows, and its values in their order.
     pub fn of_change<'a>(partition: &'a Partition, change: &'a Change) -> (Self, Vec<Value<'a>>) {
         let table = partition.table;
-        let place = || partition.key.iter().map(Value::Part);
+        let place = partition.key.iter().map(Value::Part);
         let of_row = |verb, row: &[Part]| Self { table, verb, prefix_parts: row.len(), edges: [Edge::Open; 2] };
-        match change {
-            Change::Put { row, columns, time } => {
-                let written = columns.iter().flatten().map(Value::Blob);
-                let values =
-                    [Value::Time(*time)].into_iter().chain(written).chain(place()).chain(row.iter().map(Value::Part));
-                (of_row(Verb::Put(columns.each_ref().map(Option::is_some)), row), values.collect())
+        let (Change::Put { time, .. } | Change::Clear { time, .. } | Change::Delete { time, .. }) = change;
+        let mut values = Vec::with_capacity(VALUES_MAX);
+        values.push(Value::Time(*time));
+        let statement = match change {
+            Change::Put { row, columns, .. } => {
+                values.extend(columns.iter().flatten().map(Value::Blob));
+                values.extend(place.chain(row.iter().map(Value::Part)));
+                of_row(Verb::Put(columns.each_ref().map(Option::is_some)), row)
             }
-            Change::Clear { row, column, time } => {
-                let values = [Value::Time(*time)].into_iter().chain(place()).chain(row.iter().map(Value::Part));
-                (of_row(Verb::Clear(*column), row), values.collect())
+            Change::Clear { row, column, .. } => {
+                values.extend(place.chain(row.iter().map(Value::Part)));
+                of_row(Verb::Clear(*column), row)
             }
-            Change::Delete { rows, time } => {
-                let mut values: Vec<Value<'_>> = [Value::Time(*time)].into_iter().chain(place()).collect();
-                let statement = Self::of_slice(table, Verb::Delete, rows, &mut values);
-                (statement, values)
+            Change::Delete { rows, .. } => {
+                values.extend(place);
+                Self::of_slice(table, Verb::Delete, rows, &mut values)
             }
-        }
+        };
+        (statement, values)
     }
 
     fn of_slice<'a>(table: Table, verb: Verb, rows: &'a Slice, values: &mut Vec<Value<'a>>) -> Self {
