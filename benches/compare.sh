@@ -8,7 +8,7 @@
 #   -p  another Ombak to compare with instead of Valkey, such as an earlier release; the program in OMBAK makes the load for both
 #   OMBAK  the program (default: target/release/ombak, which the script builds first)
 # Each row has the minimum, median and maximum of all rounds. Valkey is valkey-server on the PATH, such as conda-forge's. Without it the
-# script uses Redis, and installs redis-server and redis-tools if they are missing.
+# script uses Redis, and installs redis-server and redis-tools if they are missing. The cases latency-* need Valkey 9.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 rounds= seconds=5 keys=10000 dir=$root/target other=
@@ -31,6 +31,8 @@ cases() {
     echo "put-64-pipelined|64|16|put|$set"
     echo "map-64-pipelined|64|16|map|$hset"
     echo "fetch-map-64-pipelined|64|16|fetch-map|$hgetall"
+    echo "latency-map|64|1|map|$hset"
+    echo "latency-fetch-map|64|1|fetch-map|$hgetall"
     echo "p99-over-fsync|64|1|counter|$hincrby"
     # This case has no ratio of requests.
     echo "writes-per-fsync||||"
@@ -271,6 +273,33 @@ p99_over_fsync() { # name connections workload redis-arguments
     ratio "$redis_p99" "$floor" >>"$work/p99.redis_ratio"
 }
 
+# The latencies of each server at half of its own top rate, in microseconds.
+latencies() { # name connections workload redis-arguments
+    local arguments half percentile
+    half=$(ombak_rate "$3" "$2" 1)
+    half=$((${half%.*} / 2))
+    echo "$half" >>"$work/$1.ombak.rate"
+    ombak_json "$3" "$2" 1 --rate "$half" >"$work/run"
+    for percentile in p50 p99 p999; do number "$percentile" <"$work/run" >>"$work/$1.ombak.$percentile"; done
+    read -ra arguments <<<"$4"
+    redis_for_seconds "$1" "$2" 1 "${arguments[@]}"
+    half=$((${redis_rate%.*} / 2))
+    echo "$half" >>"$work/$1.valkey.rate"
+    # The summary lacks the 99.9th percentile. The nearest in the list is the 99.902nd.
+    valkey-benchmark -p "$redis_port" -c "$2" -n $((half * seconds)) --rps "$half" -r "$keys" "${arguments[@]}" | awk -v to="$work/$1.valkey" '
+        /^[0-9.]+% <=/ && $1 + 0 >= 99.9 && !p999 { p999 = $3 }
+        NF == 6 { p50 = $3; p99 = $5 }
+        END { print p50 * 1000 >>(to ".p50"); print p99 * 1000 >>(to ".p99"); print p999 * 1000 >>(to ".p999") }'
+}
+latency_rows() { # case
+    local what percentile
+    [ -s "$work/$1.ombak.rate" ] || return 0
+    for what in ombak valkey; do
+        row "$1: $what, a second" "$work/$1.$what.rate" '%9.0f'
+        for percentile in p50 p99 p999; do row "    ${percentile/999/99.9}, us" "$work/$1.$what.$percentile" '%9.0f'; done
+    done
+}
+
 # Returns a count of `ombak status`.
 counted() { # writes | syncs
     "$OMBAK" --data-dir "$work/ombak/data" status | sed -nE "s/^.*\b([0-9]+) $1\b.*/\1/p"
@@ -309,6 +338,8 @@ for round in $(seq "$rounds"); do
         case $rival-$name in
             *-writes-per-fsync | other-p99-over-fsync) ;;
             *-p99-over-fsync) p99_over_fsync "$name" "$connections" "$workload" "$arguments" ;;
+            valkey-latency-*) latencies "$name" "$connections" "$workload" "$arguments" ;;
+            *-latency-*) [ "$round" -gt 1 ] || echo "$name is left out: it needs Valkey" >&2 ;;
             other-*) versus_other "$name" "$connections" "$pipelined" "$workload" "$round" ;;
             *) versus_redis "$name" "$connections" "$pipelined" "$workload" "$arguments" "$round" ;;
         esac
@@ -316,7 +347,7 @@ for round in $(seq "$rounds"); do
     echo "round $round is done, load: $(load)" >&2
 done
 printf '%-40s %9s %9s %9s\n' '' min median max
-for name in $(cases | cut -d'|' -f1); do rows "$name"; done
+for name in $(cases | cut -d'|' -f1); do rows "$name"; latency_rows "$name"; done
 if [ -s "$work/p99.ratio" ]; then
     row 'p99-over-fsync: counter / fsync' "$work/p99.ratio" '%9.2f'
     row "    at $paced a second / fsync" "$work/p99.paced_ratio" '%9.2f'

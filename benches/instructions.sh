@@ -68,7 +68,7 @@ exec valgrind --tool=callgrind --callgrind-out-file=$dir/callgrind.%p --combine-
 WRAPPED
         chmod +x "$dir/ombak"
         # There is one worker thread, so that the counts do not depend on the order in which threads find work.
-        OMBAK=$dir/ombak TOKIO_WORKER_THREADS=1 start_server "$dir"
+        OMBAK=$dir/ombak OMBAK_WORKER_THREADS=1 start_server "$dir"
         count=$(measure "$dir" ${workload/:/ })
         : "${first[$workload]:=$count}"
         awk -v p="$program" -v w="$workload" -v n="$count" -v f="${first[$workload]}" 'BEGIN { printf "%s: %s takes %d instructions, %.3f times the first\n", p, w, n, n / f }'
