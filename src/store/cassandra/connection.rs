@@ -156,9 +156,6 @@ async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOption
         .known_nodes(&options.contact_points)
         .default_execution_profile_handle(profile.build().into_handle())
         .compression(Some(Compression::Lz4))
-        // To collect more requests for a write, the driver would yield before each write. So at a low rate, each
-        // request would wake another thread in vain.
-        .write_coalescing(false)
         .tls_context(options.tls.clone())
         .keepalive_interval(KEEPALIVE_INTERVAL)
         .keepalive_timeout(KEEPALIVE_TIMEOUT);
