@@ -183,8 +183,10 @@ fn set(server: &Server) {
     let mut own = Vec::new();
     let others = delays_during(server, || {
         for round in 0..ROUNDS {
-            client.write("POST", key, json!({ "add": format!("new{round}") }));
-            own.push(wait_for(client, &format!("set:new{round}")));
+            // The set may have the members of an earlier server.
+            let member = format!("new{round}of{}", server.pid());
+            client.write("POST", key, json!({ "add": member }));
+            own.push(wait_for(client, &format!("set:{member}")));
         }
     });
     println!("until a new member of a set of {} is found: {}", keys(), summary(&own));
