@@ -16,7 +16,7 @@
 # both: --memory BYTES  store_memory_bytes_max of the server      --dir DIR      directory on the disk (default: target)
 #       --connections N  connections for puts (default: 64)       --results DIR  keeps the results of each second there
 #       --check  fails if there was a stall. With updates, it fails if the 99th percentile more than doubles, or if the longest put takes
-#                25 ms more than without updates. Both are medians of the windows.
+#                25 ms more than the longest of all windows without updates. The other three figures are medians of the windows.
 #   OMBAK   the program (default: target/release/ombak, which the script builds first)
 # This needs Linux, because it reads the server's I/O and memory from /proc.
 set -euo pipefail
