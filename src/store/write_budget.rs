@@ -11,12 +11,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
-use tokio::time::{self, Duration, Instant, sleep_until};
+use tokio::time::{self, Duration, Instant};
 
 use crate::telemetry::tally;
 
 /// Writes are stalled if a writer had to wait, and for this long nobody has got a permit and nothing has come free.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
+/// The longest time by which one write delays the later ones under a rate limit, in microseconds. At the lowest rate,
+/// the largest write would stop all others for minutes.
+const TURN_US_MAX: u64 = 1_000_000;
 
 /// A budget in bytes. Clones share it.
 #[derive(Clone)]
@@ -44,6 +47,7 @@ struct Inner {
     begun: Instant,
     /// The time of the next permit if there is a rate limit, in microseconds after `begun`.
     next_at_us: AtomicU64,
+    turns_ended: Notify,
 }
 
 /// The right to write a number of bytes. The writer drops it after the write. From then on the write is a part of the
@@ -70,6 +74,7 @@ impl WriteBudget {
             rate: AtomicU64::new(0),
             begun: Instant::now(),
             next_at_us: AtomicU64::new(0),
+            turns_ended: Notify::new(),
         }))
     }
 
@@ -102,9 +107,7 @@ impl WriteBudget {
     /// A permit. This waits until the budget has enough bytes left, and until the rate limit allows the write. If the
     /// future is dropped, nothing stays reserved.
     pub async fn acquire(&self, bytes: usize) -> WritePermit {
-        if let Some(turn) = self.turn(bytes) {
-            sleep_until(turn).await;
-        }
+        self.wait_for_turn(bytes).await;
         if let Some(permit) = self.take(bytes) {
             return permit;
         }
@@ -138,13 +141,27 @@ impl WriteBudget {
         }
     }
 
+    async fn wait_for_turn(&self, bytes: usize) {
+        // It hears `notify_waiters` from here on, even before it is polled.
+        let ended = self.0.turns_ended.notified();
+        if let Some(turn) = self.turn(bytes) {
+            let _ = time::timeout_at(turn, ended).await;
+        }
+    }
+
+    /// Wakes the writers that wait for the rate limit, and forgets their turns.
+    fn end_turns(&self) {
+        self.0.next_at_us.store(0, Ordering::Relaxed);
+        self.0.turns_ended.notify_waiters();
+    }
+
     /// The time at which the rate limit allows this write. `None` if there is no limit.
     fn turn(&self, bytes: usize) -> Option<Instant> {
         let rate = self.0.rate.load(Ordering::Relaxed);
         if rate == 0 || self.0.is_closed.load(Ordering::Acquire) {
             return None;
         }
-        let lasts_us = (bytes as u64).saturating_mul(1_000_000) / rate;
+        let lasts_us = ((bytes as u64).saturating_mul(1_000_000) / rate).min(TURN_US_MAX);
         let now_us = self.now_us();
         let next = |at_us: u64| Some(at_us.max(now_us).saturating_add(lasts_us));
         let at_us = self.0.next_at_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or_default();
@@ -190,6 +207,9 @@ impl WriteBudget {
     /// Sets the limit on the bytes of permits per second. `None` removes the limit.
     pub fn limit_rate(&self, bytes_per_second: Option<u64>) {
         self.0.rate.store(bytes_per_second.map_or(0, |rate| rate.max(1)), Ordering::Relaxed);
+        if bytes_per_second.is_none() {
+            self.end_turns();
+        }
     }
 
     /// The limit of bytes per second, if there is one.
@@ -224,6 +244,7 @@ impl WriteBudget {
     /// Notes that the store takes no more writes. From now on nobody waits.
     pub fn close(&self) {
         self.0.is_closed.store(true, Ordering::Release);
+        self.end_turns();
         self.0.changed.notify_waiters();
     }
 
@@ -264,7 +285,7 @@ impl Drop for Waiting<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::Pin;
+    use std::pin::{Pin, pin};
     use std::task::{Context, Poll, Waker};
 
     use super::*;
@@ -332,6 +353,30 @@ mod tests {
         budget.limit_rate(None);
         assert!(budget.try_acquire(1).is_some());
         assert_eq!(budget.admitted(), 1001);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_write_under_a_low_limit_does_not_hold_others_up_for_long() {
+        let budget = WriteBudget::new(1_000_000);
+        budget.limit_rate(Some(1000));
+        drop(budget.acquire(200_000).await);
+        assert!(budget.acquire_within(1, STALLED_AFTER).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn turns_end_with_the_limit_and_with_a_refusal_of_writes() {
+        for end in [|budget: &WriteBudget| budget.limit_rate(None), WriteBudget::close] {
+            let budget = WriteBudget::new(1_000_000);
+            budget.limit_rate(Some(1000));
+            drop(budget.acquire(500).await);
+            let mut waits = pin!(budget.acquire(500));
+            assert!(is_ready(waits.as_mut()).is_none());
+            end(&budget);
+            assert!(is_ready(waits).is_some());
+            budget.reopen();
+            budget.limit_rate(Some(1000));
+            assert!(is_ready(pin!(budget.acquire(1))).is_some(), "the next limit has the old turns");
+        }
     }
 
     #[tokio::test(start_paused = true)]
