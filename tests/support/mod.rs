@@ -7,7 +7,6 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use ombak::message::{Reply, Request};
@@ -120,8 +119,7 @@ impl Server {
                 }
             }
         });
-        let is_standby = command.get_envs().any(|(key, _)| key == "OMBAK_STANDBY_OF_ARCHIVE");
-        let (mut began, mut written) = (Instant::now(), 0);
+        let began = Instant::now();
         let (mut address, mut http, mut https, mut report, mut grpc, mut listens) =
             (None, None, None, None, None, false);
         let ended = loop {
@@ -143,10 +141,6 @@ impl Server {
                         grpc = Some(bound.parse().unwrap());
                     }
                     listens |= line.starts_with("data in ");
-                }
-                // A standby first restores its archive, which can have any size. It hangs if it writes next to nothing.
-                Err(RecvTimeoutError::Timeout) if is_standby && written_bytes(&child) > written + (16 << 20) => {
-                    (began, written) = (Instant::now(), written_bytes(&child));
                 }
                 Err(end) => break end,
             }
@@ -293,12 +287,6 @@ pub fn serve(data_dir: &Path) -> Command {
     command.env("OMBAK_HTTP_LISTEN", "127.0.0.1:0");
     on_cluster(&mut command, data_dir);
     command
-}
-
-/// What a process has written so far. It is 0 where the system does not tell.
-fn written_bytes(process: &Child) -> u64 {
-    let counts = std::fs::read_to_string(format!("/proc/{}/io", process.id())).unwrap_or_default();
-    counts.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok()).unwrap_or(0)
 }
 
 /// The status and the body of a GET over HTTP.
