@@ -24,7 +24,7 @@ thread_local! {
 /// The work of the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Work {
-    /// The number of rows that were looked up, including rows that do not exist.
+    /// The number of rows that were read. The embedded store also counts lookups of rows that do not exist.
     pub rows_read: u64,
     /// The number of rows that were written or deleted.
     pub rows_written: u64,

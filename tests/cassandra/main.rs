@@ -27,6 +27,7 @@ mod indexing;
 mod large;
 mod limits;
 mod load;
+mod logs;
 mod marks;
 #[path = "../support/released.rs"]
 mod released;

@@ -15,6 +15,7 @@ use super::milestones;
 use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
 use crate::domain::dot::Time;
 use crate::receipt::{Cause, QuorumName, StoreError};
+use crate::telemetry::work;
 
 /// The greatest number of attempts for a request.
 const ATTEMPTS_MAX: usize = 3;
@@ -133,6 +134,7 @@ impl Requests {
         loop {
             let _room = self.room(effort).await?;
             let Err(error) = self.database.write(mutation, effort.consistency, self.time_left(effort)).await else {
+                work::note_written(mutation.changes.len() as u64);
                 return Ok(());
             };
             attempts += 1;
@@ -220,6 +222,7 @@ impl Stream {
             requests.heavy.insert(&self.query.partition, requests.clock.passed());
         }
         self.size.follow(rows.len(), bytes, rows.iter().any(|row| milestones::marks_deletions(table, row)));
+        work::note_read(rows.len() as u64);
         self.rows.reserve(rows.len());
         self.rows.extend(rows.into_iter().filter_map(|row| milestones::told_by(table, row)));
         self.is_ended = next.is_none();
