@@ -31,6 +31,10 @@ pub(crate) fn put_part(key: &mut Vec<u8>, part: &[u8]) {
     key.extend_from_slice(&[ESCAPE, END_OF_PART]);
 }
 
+/// Zeros often come in runs, which are escaped in steps of this size.
+const ZEROS: [u8; 16] = [ESCAPE; _];
+const ESCAPED_ZEROS: &[u8] = [[ESCAPE, ESCAPED_ZERO]; ZEROS.len()].as_flattened();
+
 fn put_escaped(key: &mut Vec<u8>, part: &[u8]) {
     let mut rest = part;
     while let Some(zero) = find_escape(rest) {
@@ -38,6 +42,10 @@ fn put_escaped(key: &mut Vec<u8>, part: &[u8]) {
         key.extend_from_slice(before);
         key.push(ESCAPED_ZERO);
         rest = after;
+        while let Some(after) = rest.strip_prefix(&ZEROS) {
+            key.extend_from_slice(ESCAPED_ZEROS);
+            rest = after;
+        }
     }
     key.extend_from_slice(rest);
 }
@@ -89,6 +97,10 @@ fn unescape<'a>(mut rest: &'a [u8], part: &mut Vec<u8>) -> Option<&'a [u8]> {
             ESCAPED_ZERO => part.push(ESCAPE),
             END_OF_PART => return Some(rest),
             _ => return None,
+        }
+        while let Some(after) = rest.strip_prefix(ESCAPED_ZEROS) {
+            part.extend_from_slice(&ZEROS);
+            rest = after;
         }
     }
 }
@@ -170,6 +182,17 @@ mod tests {
                     bytes[at] = if at % 3 == 0 { 0 } else { other };
                 }
             }
+        }
+    }
+
+    #[test]
+    fn each_zero_of_a_run_is_escaped_whatever_its_length() {
+        for (zeros, tail) in (0..60).flat_map(|zeros| [(zeros, &[][..]), (zeros, &[0xff][..])]) {
+            let (part, mut key) = ([&[7], &vec![0; zeros][..], tail].concat(), Vec::new());
+            put_part(&mut key, &part);
+            assert_eq!(key, [&[7], &[ESCAPE, ESCAPED_ZERO].repeat(zeros)[..], tail, &[ESCAPE, END_OF_PART]].concat());
+            key.extend(ESCAPED_ZEROS);
+            assert_eq!(take_part(&key), Some((part.into(), ESCAPED_ZEROS)));
         }
     }
 

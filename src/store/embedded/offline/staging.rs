@@ -20,7 +20,8 @@ use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::unsecured;
 use crate::store::{BulkLoad, Snapshot, StoreBase};
 
-const UNFLUSHED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Enough for the replay of an archive to go on while a large value is flushed.
+const UNFLUSHED_BYTES_MAX: usize = 128 * 1024 * 1024;
 const CACHE_BYTES: u64 = 32 * 1024 * 1024;
 const SCRATCH_CACHE_BYTES: u64 = 1024 * 1024;
 /// The tables in which a load sorts rows.
@@ -100,7 +101,7 @@ impl Staging {
             dir: self.options.dir.join(STAGING_DIR),
             // Nobody ever replays this log. The tables are synced all the same.
             durability: Durability::NoneForBenches,
-            unflushed_size_bytes_max: UNFLUSHED_BYTES_MAX,
+            unflushed_size_bytes_max: self.options.unflushed_size_bytes_max.min(UNFLUSHED_BYTES_MAX),
             cache_size_bytes: CACHE_BYTES,
             recent_size_bytes_max: 0,
             // The limit on long keys follows from this. It must not refuse what another store has taken.

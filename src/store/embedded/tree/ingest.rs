@@ -17,6 +17,7 @@ use super::tables::Tables;
 use super::writeback::WritebackAside;
 use crate::receipt::StoreError;
 use crate::store::embedded::row_key;
+use crate::store::embedded::throttle::RUNS_MAX;
 
 /// Rows that are out of order are sorted in memory up to this size.
 const UNSORTED_BYTES_MAX: usize = if cfg!(test) { 16 * 1024 } else { 32 * 1024 * 1024 };
@@ -93,7 +94,10 @@ impl<'a> Ingest<'a> {
         // Under their own keys, a compaction would drop the pieces: their owners are not there.
         let rows = mem::take(&mut self.unsorted).into_iter();
         self.scratch.flush(rows.map(|(key, value)| ([&[0], &key[..]].concat().into(), Some(value))))?;
-        while self.scratch.merge_some()? {}
+        // Nobody looks a row up there, and the one scan at the end merges the runs anyway.
+        if self.scratch.current().new_runs() >= RUNS_MAX {
+            while self.scratch.merge_some()? {}
+        }
         Ok(())
     }
 
