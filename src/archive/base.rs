@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
@@ -36,31 +36,25 @@ pub(super) struct Manifest {
     parts: Vec<u32>,
 }
 
-/// What a [`BlockWriter`] has written, and no part has taken.
-#[derive(Clone, Default)]
-struct Pending(Arc<Mutex<Vec<u8>>>);
-
-impl Write for Pending {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// Cuts a dump into parts, and blocks until the upload takes them.
+struct Cutter {
+    part: Vec<u8>,
+    full: mpsc::Sender<Vec<u8>>,
 }
 
-impl Pending {
-    /// The bytes for whole parts, or at the end all.
-    fn take(&self, is_end: bool) -> Bytes {
-        let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match if is_end { bytes.len() } else { bytes.len() / PART_BYTES * PART_BYTES } {
-            0 => Bytes::new(),
-            count => {
-                let rest = bytes.split_off(count);
-                std::mem::replace(&mut *bytes, rest).into()
-            }
+impl Write for Cutter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.part.len() == PART_BYTES {
+            self.flush()?;
         }
+        let room = PART_BYTES - self.part.len();
+        self.part.reserve_exact(room);
+        self.part.write(&bytes[..bytes.len().min(room)])
+    }
+
+    /// Ends the part.
+    fn flush(&mut self) -> io::Result<()> {
+        self.full.blocking_send(std::mem::take(&mut self.part)).map_err(io::Error::other)
     }
 }
 
@@ -73,23 +67,28 @@ impl Manifest {
         uploaded: impl Fn(u64),
     ) -> Result<Self, ArchiveError> {
         let failed = |error: io::Error| ArchiveError::Refused(format!("a base cannot be made: {error}"));
-        let (pending, mut parts) = (Pending::default(), Vec::new());
-        let mut blocks = BlockWriter::new(pending.clone()).map_err(failed)?;
-        loop {
-            let Chunk { records, progress, memory } = backup.next().await?;
-            blocks = blocking(move || blocks.write(&records.into_vec()?).map(|()| blocks)).await.map_err(failed)?;
-            drop(memory);
-            let ready = pending.take(progress.is_complete);
-            for part in ready.chunks(PART_BYTES) {
-                history.put_patiently(&base.part_key(parts.len()), ready.slice_ref(part)).await?;
-                parts.push(crc32fast::hash(part));
+        let ((full, mut cut), mut parts) = (mpsc::channel(1), Vec::new());
+        let compression = async {
+            let mut blocks = BlockWriter::new(Cutter { part: Vec::new(), full }).map_err(failed)?;
+            loop {
+                let Chunk { records, progress, memory: _memory } = backup.next().await?;
+                blocks = blocking(move || blocks.write_waiting(records).map(|()| blocks)).await.map_err(failed)?;
+                if progress.is_complete {
+                    let size_bytes = blocks.written_bytes();
+                    return blocking(move || blocks.into_inner().flush().map(|()| size_bytes)).await.map_err(failed);
+                }
+            }
+        };
+        let upload = async {
+            while let Some(part) = cut.recv().await.map(Bytes::from) {
+                history.put_patiently(&base.part_key(parts.len()), part.clone()).await?;
+                parts.push(crc32fast::hash(&part));
                 uploaded(part.len() as u64);
             }
-            if progress.is_complete {
-                let size_bytes = blocks.written_bytes();
-                return Ok(Self { format: FORMAT, origin: String::new(), follows_gap: false, size_bytes, parts });
-            }
-        }
+            Ok(())
+        };
+        let (size_bytes, ()) = tokio::try_join!(compression, upload)?;
+        Ok(Self { format: FORMAT, origin: String::new(), follows_gap: false, size_bytes, parts })
     }
 
     pub(super) async fn get(history: &History, base: Point) -> Result<Self, ArchiveError> {

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Cursor};
 
 use bytes::{Buf, Bytes};
 use zstd::stream::{Decoder, Encoder};
+use zstd::zstd_safe::compress_bound;
 
 use super::error::ArchiveError;
 use super::history::History;
@@ -25,11 +26,14 @@ const LEVEL: i32 = 1;
 /// Reads a file of the backlog, and checks it.
 pub(super) fn encode(file: &BacklogFile, lineage: &Lineage) -> io::Result<(Segment, Bytes)> {
     let mut input = BufReader::with_capacity(128 * 1024, File::open(&file.path)?);
-    let mut out = Encoder::new([MAGIC, &FORMAT.to_le_bytes(), &[0; 4]].concat(), LEVEL)?;
+    // A commit can be as large as a request. It is in memory once, and in a buffer that never doubles.
+    let file_bytes = usize::try_from(input.get_ref().metadata()?.len()).map_err(io::Error::other)?;
+    let mut content = Vec::with_capacity(HEADER_BYTES + compress_bound(file_bytes));
+    content.extend([MAGIC, &FORMAT.to_le_bytes(), &[0; 4]].concat());
+    let mut out = Encoder::new(content, LEVEL)?;
     let (mut count, mut time) = (0, Moment::default());
-    while let Some(commit) = Commit::read(&mut input)? {
-        commit.write(&mut out)?;
-        (count, time) = (count + commit.count(), Moment(commit.time_us));
+    while let Some((time_us, entries)) = Commit::copy(&mut input, &mut out)? {
+        (count, time) = (count + entries, Moment(time_us));
     }
     if count != file.count {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "a file lacks writes"));

@@ -5,8 +5,10 @@ use std::io::{self, Read, Write};
 use bytes::{Buf, BufMut, Bytes};
 use crc32fast::Hasher;
 use zstd::bulk::{Compressor, Decompressor};
+use zstd::stream::Encoder;
 
 use super::error::DumpError;
+use crate::spill::Waiting;
 
 /// The version of the format.
 pub(crate) const VERSION: u32 = 1;
@@ -19,6 +21,8 @@ const NUMBER_BYTES: usize = 4;
 
 /// Compression takes most of a backup's time, so this is the fastest of the ordinary levels.
 const LEVEL: i32 = 1;
+/// Records that wait are compressed in one step up to this size.
+const WHOLE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Writes blocks of encoded records.
 pub struct BlockWriter<W> {
@@ -47,21 +51,57 @@ impl<W: Write> BlockWriter<W> {
     /// When the output fails.
     pub fn write(&mut self, records: &[u8]) -> io::Result<()> {
         let frame = self.compressor.compress(records)?;
+        self.write_header((frame.len(), crc32fast::hash(&frame)), records.len())?;
+        self.out.write_all(&frame)
+    }
+
+    /// Does the same with little memory. Large records are compressed twice for that, first for the header.
+    pub(crate) fn write_waiting(&mut self, records: Waiting) -> io::Result<()> {
+        if records.size_bytes() <= WHOLE_BYTES_MAX {
+            return self.write(&records.into_vec()?);
+        }
+        let frame = compress(&records, &mut io::sink())?;
+        self.write_header(frame, records.size_bytes())?;
+        let is_same = compress(&records, &mut self.out)? == frame;
+        if is_same { Ok(()) } else { Err(io::Error::other("a temporary file has changed")) }
+    }
+
+    fn write_header(&mut self, (frame_bytes, checksum): (usize, u32), records_bytes: usize) -> io::Result<()> {
         let mut header = BLOCK_MAGIC.to_vec();
-        for size in [frame.len(), records.len()] {
+        for size in [frame_bytes, records_bytes] {
             header.put_u32_le(size.try_into().map_err(io::Error::other)?);
         }
-        header.put_u32_le(crc32fast::hash(&frame));
+        header.put_u32_le(checksum);
         self.chain.update(&header);
         header.put_u32_le(self.chain.clone().finalize());
-        self.out.write_all(&header)?;
-        self.written_bytes += (header.len() + frame.len()) as u64;
-        self.out.write_all(&frame)
+        self.written_bytes += (header.len() + frame_bytes) as u64;
+        self.out.write_all(&header)
+    }
+
+    pub(crate) fn into_inner(self) -> W {
+        self.out
     }
 
     pub(crate) fn written_bytes(&self) -> u64 {
         self.written_bytes
     }
+}
+
+/// Writes one frame, piece by piece. Returns its size and its checksum.
+fn compress(records: &Waiting, out: &mut impl Write) -> io::Result<(usize, u32)> {
+    let (mut encoder, mut hasher, mut frame_bytes) = (Encoder::new(Vec::new(), LEVEL)?, Hasher::new(), 0);
+    let mut pass_on = |bytes: Vec<u8>| {
+        hasher.update(&bytes);
+        frame_bytes += bytes.len();
+        out.write_all(&bytes)
+    };
+    encoder.set_pledged_src_size(Some(records.size_bytes() as u64))?;
+    for piece in records.pieces() {
+        encoder.write_all(&piece?)?;
+        pass_on(std::mem::take(encoder.get_mut()))?;
+    }
+    pass_on(encoder.finish()?)?;
+    Ok((frame_bytes, hasher.finalize()))
 }
 
 /// Reads blocks, and hands out only those that have their checksums.

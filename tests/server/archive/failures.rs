@@ -3,11 +3,14 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use ombak::message::Reply;
+
 use super::Site;
 use super::s3::{Fault, KEY_ID, SECRET};
 use crate::archives::*;
+use crate::company::{noise, put_bytes};
 use crate::dumps::{done, expect_refusal, succeeded};
-use crate::requests::put;
+use crate::requests::{get, put};
 use crate::support::{Server, http_get, text};
 
 fn wait_for_problem(server: &Server, problem: &str) {
@@ -182,6 +185,41 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_large_value_is_in_memory_once_for_a_segment_and_twice_for_a_base() {
+    let (site, value) = (Site::new(), noise(0, 96 << 20));
+    let env =
+        [("OMBAK_OBJECT_SIZE_BYTES_MAX", "100MiB"), ("OMBAK_CACHE_SIZE_BYTES", "1MiB"), ("MIMALLOC_PURGE_DELAY", "0")];
+    let stop = |mut server: Server| {
+        server.signal("TERM");
+        assert!(server.wait().success());
+        server.warnings();
+    };
+    let server = site.primary("data", &env);
+    wait_until_shipped(&server);
+    let idle = server.memory("VmHWM").unwrap();
+    site.s3.set(Fault::HangsFor("PUT", ""));
+    put_bytes(&server, ("default", "b", "k"), value.clone());
+    stop(server);
+    site.s3.set(Fault::None);
+    for (piece, copies_max) in [("log", 1.5), ("parts", 2.5)] {
+        let server = site.primary("data", &env);
+        wait_until_shipped(&server);
+        let copies = (server.memory("VmHWM").unwrap() - idle) as f64 / value.len() as f64;
+        assert!(copies < copies_max, "{piece}: {copies}");
+        let history = site.pieces.join(history_of(&server));
+        assert!(files(&history.join(piece)).iter().map(|file| file.metadata().unwrap().len()).sum::<u64>() > 96 << 20);
+        stop(server);
+        succeeded(site.restore(piece, &[]));
+        let restored = site.start(piece, &env);
+        let answer = restored.connect().ask(&get("default", "b", "k"));
+        assert!(matches!(answer, Reply::Get(got) if got.content[0].value == value));
+        stop(restored);
+        std::fs::remove_dir_all(history).unwrap();
+    }
+}
+
+#[test]
 fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval_without_conditions() {
     let site = Site::new();
     let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000"), ("OMBAK_DELETE_MODE", "keep")]);
@@ -191,10 +229,13 @@ fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval_without_con
     wait_until_shipped(&server);
     let (segments, bases) = (site.s3.requests(&["PUT", "/log/"]).len(), site.s3.requests(&["PUT", "/bases/"]).len());
     assert!(segments as u128 <= began.elapsed().as_millis() / 50 + 3 * bases as u128 + 1);
-    let last_write = site.histories()[0]["restorable"][0]["until"].take();
-    until("a base has all writes", || {
-        site.histories()[0]["bases"].as_array().unwrap().last().unwrap().as_str() >= last_write.as_str()
-    });
+    // The time of a base does not tell: it lacks the writes that came during its flush.
+    let history = site.pieces.join(history_of(&server));
+    let last_position = |folder| {
+        let name = files(&history.join(folder)).pop().unwrap().file_name().unwrap().to_owned();
+        u64::from_str_radix(&name.to_str().unwrap()[..16], 16).unwrap()
+    };
+    until("a base has all writes", || last_position("bases") >= last_position("log"));
     let (puts, looks) = (site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/promoted"]).len());
     State::of(&server);
     until("fifty intervals have passed", || site.s3.requests(&["/promoted"]).len() > looks + 50);

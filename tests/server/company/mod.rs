@@ -27,7 +27,7 @@ fn start(env: Env) -> Server {
 }
 
 /// Bytes that cannot be compressed.
-fn noise(seed: u64, size_bytes: usize) -> Vec<u8> {
+pub fn noise(seed: u64, size_bytes: usize) -> Vec<u8> {
     let mut bytes = vec![0; size_bytes];
     fastrand::Rng::with_seed(seed).fill(&mut bytes);
     bytes
@@ -42,7 +42,7 @@ fn put_content(server: &Server, (bucket_type, bucket, key): (&str, &str, &str), 
 }
 
 #[track_caller]
-fn put_bytes(server: &Server, name: (&str, &str, &str), value: Vec<u8>) {
+pub fn put_bytes(server: &Server, name: (&str, &str, &str), value: Vec<u8>) {
     put_content(server, name, RpbContent { value: value.into(), ..RpbContent::default() });
 }
 

@@ -4,13 +4,17 @@
 // Bytes from an archive are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 
 use bytes::{Buf, BufMut, Bytes};
+use crc32fast::Hasher;
 
 /// The checksum of all that follows it, the size of the entries, and the time.
 const HEADER_BYTES: usize = 4 + 4 + 8;
 const LENGTH_BYTES: usize = 4;
+/// A size may be damaged, so a larger commit gets its memory as its bytes come.
+const RESERVED_BYTES_MAX: usize = 64 * 1024 * 1024;
+const PIECE_BYTES: usize = 128 * 1024;
 
 /// Entries of the write-ahead log that became durable together.
 pub(crate) struct Commit {
@@ -25,28 +29,21 @@ impl Commit {
     ///
     /// # Errors
     /// When it is cut off or damaged.
-    pub(crate) fn read(input: &mut impl Read) -> io::Result<Option<Self>> {
-        let mut read = |count: usize| {
-            let mut bytes = Vec::with_capacity(count.min(1024 * 1024));
-            input.take(count as u64).read_to_end(&mut bytes).map(|_| Bytes::from(bytes))
-        };
-        let damaged = || io::Error::new(ErrorKind::InvalidData, "a commit is cut off or damaged");
-        let mut header = match read(HEADER_BYTES)? {
-            header if header.is_empty() => return Ok(None),
-            header if header.len() < HEADER_BYTES => return Err(damaged()),
-            header => header,
-        };
-        let (expected, size_bytes, time_us) = (header.get_u32(), header.get_u32(), header.get_u64());
-        let entries = read(size_bytes as usize)?;
-        let is_whole = split(&entries).map(|entry| LENGTH_BYTES + entry.len()).sum::<usize>() == size_bytes as usize;
-        let is_sound = is_whole && checksum(size_bytes, time_us, &entries) == expected;
-        if is_sound { Ok(Some(Self { time_us, entries })) } else { Err(damaged()) }
+    pub(crate) fn read(input: &mut impl BufRead) -> io::Result<Option<Self>> {
+        let Some(header) = Header::read(input)? else { return Ok(None) };
+        let mut entries = Vec::with_capacity(RESERVED_BYTES_MAX.min(header.size_bytes as usize));
+        header.copy_entries(input, &mut entries)?;
+        Ok(Some(Self { time_us: header.time_us, entries: entries.into() }))
     }
 
+    /// Copies the next commit in small pieces. Returns its time and the number of its entries, or `None` at the end.
+    ///
     /// # Errors
-    /// When the output fails.
-    pub(crate) fn write(&self, out: &mut impl Write) -> io::Result<u64> {
-        write(self.time_us, &self.entries, out)
+    /// When it is cut off or damaged. The output may have it all the same.
+    pub(crate) fn copy(input: &mut impl BufRead, out: &mut impl Write) -> io::Result<Option<(u64, u64)>> {
+        let Some(header) = Header::read(input)? else { return Ok(None) };
+        header.write(out)?;
+        Ok(Some((header.time_us, header.copy_entries(input, out)?)))
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = Bytes> {
@@ -62,15 +59,83 @@ impl Commit {
     }
 }
 
+struct Header {
+    checksum: u32,
+    size_bytes: u32,
+    time_us: u64,
+}
+
+impl Header {
+    fn read(input: &mut impl BufRead) -> io::Result<Option<Self>> {
+        if input.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        let mut rest = &read_array::<HEADER_BYTES>(input)?[..];
+        Ok(Some(Self { checksum: rest.get_u32(), size_bytes: rest.get_u32(), time_us: rest.get_u64() }))
+    }
+
+    fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        let mut header = [0; HEADER_BYTES];
+        let mut rest = &mut header[..];
+        rest.put_u32(self.checksum);
+        rest.put_u32(self.size_bytes);
+        rest.put_u64(self.time_us);
+        out.write_all(&header)
+    }
+
+    /// Checks them on their way, and returns their number.
+    fn copy_entries(&self, input: &mut impl Read, out: &mut impl Write) -> io::Result<u64> {
+        let (mut left, mut count) = (u64::from(self.size_bytes), 0);
+        let tee = Tee { input: input.take(left), out, hasher: hasher(self.size_bytes, self.time_us) };
+        let mut entries = BufReader::with_capacity(PIECE_BYTES.min(self.size_bytes as usize), tee);
+        while left > 0 {
+            let mut length = u32::from_be_bytes(read_array(&mut entries)?) as usize;
+            left = left.checked_sub(LENGTH_BYTES as u64 + length as u64).ok_or_else(damaged)?;
+            while length > 0 {
+                let passed @ 1.. = entries.fill_buf()?.len().min(length) else { return Err(damaged()) };
+                entries.consume(passed);
+                length -= passed;
+            }
+            count += 1;
+        }
+        if entries.into_inner().hasher.finalize() == self.checksum { Ok(count) } else { Err(damaged()) }
+    }
+}
+
+/// Hashes and writes all that is read.
+struct Tee<R, W> {
+    input: R,
+    out: W,
+    hasher: Hasher,
+}
+
+impl<R: Read, W: Write> Read for Tee<R, W> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        let bytes = buffer.get(..count).unwrap_or_default();
+        self.hasher.update(bytes);
+        self.out.write_all(bytes).map(|()| count)
+    }
+}
+
+fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    match input.read_exact(&mut bytes) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(damaged()),
+        read => read.map(|()| bytes),
+    }
+}
+
+fn damaged() -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, "a commit is cut off or damaged")
+}
+
 /// Writes a commit, and returns its size.
 pub(super) fn write(time_us: u64, entries: &[u8], out: &mut impl Write) -> io::Result<u64> {
     let size_bytes = u32::try_from(entries.len()).map_err(io::Error::other)?;
-    let mut header = [0; HEADER_BYTES];
-    let mut rest = &mut header[..];
-    rest.put_u32(checksum(size_bytes, time_us, entries));
-    rest.put_u32(size_bytes);
-    rest.put_u64(time_us);
-    out.write_all(&header)?;
+    let mut hasher = hasher(size_bytes, time_us);
+    hasher.update(entries);
+    Header { checksum: hasher.finalize(), size_bytes, time_us }.write(out)?;
     out.write_all(entries)?;
     Ok((HEADER_BYTES + entries.len()) as u64)
 }
@@ -95,10 +160,49 @@ pub(super) fn parts(mut entries: &[u8], bytes: usize) -> impl Iterator<Item = &[
     })
 }
 
-fn checksum(size_bytes: u32, time_us: u64, entries: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
+/// The checksum of a commit, up to its entries.
+fn hasher(size_bytes: u32, time_us: u64) -> Hasher {
+    let mut hasher = Hasher::new();
     hasher.update(&size_bytes.to_be_bytes());
     hasher.update(&time_us.to_be_bytes());
-    hasher.update(entries);
-    hasher.finalize()
+    hasher
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn commit(lengths: &[usize]) -> Vec<u8> {
+        let entries =
+            lengths.iter().flat_map(|&length| [&(length as u32).to_be_bytes()[..], &vec![7; length]].concat());
+        let mut bytes = Vec::new();
+        write(5, &entries.collect::<Vec<_>>(), &mut bytes).unwrap();
+        bytes
+    }
+
+    #[test]
+    fn a_copy_is_exact_wherever_its_pieces_end() {
+        for first in PIECE_BYTES - 10..PIECE_BYTES {
+            let bytes = [commit(&[first, 0, 3 * PIECE_BYTES]), commit(&[1])].concat();
+            let (mut input, mut out) = (&bytes[..], Vec::new());
+            assert_eq!(
+                [(); 3].map(|()| Commit::copy(&mut input, &mut out).unwrap()),
+                [Some((5, 3)), Some((5, 1)), None]
+            );
+            assert!(out == bytes);
+        }
+    }
+
+    #[test]
+    fn each_cut_and_each_flipped_bit_is_damage() {
+        let bytes = commit(&[3, 0, 9]);
+        let flipped = (0..8 * bytes.len()).map(|bit| {
+            let mut bytes = bytes.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            bytes
+        });
+        for bad in flipped.chain((1..bytes.len()).map(|end| bytes[..end].to_vec())) {
+            assert_eq!(Commit::copy(&mut &bad[..], &mut io::sink()).unwrap_err().kind(), ErrorKind::InvalidData);
+        }
+    }
 }
