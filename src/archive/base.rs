@@ -49,7 +49,7 @@ impl Write for Cutter {
         }
         let room = PART_BYTES - self.part.len();
         self.part.reserve_exact(room);
-        self.part.write(&bytes[..bytes.len().min(room)])
+        self.part.write(bytes.get(..room).unwrap_or(bytes))
     }
 
     /// Ends the part.
