@@ -21,7 +21,9 @@ impl Drop for Paused {
 pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let _paused = Paused(place.command(&["monitor"]).spawn().unwrap());
     let (bucket, value) = (format!("{OWN}monitored"), random.u64(..));
-    let arguments = ["monitor", "--bucket", &format!("maps/{bucket}"), "--prefix", "k", "--count", "1"];
+    // An import may read the keys that are there, and the monitor would show that.
+    let key = format!("{value:016x}");
+    let arguments = ["monitor", "--bucket", &format!("maps/{bucket}"), "--prefix", &key, "--count", "1"];
     let mut monitor = place.command(&arguments).spawn().unwrap();
     BufReader::new(monitor.stderr.as_mut().unwrap()).read_line(&mut String::new())?;
     round.sleep(random.u32(..100) * TICK);
@@ -31,7 +33,7 @@ pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         "pbc",
         "encode",
         "DtUpdateReq",
-        &format!("type: 'maps' bucket: '{bucket}' key: 'k' return_body: true {op}"),
+        &format!("type: 'maps' bucket: '{bucket}' key: '{key}' return_body: true {op}"),
     ])?;
     let line = text(&place.run_with_input(&["pbc", "decode"], &frame)?).replace('\n', " ");
     let reply = place.run_with_input(&["pbc", "call", "-"], line.as_bytes()).inspect_err(|_| drop(monitor.kill()));
