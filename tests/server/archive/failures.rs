@@ -190,30 +190,28 @@ fn a_large_value_is_in_memory_once_for_a_segment_and_twice_for_a_base() {
     let (site, value) = (Site::new(), noise(0, 96 << 20));
     let env =
         [("OMBAK_OBJECT_SIZE_BYTES_MAX", "100MiB"), ("OMBAK_CACHE_SIZE_BYTES", "1MiB"), ("MIMALLOC_PURGE_DELAY", "0")];
-    let stop = |mut server: Server| {
-        server.signal("TERM");
-        assert!(server.wait().success());
-        server.warnings();
-    };
-    let server = site.primary("data", &env);
+    let mut server = site.primary("data", &env);
     wait_until_shipped(&server);
     let idle = server.memory("VmHWM").unwrap();
     site.s3.set(Fault::HangsFor("PUT", ""));
     put_bytes(&server, ("default", "b", "k"), value.clone());
+    server.warnings();
     stop(server);
     site.s3.set(Fault::None);
     for (piece, copies_max) in [("log", 1.5), ("parts", 2.5)] {
-        let server = site.primary("data", &env);
+        let mut server = site.primary("data", &env);
         wait_until_shipped(&server);
         let copies = (server.memory("VmHWM").unwrap() - idle) as f64 / value.len() as f64;
         assert!(copies < copies_max, "{piece}: {copies}");
         let history = site.pieces.join(history_of(&server));
         assert!(files(&history.join(piece)).iter().map(|file| file.metadata().unwrap().len()).sum::<u64>() > 96 << 20);
+        server.warnings();
         stop(server);
         succeeded(site.restore(piece, &[]));
-        let restored = site.start(piece, &env);
+        let mut restored = site.start(piece, &env);
         let answer = restored.connect().ask(&get("default", "b", "k"));
         assert!(matches!(answer, Reply::Get(got) if got.content[0].value == value));
+        restored.warnings();
         stop(restored);
         std::fs::remove_dir_all(history).unwrap();
     }
