@@ -1,6 +1,9 @@
 //! The memory allocator of the program.
 #![allow(unsafe_code)]
 
+#[cfg(target_os = "linux")]
+mod mapped;
+
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::c_long;
 
@@ -73,7 +76,7 @@ pub fn give_back_late() {
     }
 }
 
-/// Returns all freed memory to the system now. This takes some milliseconds for 100 MB.
+/// Returns the memory that mimalloc has freed to the system now. This takes some milliseconds for 100 MB.
 pub fn give_back() {
     // SAFETY: every thread may call this at any time.
     unsafe { mimalloc::mi_collect(true) }
@@ -81,75 +84,6 @@ pub fn give_back() {
 
 fn is_natural(size: usize, align: usize) -> bool {
     align <= NATURAL_ALIGNMENT && align <= size
-}
-
-/// Blocks that are mappings of their own. Mimalloc never gives up the addresses of its arenas, and `ulimit -d` counts
-/// them. With very large blocks of changing sizes, they would soon be several times the memory in use. A mapping also
-/// grows without a copy.
-#[cfg(target_os = "linux")]
-mod mapped {
-    use std::ffi::c_void;
-    use std::ptr;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use libc::{MADV_HUGEPAGE, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
-
-    /// The bounds of the size from which blocks are mapped. The lower one includes the store's pieces of large
-    /// values: in mimalloc, a cache of them takes up to three times its size. From 80 KiB on, it takes 4 MiB for each size and thread.
-    const FROM_BYTES_MIN: usize = 64 * 1024;
-    const FROM_BYTES_MAX: usize = 8 * 1024 * 1024;
-    /// The system allows four times as many.
-    const MAPPINGS_MAX: u64 = 16 * 1024;
-    const PAGE_BYTES_MIN: usize = 4096;
-
-    static FROM_BYTES: AtomicUsize = AtomicUsize::new(FROM_BYTES_MAX);
-
-    /// Maps as many blocks as a process with this cap can afford.
-    ///
-    /// # Safety
-    /// No block may be in use for which this changes [`takes`].
-    pub(super) unsafe fn fit_to(cap_bytes: u64) {
-        let from_bytes = usize::try_from(cap_bytes / MAPPINGS_MAX).unwrap_or(usize::MAX);
-        FROM_BYTES.store(from_bytes.clamp(FROM_BYTES_MIN, FROM_BYTES_MAX), Ordering::Relaxed);
-    }
-
-    #[inline]
-    pub(super) fn takes(size: usize, align: usize) -> bool {
-        size >= FROM_BYTES_MIN && size >= FROM_BYTES.load(Ordering::Relaxed) && align <= PAGE_BYTES_MIN
-    }
-
-    fn or_null(block: *mut c_void) -> *mut u8 {
-        if block == MAP_FAILED { ptr::null_mut() } else { block.cast() }
-    }
-
-    /// A block of zeros, or null.
-    #[cold]
-    pub(super) fn allocate(size: usize) -> *mut u8 {
-        // SAFETY: a new private mapping touches no memory that is in use. The advice changes no content, and may fail.
-        unsafe {
-            let block = libc::mmap(ptr::null_mut(), size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-            if block != MAP_FAILED && size >= FROM_BYTES_MAX {
-                libc::madvise(block, size, MADV_HUGEPAGE);
-            }
-            or_null(block)
-        }
-    }
-
-    /// # Safety
-    /// The block must be one of this module with this size, and must not be used afterwards.
-    #[cold]
-    pub(super) unsafe fn free(block: *mut u8, size: usize) {
-        // SAFETY: the caller guarantees that this is a whole mapping.
-        unsafe { libc::munmap(block.cast(), size) };
-    }
-
-    /// # Safety
-    /// The same, unless the result is null.
-    #[cold]
-    pub(super) unsafe fn resize(block: *mut u8, size: usize, new_size: usize) -> *mut u8 {
-        // SAFETY: as in `free`.
-        or_null(unsafe { libc::mremap(block.cast(), size, new_size, MREMAP_MAYMOVE) })
-    }
 }
 
 // SAFETY: the layout of a block decides whether it is mapped, and callers give the same layout back. A mapping is
@@ -178,7 +112,7 @@ unsafe impl GlobalAlloc for Allocator {
         let (size, align) = (layout.size(), layout.align());
         #[cfg(target_os = "linux")]
         if mapped::takes(size, align) {
-            return mapped::allocate(size);
+            return mapped::allocate_zeroed(size);
         }
         // SAFETY: as above.
         unsafe {

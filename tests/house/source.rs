@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// These files belong to the program, and not to the library.
-pub const PROGRAM: [&str; 4] = ["src/main.rs", "src/allocator.rs", "src/memory.rs", "src/standalone.rs"];
+pub const PROGRAM: [&str; 5] =
+    ["src/main.rs", "src/allocator.rs", "src/allocator/mapped.rs", "src/memory.rs", "src/standalone.rs"];
 
 /// A source file, without the code that is compiled only for tests. Tests may use anything.
 pub struct Module {
