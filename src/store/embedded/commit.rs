@@ -110,6 +110,8 @@ pub(super) struct Commits {
     /// Gets all that the log gets, if the server has an archive.
     pub(super) backlog: Option<Arc<Backlog>>,
     pub(super) feed_signals: Signals,
+    /// Whether the log only counts the writes, because nobody will replay it.
+    pub(super) is_unlogged: AtomicBool,
     /// Makes the flusher panic.
     #[cfg(test)]
     pub(super) flusher_panics: AtomicBool,
@@ -247,6 +249,7 @@ impl Commits {
             watermarks: Arc::new(Watermarks::new(position, false)),
             backlog: None,
             feed_signals: Signals::new(),
+            is_unlogged: AtomicBool::new(false),
             #[cfg(test)]
             flusher_panics: AtomicBool::new(false),
         })
@@ -305,6 +308,8 @@ impl Commits {
 
     /// The encoded entry. This comes before the rows, so that an entry that is too large for the log costs little.
     fn encode(&self, entry: &LogEntry) -> Result<Vec<u8>, StoreError> {
+        static NOTHING: LogEntry = LogEntry::UsedKeys(Vec::new());
+        let entry = if self.is_unlogged.load(Ordering::Relaxed) { &NOTHING } else { entry };
         let mut encoded = Vec::with_capacity(ENTRY_BYTES + entry.payload_bytes());
         entry.encode(&mut encoded)?;
         self.frame_limits.check_entry(encoded.len())?;

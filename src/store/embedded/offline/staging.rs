@@ -5,6 +5,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use super::bulk_load::TableLoad;
 use super::check::failed;
@@ -110,6 +111,7 @@ impl Staging {
             ..self.options.clone()
         })
         .map(EmbeddedStore::without_clients)
+        .inspect(|store| store.commits.is_unlogged.store(true, Ordering::Relaxed))
     }
 
     /// Closes the new store, and makes it that of the directory.
