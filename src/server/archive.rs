@@ -1,8 +1,10 @@
 //! The archive of the configuration: opens it, fills a new standby from it, and runs the shipper and the follower.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use indicatif::ProgressBar;
 use sysinfo::System;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -32,6 +34,8 @@ const FIRST_LOOK_TIME: Duration = Duration::from_secs(3);
 const LAST_WRITES_TIME: Duration = Duration::from_secs(5);
 /// How long a new standby waits for its archive to have a base. Both may have been started together.
 const FIRST_BASE_TIME: Duration = Duration::from_secs(60);
+/// How often it logs how far its restore is.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The place of an archive. This makes no request.
 ///
@@ -133,9 +137,14 @@ impl Archives {
         };
         let (history, time) = (plan.history().name(), plan.end_time());
         tracing::info!(history, until = %time, base_bytes = plan.dump_bytes(), "the store is no standby yet, and is restored if it is empty");
-        let (dump, maps) = (plan.dump(), map_choice(settings));
-        let restore = Restore { dump, plan: Some((&plan, &drop)), maps, is_standby: true };
-        if let Some(names) = restore.run(settings).await.map_err(failed)?.left_out {
+        let (of_base, of_log) = (ProgressBar::hidden(), ProgressBar::hidden());
+        let (dump, advance) = (Box::new(of_base.wrap_read(plan.dump())), |writes| of_log.set_position(writes));
+        let restore = Restore { dump, plan: Some((&plan, &advance)), maps: map_choice(settings), is_standby: true };
+        let restored = tokio::select! {
+            restored = restore.run(settings) => restored.map_err(failed)?,
+            never = log_progress(&plan, &of_base, &of_log) => match never {},
+        };
+        if let Some(names) = restored.left_out {
             tracing::warn!(names, "Atomix maps are left out");
         }
         Ok(())
@@ -197,6 +206,15 @@ impl Running {
         {
             tracing::warn!("the archive lacks the last writes until the next start");
         }
+    }
+}
+
+async fn log_progress(plan: &Plan, of_base: &ProgressBar, of_log: &ProgressBar) -> Infallible {
+    loop {
+        sleep(PROGRESS_INTERVAL).await;
+        let base_bytes_left = plan.dump_bytes().saturating_sub(of_base.position());
+        let writes_left = plan.writes().saturating_sub(of_log.position());
+        tracing::info!(base_bytes_left, writes_left, "the standby restores its archive");
     }
 }
 

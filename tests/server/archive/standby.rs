@@ -287,3 +287,24 @@ fn a_promotion_warns_of_declared_types_that_cannot_be_made() {
     primary.warnings();
     standby.warnings();
 }
+
+#[test]
+fn a_new_standby_logs_how_far_its_restore_is() {
+    let site = Site::new();
+    let primary = site.primary("data", &[]);
+    wait_until_shipped(&primary);
+    make(&primary, 0..10);
+    stop(primary);
+    site.s3.set(Fault::HangsFor("GET", "/log/0"));
+    let (dir, log) = (site.path("standby"), site.path("log"));
+    let mut command = serve(&dir);
+    command.envs(site.env.iter().cloned()).env("OMBAK_STANDBY_OF_ARCHIVE", &site.url).env("OMBAK_LOG", "info");
+    std::thread::scope(|scope| {
+        let start = scope.spawn(|| Server::try_spawn(command, &dir, &log));
+        until("it logs", || {
+            std::fs::read_to_string(&log).is_ok_and(|it| it.contains("base_bytes_left=0 writes_left=1"))
+        });
+        site.s3.set(Fault::None);
+        assert_eq!(State::of(&start.join().unwrap().unwrap()), State::after(10));
+    });
+}
