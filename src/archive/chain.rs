@@ -14,7 +14,7 @@ use super::time::Moment;
 pub(super) struct Chain {
     pub(super) segments: Vec<Segment>,
     pub(super) tip: Point,
-    /// The first segment that comes after the tip, and does not follow it.
+    /// The first segment that comes after the tip, and does not follow it or lacks a piece.
     pub(super) beyond: Option<Segment>,
 }
 
@@ -37,7 +37,7 @@ impl Chain {
             };
             if clones.0.contains(&run) || clones.0.contains(&segment.parent) || (overlaps && run > tip.run) {
                 clones.0.insert(run);
-            } else if follows {
+            } else if follows && segment.missing.is_none() {
                 chain.tip = Point { time: tip.time.max(segment.end.time), ..segment.end };
                 chain.segments.push(segment);
             } else if segment.end.position > tip.position {
@@ -57,6 +57,9 @@ impl Chain {
     /// after the tip, and whether that follows a gap.
     pub(super) fn interruption(&self, next_base: Option<(u64, bool)>) -> Option<Interruption> {
         let Point { position, time, .. } = self.tip;
+        if let Some(next @ Segment { missing: Some(piece), .. }) = self.beyond.filter(|it| it.first - 1 <= position) {
+            return Some(Interruption::MissingPiece { key: next.key(piece), after: time });
+        }
         let beyond = self.beyond.filter(|beyond| next_base.is_none_or(|(base, _)| beyond.first - 1 <= base));
         let (until, is_gap) = beyond.map(|beyond| (beyond.first - 1, beyond.parent == NO_RUN)).or(next_base)?;
         Some(match () {
@@ -77,6 +80,8 @@ pub(super) enum Interruption {
     Gap(Moment),
     #[error("the segments with the positions {first:016x} to {last:016x} are missing, after {after}")]
     Missing { first: u64, last: u64, after: Moment },
+    #[error("{key} is missing, after {after}")]
+    MissingPiece { key: String, after: Moment },
 }
 
 #[cfg(test)]
@@ -86,7 +91,13 @@ mod tests {
     /// Segments are first, last, run and parent.
     fn followed(position: u64, run: u64, listed: &[(u64, u64, u64, u64)]) -> (Vec<u64>, String) {
         let point = |position, run| Point { position, time: Moment(position), run };
-        let listed = listed.iter().map(|&(first, last, run, parent)| Segment { first, end: point(last, run), parent });
+        let listed = listed.iter().map(|&(first, last, run, parent)| Segment {
+            first,
+            end: point(last, run),
+            parent,
+            more: 0,
+            missing: None,
+        });
         let chain = Chain::follow(point(position, run), listed.rev().collect(), &mut Clones::default());
         (
             chain.segments.iter().map(|segment| segment.end.position).collect(),

@@ -1,5 +1,6 @@
 //! A history: the bases and the log of one data directory, in a folder of the archive.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -87,13 +88,21 @@ impl History {
         Ok(bases)
     }
 
-    /// The segments that end after a position, with their sizes.
-    pub(super) async fn sized_segments(&self, after: u64) -> Result<Vec<(Segment, u64)>, ArchiveError> {
-        self.list(LOG, Some(&Segment::key_after(after)), |key, bytes| Some((Segment::parse(key)?, bytes))).await
+    /// The segments that end after a position, and their size. One without its first piece is not finished.
+    pub(super) async fn sized_segments(&self, after: u64) -> Result<(Vec<Segment>, u64), ArchiveError> {
+        let parse = |key: &str, bytes| Some((Segment::parse(key)?, bytes));
+        let listed = self.list(LOG, Some(&Segment::key_after(after)), parse).await?;
+        let size_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
+        let further: BTreeSet<_> = listed.iter().map(|(piece, _)| *piece).filter(|(_, number)| *number > 0).collect();
+        let segments = listed.into_iter().filter(|((_, number), _)| *number == 0).map(|((segment, _), _)| Segment {
+            missing: (1..=segment.more).find(|number| !further.contains(&(segment, *number))),
+            ..segment
+        });
+        Ok((segments.collect(), size_bytes))
     }
 
     pub(super) async fn segments(&self, after: u64) -> Result<Vec<Segment>, ArchiveError> {
-        self.list(LOG, Some(&Segment::key_after(after)), |key, _| Segment::parse(key)).await
+        Ok(self.sized_segments(after).await?.0)
     }
 
     pub(super) async fn put(&self, key: &str, content: Bytes) -> Result<(), ArchiveError> {

@@ -20,12 +20,16 @@ pub(super) struct Point {
 }
 
 /// Consecutive writes of one run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Segment {
     pub(super) first: u64,
     pub(super) end: Point,
     /// The run of the write before the first.
     pub(super) parent: u64,
+    /// The number of its pieces after the first.
+    pub(super) more: u64,
+    /// The number of one of those, if a listing lacks it.
+    pub(super) missing: Option<u64>,
 }
 
 impl Point {
@@ -52,14 +56,20 @@ impl Point {
 }
 
 impl Segment {
-    pub(super) fn key(self) -> String {
-        format!("{}{}-{:016x}-{:016x}", log_folder(self.end.position), self.end.name(), self.first, self.parent)
+    /// The key of one of its pieces, which count from 0.
+    pub(super) fn key(self, piece: u64) -> String {
+        let Self { first, end, parent, more, .. } = self;
+        let key = format!("{}{}-{first:016x}-{parent:016x}", log_folder(end.position), end.name());
+        if more == 0 { key } else { format!("{key}.{more:016x}-{piece:016x}") }
     }
 
-    pub(super) fn parse(key: &str) -> Option<Self> {
-        let [position, time, run, first, parent] = numbers(key.rsplit('/').next()?)?;
-        let segment = Self { first, end: Point { position, time: Moment(time), run }, parent };
-        Some(segment).filter(|_| segment.key() == key && (1..=position).contains(&first))
+    /// The segment of a piece, and the number of that.
+    pub(super) fn parse(key: &str) -> Option<(Self, u64)> {
+        let name = key.rsplit('/').next()?;
+        let (name, of_piece) = name.split_once('.').unwrap_or((name, "0-0"));
+        let ([position, time, run, first, parent], [more, piece]) = (numbers(name)?, numbers(of_piece)?);
+        let segment = Self { first, end: Point { position, time: Moment(time), run }, parent, more, missing: None };
+        (segment.key(piece) == key && (1..=position).contains(&first) && piece <= more).then_some((segment, piece))
     }
 
     /// A key between those of the segments that end up to a position, and those that end after it.

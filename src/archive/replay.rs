@@ -10,26 +10,22 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::task::yield_now;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::error::ArchiveError;
-use super::history::History;
-use super::names::{Point, Segment};
+use super::names::Point;
 use super::plan::Plan;
-use super::segment::{SegmentReader, Write};
+use super::segment::{SegmentReader, Write, download};
 use super::time::Moment;
 use crate::domain::atomix::{Numbers, Partition, PartitionSet, Partitions};
 use crate::domain::delta::Delta;
 use crate::domain::key::ObjectName;
 use crate::dump::Target;
 use crate::engine::Loader;
-use crate::receipt::{Receipt, StoreError};
+use crate::receipt::Receipt;
 use crate::store::embedded::LogEntry;
 use crate::store::maps::{MapDelta, MapStore};
 use crate::store::records;
-use crate::telemetry::task;
 
-const SEGMENTS_AHEAD: usize = 4;
 /// Writes are decoded until they have this size, and then made.
 const BATCH_BYTES: usize = 256 * 1024;
 
@@ -73,8 +69,8 @@ impl Replay {
     pub(crate) async fn of_plan(&mut self, plan: &Plan, reached: impl Fn(u64)) -> Result<Moment, ArchiveError> {
         let (mut at, mut downloads) = (plan.base, download(&plan.history, plan.segments.clone()));
         let made = |at: Point| reached(at.position - plan.base.position);
-        while let Some((segment, content)) = downloads.try_next().await? {
-            at = self.of_segment(SegmentReader::new(&plan.history, segment, &content)?, at, plan.until, &made).await?;
+        while let Some(segment) = downloads.try_next().await? {
+            at = self.of_segment(segment, at, plan.until, &made).await?;
         }
         Ok(at.time)
     }
@@ -82,7 +78,7 @@ impl Replay {
     /// Makes the writes after `at`, up to a time. `made` hears how far it is. Returns the position and the time of the last one.
     pub(super) async fn of_segment(
         &mut self,
-        mut segment: SegmentReader<'_>,
+        mut segment: SegmentReader,
         mut at: Point,
         until: Moment,
         made: impl Fn(Point),
@@ -211,22 +207,4 @@ impl Replay {
         tokio::task::consume_budget().await;
         Ok(())
     }
-}
-
-/// The contents of segments, in their order. Some are read ahead.
-pub(super) fn download(
-    history: &History,
-    segments: Vec<Segment>,
-) -> stream::BoxStream<'static, Result<(Segment, bytes::Bytes), ArchiveError>> {
-    let history = history.clone();
-    let get = move |segment: Segment| {
-        let history = history.clone();
-        let get = async move { Ok((segment, history.get(&segment.key()).await?)) };
-        AbortOnDropHandle::new(task::spawn("a download", get))
-    };
-    stream::iter(segments)
-        .map(get)
-        .buffered(SEGMENTS_AHEAD)
-        .map(|got| got.unwrap_or(Err(StoreError::Closed.into())))
-        .boxed()
 }

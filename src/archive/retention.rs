@@ -36,7 +36,7 @@ pub(super) async fn prune(
 async fn delete_before(history: &History, position: u64, kept: &[Point]) -> Result<(), ArchiveError> {
     delete_parts(history, |base| base.position <= position && !kept.contains(&base)).await?;
     let is_old = move |key: &str, _| {
-        let segment = Segment::parse(key.trim_end_matches(PARTIAL_SUFFIX))?;
+        let (segment, _) = Segment::parse(key.trim_end_matches(PARTIAL_SUFFIX))?;
         (segment.end.position <= position).then(|| key.to_owned())
     };
     history.delete(history.list(LOG, None, is_old).await?).await

@@ -1,9 +1,13 @@
-//! The content of a segment: a header, and the commits of a file of the backlog in one frame of zstd.
+//! The content of a segment: the commits of a file of the backlog. Each of its pieces has a header and one frame of zstd.
 
+use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufReader, Cursor};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
 use bytes::{Buf, Bytes};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt, TryStreamExt};
+use tokio_util::task::AbortOnDropHandle;
 use zstd::stream::{Decoder, Encoder};
 use zstd::zstd_safe::compress_bound;
 
@@ -12,7 +16,9 @@ use super::history::History;
 use super::lineage::Lineage;
 use super::names::{NO_RUN, Point, Segment};
 use super::time::Moment;
+use crate::receipt::StoreError;
 use crate::store::embedded::{BacklogFile, Commit, LogEntry};
+use crate::telemetry::task;
 
 /// The version of the archive's format.
 pub(super) const FORMAT: u32 = 1;
@@ -22,43 +28,98 @@ const CHECKSUM_AT: usize = MAGIC.len() + 4;
 const HEADER_BYTES: usize = CHECKSUM_AT + 4;
 /// The server compresses beside its requests, so this is the fastest of the ordinary levels.
 const LEVEL: i32 = 1;
+/// The size of a piece before compression. Only a file that ends with a large write has more than one.
+const PIECE_BYTES: u64 = 10 * 1024 * 1024;
+const PIECES_AHEAD: usize = 4;
+const BUFFER_BYTES: usize = 128 * 1024;
 
-/// Reads a file of the backlog, and checks it.
-pub(super) fn encode(file: &BacklogFile, lineage: &Lineage) -> io::Result<(Segment, Bytes)> {
-    let mut input = BufReader::with_capacity(128 * 1024, File::open(&file.path)?);
-    // A commit can be as large as a request. It is in memory once, and in a buffer that never doubles.
-    let file_bytes = usize::try_from(input.get_ref().metadata()?.len()).map_err(io::Error::other)?;
-    let mut content = Vec::with_capacity(HEADER_BYTES + compress_bound(file_bytes));
-    content.extend([MAGIC, &FORMAT.to_le_bytes(), &[0; 4]].concat());
-    let mut out = Encoder::new(content, LEVEL)?;
+/// Checks a file of the backlog, and returns the segment that it becomes.
+pub(super) fn of_file(file: &BacklogFile, lineage: &Lineage) -> io::Result<Segment> {
+    let mut input = BufReader::with_capacity(BUFFER_BYTES, File::open(&file.path)?);
     let (mut count, mut time) = (0, Moment::default());
-    while let Some((time_us, entries)) = Commit::copy(&mut input, &mut out)? {
-        (count, time) = (count + entries, Moment(time_us));
+    while let Some(commit) = Commit::check(&mut input)? {
+        (count, time) = (count + commit.count, Moment(commit.time_us));
     }
     if count != file.count {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "a file lacks writes"));
     }
     let end = Point { position: file.last(), time, run: lineage.run_of(file.last()) };
     let parent = if file.follows_loss { NO_RUN } else { lineage.run_of(file.first - 1) };
-    let (segment, mut content) = (Segment { first: file.first, end, parent }, out.finish()?);
-    let checksum = checksum(lineage.history, segment, &content);
-    content.splice(CHECKSUM_AT..HEADER_BYTES, checksum.to_le_bytes());
-    Ok((segment, content.into()))
+    let more = input.stream_position()?.saturating_sub(1) / PIECE_BYTES;
+    Ok(Segment { first: file.first, end, parent, more, missing: None })
 }
 
-/// It covers the name, so that no segment passes for another.
-fn checksum(history: u64, segment: Segment, content: &[u8]) -> u32 {
+/// The content of one piece of that segment.
+pub(super) fn encode(file: &BacklogFile, history: u64, segment: Segment, piece: u64) -> io::Result<Bytes> {
+    let mut input = File::open(&file.path)?;
+    let start = input.seek(SeekFrom::Start(piece * PIECE_BYTES))?;
+    let size_bytes = input.metadata()?.len().saturating_sub(start).min(PIECE_BYTES);
+    let mut content = Vec::with_capacity(HEADER_BYTES + compress_bound(size_bytes as usize));
+    content.extend([MAGIC, &FORMAT.to_le_bytes(), &[0; 4]].concat());
+    let mut out = Encoder::new(content, LEVEL)?;
+    io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, input.take(size_bytes)), &mut out)?;
+    let mut content = out.finish()?;
+    let checksum = checksum(history, &segment.key(piece), &content);
+    content.splice(CHECKSUM_AT..HEADER_BYTES, checksum.to_le_bytes());
+    Ok(content.into())
+}
+
+/// It covers the name, so that no piece passes for another.
+fn checksum(history: u64, key: &str, content: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(format!("{history:016x}/{}", segment.key()).as_bytes());
+    hasher.update(format!("{history:016x}/{key}").as_bytes());
     hasher.update(content.get(HEADER_BYTES..).unwrap_or_default());
     hasher.finalize()
 }
 
-/// A segment that has its checksum.
-pub(super) struct SegmentReader<'a> {
-    history: &'a History,
-    segment: Segment,
-    input: BufReader<Decoder<'static, Cursor<Bytes>>>,
+/// Segments in their order. Only first pieces are read ahead, so that one large write is in memory at a time.
+pub(super) fn download(
+    history: &History,
+    segments: Vec<Segment>,
+) -> BoxStream<'static, Result<SegmentReader, ArchiveError>> {
+    let history = history.clone();
+    let firsts = frames(history.clone(), segments.into_iter().map(|segment| (segment, 0)));
+    firsts.and_then(move |(segment, first)| SegmentReader::new(history.clone(), segment, first)).boxed()
+}
+
+/// The frames of zstd in these pieces.
+fn frames(
+    history: History,
+    pieces: impl Iterator<Item = (Segment, u64)>,
+) -> impl Stream<Item = Result<(Segment, Bytes), ArchiveError>> {
+    let get = move |(segment, piece): (Segment, u64)| {
+        let history = history.clone();
+        let get = async move { Ok((segment, frame(&history, &segment.key(piece)).await?)) };
+        AbortOnDropHandle::new(task::spawn("a download", get))
+    };
+    stream::iter(pieces).map(get).buffered(PIECES_AHEAD).map(|got| got.unwrap_or(Err(StoreError::Closed.into())))
+}
+
+async fn frame(history: &History, key: &str) -> Result<Bytes, ArchiveError> {
+    let content = history.get(key).await?;
+    let mut header = content.strip_prefix(MAGIC).unwrap_or_default();
+    match (header.try_get_u32_le(), header.try_get_u32_le()) {
+        (Ok(FORMAT), Ok(found)) if found == checksum(history.id, key, &content) => Ok(content.slice(HEADER_BYTES..)),
+        (Ok(format), _) if format > FORMAT => Err(history.fault(key, "is damaged, or comes from a later release")),
+        _ => Err(history.fault(key, "is damaged")),
+    }
+}
+
+/// Frees each frame once it is read.
+struct Frames(VecDeque<Bytes>);
+
+impl Read for Frames {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.0.pop_front_if(|frame| frame.is_empty()).is_some() {}
+        self.0.front_mut().map_or(Ok(0), |frame| frame.reader().read(out))
+    }
+}
+
+/// A segment whose pieces have their checksums.
+pub(super) struct SegmentReader {
+    history: History,
+    pub(super) segment: Segment,
+    input: BufReader<Decoder<'static, BufReader<Frames>>>,
     /// The position of the last entry that was read.
     position: u64,
 }
@@ -66,23 +127,17 @@ pub(super) struct SegmentReader<'a> {
 /// A write, with its position and the time at which it became durable.
 pub(super) type Write = (u64, Moment, LogEntry);
 
-impl<'a> SegmentReader<'a> {
-    pub(super) fn new(history: &'a History, segment: Segment, content: &Bytes) -> Result<Self, ArchiveError> {
-        let fault = |fault: &str| history.fault(&segment.key(), fault);
-        let mut header = content.strip_prefix(MAGIC).unwrap_or_default();
-        match (header.try_get_u32_le(), header.try_get_u32_le()) {
-            (Ok(FORMAT), Ok(found)) if found == checksum(history.id, segment, content) => {}
-            (Ok(format), _) if format > FORMAT => return Err(fault("is damaged, or comes from a later release")),
-            _ => return Err(fault("is damaged")),
-        }
-        let input = Decoder::with_buffer(Cursor::new(content.slice(HEADER_BYTES..)))
-            .map_err(|error| fault(&error.to_string()))?;
-        Ok(Self { history, segment, input: BufReader::with_capacity(128 * 1024, input), position: segment.first - 1 })
+impl SegmentReader {
+    async fn new(history: History, segment: Segment, first: Bytes) -> Result<Self, ArchiveError> {
+        let further = frames(history.clone(), (1..=segment.more).map(move |piece| (segment, piece)));
+        let all = stream::iter([Ok(first)]).chain(further.map_ok(|(_, frame)| frame)).try_collect().await?;
+        let input = Decoder::new(Frames(all)).map_err(|error| history.fault(&segment.key(0), error))?;
+        Ok(Self { history, segment, input: BufReader::with_capacity(BUFFER_BYTES, input), position: segment.first - 1 })
     }
 
     /// Appends the writes of the next commit, and returns its size. `None` at the end.
     pub(super) fn read(&mut self, writes: &mut Vec<Write>) -> Result<Option<usize>, ArchiveError> {
-        let fault = |fault| self.history.fault(&self.segment.key(), fault);
+        let fault = |fault| self.history.fault(&self.segment.key(0), fault);
         let commit = match Commit::read(&mut self.input) {
             Ok(None) if self.position == self.segment.end.position => return Ok(None),
             Ok(Some(commit)) if commit.count() <= self.segment.end.position - self.position => commit,

@@ -15,8 +15,8 @@ use super::error::ArchiveError;
 use super::history::{ENDED, End, History, PROMOTED, Promotion};
 use super::names::Point;
 use super::plan::Plan;
-use super::replay::{MapTarget, Replay, download};
-use super::segment::SegmentReader;
+use super::replay::{MapTarget, Replay};
+use super::segment::download;
 use super::successors::Successors;
 use super::time::Moment;
 use crate::dump::note_copy;
@@ -286,16 +286,15 @@ impl Work {
         let chain = Chain::follow(at, history.segments(at.position).await?, &mut self.clones);
         let fault = interruption(&history, &self.bases, &chain).await;
         let mut downloads = download(&history, chain.segments);
-        while let Some((segment, content)) = downloads.try_next().await? {
-            let (reader, at) = (SegmentReader::new(&history, segment, &content)?, self.follower.following.at);
+        while let Some(reader) = downloads.try_next().await? {
+            let (run, at) = (reader.segment.end.run, self.follower.following.at);
             let made = |Point { time, .. }| {
                 let mut state = self.standby.state();
                 (state.applied, state.complete_at) = (time, state.complete_at.max(time));
             };
             let end = self.follower.replay.of_segment(reader, at, Moment(u64::MAX), made).await?;
             self.reload().await?;
-            self.keep(Following { at: Point { run: segment.end.run, ..end }, ..self.follower.following.clone() })
-                .await?;
+            self.keep(Following { at: Point { run, ..end }, ..self.follower.following.clone() }).await?;
             self.follower.replay.may_repeat = false;
         }
         if let Some(fault) = fault? {

@@ -12,8 +12,7 @@ use super::chain::{Chain, Clones, Interruption};
 use super::error::ArchiveError;
 use super::history::{History, PROMOTED, Promotion};
 use super::names::{Point, Segment};
-use super::replay::download;
-use super::segment::SegmentReader;
+use super::segment::download;
 use super::storage::blocking;
 use super::time::Moment;
 use crate::domain::printable;
@@ -72,13 +71,12 @@ impl Survey {
         survey.origin = survey.bases.last().map(|(_, manifest)| printable::line(&manifest.origin)).unwrap_or_default();
         let promotion = noted(history.get_json::<Promotion>(PROMOTED).await, &mut survey.faults)?;
         survey.promoted_at = promotion.flatten().map(|promotion| promotion.time);
-        let listed = history.sized_segments(0).await?;
-        survey.log_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
+        let (listed, log_bytes) = history.sized_segments(0).await?;
+        survey.log_bytes = log_bytes;
         // No restore begins with a base that lacks a piece.
         let mut next = survey.bases.first().map(|(base, _)| *base);
         while let Some(base) = next {
-            let chain =
-                Chain::follow(base, listed.iter().map(|(segment, _)| *segment).collect(), &mut Clones::default());
+            let chain = Chain::follow(base, listed.clone(), &mut Clones::default());
             next = chain.next_base(&bases);
             survey.add_span(base, chain, next);
         }
@@ -176,8 +174,7 @@ pub(crate) async fn verify(
     }
     let mut downloads = download(history, segments.clone());
     while let Some(downloaded) = downloads.next().await {
-        let read = downloaded.and_then(|(segment, content)| {
-            let mut reader = SegmentReader::new(history, segment, &content)?;
+        let read = downloaded.and_then(|mut reader| {
             while reader.read(&mut Vec::new())?.is_some() {}
             Ok(())
         });

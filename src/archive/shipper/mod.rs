@@ -18,11 +18,12 @@ use self::progress::{Job, Progress};
 use super::error::ArchiveError;
 use super::history::{ENDED, End, History, PROMOTED, Promotion};
 use super::lineage::Lineage;
+use super::names::Segment;
 use super::segment;
 use super::storage::{Storage, blocking};
 use crate::budget::MemoryBudget;
 use crate::receipt::Cause;
-use crate::store::embedded::{Backlog, EmbeddedStore};
+use crate::store::embedded::{Backlog, BacklogFile, EmbeddedStore};
 use crate::store::{Fence, StoreBase};
 
 /// The pause after a failure doubles up to this.
@@ -181,11 +182,9 @@ impl Shipper {
         let losses = self.backlog.state().losses;
         let Some(file) = self.backlog.oldest() else { return Ok(false) };
         self.store.synced(file.last()).await?;
-        let (read, lineage) = (file.clone(), lineage.clone());
-        match blocking(move || segment::encode(&read, &lineage)).await {
-            Ok((segment, content)) => {
-                let bytes = content.len() as u64;
-                history.put(&segment.key(), content).await?;
+        match upload(history, lineage, &file).await {
+            Ok(uploaded) => {
+                let (segment, bytes) = uploaded?;
                 self.progress().note_segment(segment.end.time, bytes, losses);
                 self.backlog.remove(&file);
             }
@@ -253,6 +252,26 @@ impl Shipper {
         self.fence.open();
         Ok(())
     }
+}
+
+/// Returns the segment of a file, and its size. The outer error is that of the file.
+async fn upload(
+    history: &History,
+    lineage: &Lineage,
+    file: &BacklogFile,
+) -> io::Result<Result<(Segment, u64), ArchiveError>> {
+    let (read, lineage, id) = (file.clone(), lineage.clone(), history.id);
+    let (segment, mut size_bytes) = (blocking(move || segment::of_file(&read, &lineage)).await?, 0);
+    // Whoever sees the first piece needs the others.
+    for piece in (1..=segment.more).chain([0]) {
+        let read = file.clone();
+        let content = blocking(move || segment::encode(&read, id, segment, piece)).await?;
+        size_bytes += content.len() as u64;
+        if let Err(error) = history.put(&segment.key(piece), content).await {
+            return Ok(Err(error));
+        }
+    }
+    Ok(Ok((segment, size_bytes)))
 }
 
 fn local(error: io::Error) -> ArchiveError {

@@ -104,10 +104,8 @@ impl Shipper {
             self.progress().note_lack(None);
             return Ok(Found::Lacking(bases));
         };
-        let listed = history.sized_segments(base.position).await?;
-        let log_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
-        let chain =
-            Chain::follow(base, listed.into_iter().map(|(segment, _)| segment).collect(), &mut Clones::default());
+        let (listed, log_bytes) = history.sized_segments(base.position).await?;
+        let chain = Chain::follow(base, listed, &mut Clones::default());
         let position = self.backlog.state().position;
         let is_own = |point: &Point| lineage.owns(*point, position);
         if !is_own(&chain.tip) && chain.tip.run < lineage.run() {

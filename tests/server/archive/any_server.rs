@@ -4,9 +4,13 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant, SystemTime};
 
+use ombak::message::Reply;
+
 use super::Site;
 use crate::archives::*;
+use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, expect_contents, expect_refusal, fill, succeeded};
+use crate::requests::get;
 use crate::support::{frame, text};
 
 /// Sends writes from `first` on without waiting, until the server is gone. Returns when each was acknowledged.
@@ -164,5 +168,23 @@ fn the_retention_keeps_the_archive_bounded_and_each_moment_within_it() {
     assert!((0..=count).any(|count| State::after(count) == oldest));
     assert_eq!(site.restored(&[]), State::after(count));
     expect_refusal(site.restore("early", &["--at", &first]), "reaches back only to");
+    succeeded(site.archive(&["verify"]));
+}
+
+#[test]
+fn a_standby_follows_segments_of_several_pieces() {
+    let site = Site::at_any_server();
+    let mut primary = site.primary("data", &[]);
+    let mut standby = site.standby("standby", &[]);
+    for (seed, size_bytes) in [(1, 10 << 20), (2, 100), (3, 35 << 20)] {
+        let value = noise(seed, size_bytes);
+        put_bytes(&primary, ("default", "b", "k"), value.clone());
+        until("the standby has the value", || {
+            let answer = standby.connect().ask(&get("default", "b", "k"));
+            matches!(answer, Reply::Get(got) if got.content.iter().any(|it| it.value == value))
+        });
+    }
+    let warnings = [primary.warnings(), standby.warnings()].concat();
+    assert!(!warnings.iter().any(|warning| warning.contains("archive")), "{warnings:?}");
     succeeded(site.archive(&["verify"]));
 }

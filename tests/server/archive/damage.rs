@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::Site;
 use crate::archives::*;
+use crate::company::{noise, put_bytes};
 use crate::dumps::{expect_refusal, restore, succeeded};
 use crate::support::{Server, serve, text};
 
@@ -59,6 +60,43 @@ fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
     let until = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
     let before = site.restored(&["--at", &until]);
     assert!(site.archive(&["status"]).status.code() == Some(3) && (10..30).any(|count| State::after(count) == before));
+}
+
+#[test]
+fn a_large_segment_counts_from_its_first_piece_on_and_then_needs_all() {
+    let site = Site::in_directory();
+    let server = site.primary("data", &[("OMBAK_OBJECT_SIZE_BYTES_WARN", "30MiB")]);
+    make(&server, 0..10);
+    wait_until_shipped(&server);
+    put_bytes(&server, ("default", "large", "k"), noise(0, 25 << 20));
+    wait_until_shipped(&server);
+    let history = site.pieces.join(history_of(&server));
+    stop(server);
+    let pieces: Vec<_> = files(&history.join("log")).into_iter().filter(|file| file.extension().is_some()).collect();
+    let [first, second, third] = &pieces[..] else { panic!("{pieces:?}") };
+    let expect_named = |fault: &str| {
+        let told = format!("{} {fault}", second.strip_prefix(&history).unwrap().display());
+        let verified = site.archive(&["verify"]);
+        assert!(verified.status.code() == Some(3) && text(&verified.stdout).contains(&told), "{verified:?}");
+        expect_refusal(site.restore("restored", &[]), &told);
+    };
+    fs::copy(third, second).unwrap();
+    expect_named("is damaged");
+    fs::remove_file(second).unwrap();
+    expect_named("is missing");
+    let last = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
+    assert_eq!(site.restored(&["--at", &last]), State::after(10));
+
+    // This is what an interrupted upload leaves.
+    fs::rename(first, site.path("first")).unwrap();
+    succeeded(site.archive(&["verify"]));
+    fs::rename(site.path("first"), first).unwrap();
+
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "1s")]);
+    wait_until_shipped(&server);
+    server.expect_warning("has a gap");
+    until("the pieces are deleted", || !first.exists() && !third.exists());
+    assert_eq!(site.restored(&[]), State::after(10));
 }
 
 #[test]

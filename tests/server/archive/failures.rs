@@ -186,7 +186,7 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_large_value_is_in_memory_once_for_a_segment_and_twice_for_a_base() {
+fn a_large_value_is_in_memory_in_pieces_for_a_segment_and_twice_for_a_base() {
     let (site, value) = (Site::new(), noise(0, 96 << 20));
     let env =
         [("OMBAK_OBJECT_SIZE_BYTES_MAX", "100MiB"), ("OMBAK_CACHE_SIZE_BYTES", "1MiB"), ("MIMALLOC_PURGE_DELAY", "0")];
@@ -198,7 +198,7 @@ fn a_large_value_is_in_memory_once_for_a_segment_and_twice_for_a_base() {
     server.warnings();
     stop(server);
     site.s3.set(Fault::None);
-    for (piece, copies_max) in [("log", 1.5), ("parts", 2.5)] {
+    for (piece, copies_max) in [("log", 0.5), ("parts", 2.5)] {
         let mut server = site.primary("data", &env);
         wait_until_shipped(&server);
         let copies = (server.memory("VmHWM").unwrap() - idle) as f64 / value.len() as f64;

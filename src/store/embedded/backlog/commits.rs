@@ -24,6 +24,13 @@ pub(crate) struct Commit {
     entries: Bytes,
 }
 
+/// A commit without its entries.
+pub(crate) struct Checked {
+    pub(crate) time_us: u64,
+    pub(crate) count: u64,
+    pub(super) size_bytes: u64,
+}
+
 impl Commit {
     /// `None` at the end.
     ///
@@ -36,14 +43,18 @@ impl Commit {
         Ok(Some(Self { time_us: header.time_us, entries: entries.into() }))
     }
 
-    /// Copies the next commit in small pieces. Returns its time and the number of its entries, or `None` at the end.
+    /// Does the same in little memory.
     ///
     /// # Errors
-    /// When it is cut off or damaged. The output may have it all the same.
-    pub(crate) fn copy(input: &mut impl BufRead, out: &mut impl Write) -> io::Result<Option<(u64, u64)>> {
+    /// When it is cut off or damaged.
+    pub(crate) fn check(input: &mut impl BufRead) -> io::Result<Option<Checked>> {
         let Some(header) = Header::read(input)? else { return Ok(None) };
-        header.write(out)?;
-        Ok(Some((header.time_us, header.copy_entries(input, out)?)))
+        let count = header.copy_entries(input, &mut io::sink())?;
+        Ok(Some(Checked {
+            time_us: header.time_us,
+            count,
+            size_bytes: HEADER_BYTES as u64 + u64::from(header.size_bytes),
+        }))
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = Bytes> {
@@ -181,15 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_exact_wherever_its_pieces_end() {
+    fn a_commit_is_read_exactly_wherever_its_pieces_end() {
         for first in PIECE_BYTES - 10..PIECE_BYTES {
             let bytes = [commit(&[first, 0, 3 * PIECE_BYTES]), commit(&[1])].concat();
-            let (mut input, mut out) = (&bytes[..], Vec::new());
-            assert_eq!(
-                [(); 3].map(|()| Commit::copy(&mut input, &mut out).unwrap()),
-                [Some((5, 3)), Some((5, 1)), None]
-            );
-            assert!(out == bytes);
+            let mut input = &bytes[..];
+            let check =
+                |()| Commit::check(&mut input).unwrap().map(|it| (it.time_us, it.count, it.size_bytes as usize));
+            assert_eq!([(); 3].map(check), [Some((5, 3, bytes.len() - 21)), Some((5, 1, 21)), None]);
+            assert!(Commit::read(&mut &bytes[..]).unwrap().unwrap().entries == bytes[HEADER_BYTES..bytes.len() - 21]);
         }
     }
 
@@ -202,7 +212,7 @@ mod tests {
             bytes
         });
         for bad in flipped.chain((1..bytes.len()).map(|end| bytes[..end].to_vec())) {
-            assert_eq!(Commit::copy(&mut &bad[..], &mut io::sink()).unwrap_err().kind(), ErrorKind::InvalidData);
+            assert_eq!(Commit::check(&mut &bad[..]).err().unwrap().kind(), ErrorKind::InvalidData);
         }
     }
 }

@@ -121,8 +121,8 @@ impl Backlog {
         let Some(last) = state.sealed.back_mut() else { return Ok(()) };
         let mut input = BufReader::new(File::options().read(true).append(true).open(&last.path)?);
         state.bytes -= std::mem::take(&mut last.bytes);
-        while let Ok(Some(commit)) = Commit::read(&mut input) {
-            (last.count, last.bytes) = (last.count + commit.count(), last.bytes + commit.size_bytes() as u64);
+        while let Ok(Some(commit)) = Commit::check(&mut input) {
+            (last.count, last.bytes) = (last.count + commit.count, last.bytes + commit.size_bytes);
             state.time_us = commit.time_us;
         }
         let file = input.into_inner();
