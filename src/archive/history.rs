@@ -15,6 +15,8 @@ use super::time::Moment;
 
 /// The key of a [`Promotion`].
 pub(super) const PROMOTED: &str = "promoted";
+/// The key of an [`Ending`].
+pub(super) const ENDING: &str = "ending";
 /// The key of an [`End`].
 pub(super) const ENDED: &str = "ended";
 
@@ -35,7 +37,11 @@ pub(super) struct Promotion {
     pub(super) time: Moment,
 }
 
-/// The former primary answers with this, once the archive has all its writes.
+/// The former primary answers with this at once. Its last writes may take long.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Ending {}
+
+/// It writes this once the archive has all its writes.
 #[derive(Serialize, Deserialize)]
 pub(super) struct End {
     pub(super) position: u64,

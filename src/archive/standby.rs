@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::base::interruption;
 use super::chain::{Chain, Clones};
 use super::error::ArchiveError;
-use super::history::{ENDED, End, History, PROMOTED, Promotion};
+use super::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion};
 use super::names::Point;
 use super::plan::Plan;
 use super::replay::{MapTarget, Replay};
@@ -33,6 +33,8 @@ use crate::telemetry::metrics;
 const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
 /// A promotion waits for the former primary for two intervals and this time.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Once that has answered, the promotion fails if no segment comes for so much longer.
+const SHIPPING_TIME: Duration = Duration::from_secs(20);
 const ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The record [`records::STANDBY`].
@@ -372,9 +374,9 @@ impl Work {
 
     async fn wait_for_end(&mut self, history: &History) -> Result<Option<String>, ArchiveError> {
         let patience = 2 * self.follower.interval + ANSWER_TIME;
-        let mut deadline = Instant::now() + patience;
+        let mut heard_at = Instant::now();
         loop {
-            let (is_late, before) = (Instant::now() >= deadline, self.follower.following.at.position);
+            let (silence, before) = (heard_at.elapsed(), self.follower.following.at.position);
             let end = history.get_json::<End>(ENDED).await?;
             self.catch_up().await?;
             let position = self.follower.following.at.position;
@@ -382,8 +384,15 @@ impl Work {
                 Some(end) if end.position <= position => return Ok(None),
                 Some(_) => return Err(refused("it could not ship its last writes")),
                 // It lives, and may have a backlog.
-                None if position > before => deadline = Instant::now() + patience,
-                None if is_late => return Ok(Some("the former primary has not answered".to_owned())),
+                None if position > before => heard_at = Instant::now(),
+                None if silence >= patience && history.get_json::<Ending>(ENDING).await?.is_none() => {
+                    return Ok(Some("the former primary has not answered".to_owned()));
+                }
+                None if silence >= patience + SHIPPING_TIME => {
+                    return Err(refused(
+                        "its last writes have not arrived yet: run `ombak promote` again while it ships them",
+                    ));
+                }
                 None => sleep(ANSWER_POLL_INTERVAL).await,
             }
         }

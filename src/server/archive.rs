@@ -136,7 +136,7 @@ impl Archives {
             }
         };
         let (history, time) = (plan.history().name(), plan.end_time());
-        tracing::info!(history, until = %time, base_bytes = plan.dump_bytes(), "the store is no standby yet, and is restored if it is empty");
+        tracing::info!(history, until = %time, base_bytes = plan.dump_bytes(), "a new standby begins with a restore of its archive");
         let (of_base, of_log) = (ProgressBar::hidden(), ProgressBar::hidden());
         let (dump, advance) = (Box::new(of_base.wrap_read(plan.dump())), |writes| of_log.set_position(writes));
         let restore = Restore { dump, plan: Some((&plan, &advance)), maps: map_choice(settings), is_standby: true };

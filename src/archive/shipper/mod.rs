@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::progress::{Job, Progress};
 use super::error::ArchiveError;
-use super::history::{ENDED, End, History, PROMOTED, Promotion};
+use super::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion};
 use super::lineage::Lineage;
 use super::names::Segment;
 use super::segment;
@@ -231,9 +231,10 @@ impl Shipper {
     async fn end(&self, history: &History) -> Result<(), ArchiveError> {
         // Its disk may be full, and the standby waits all the same.
         let remembered = self.remember(|lineage| lineage.is_replaced = true);
-        self.fence.drain().await;
-        self.store.sync().await?;
         if history.get_json::<End>(ENDED).await?.is_none() {
+            history.put_json(ENDING, &Ending {}).await?;
+            self.fence.drain().await;
+            self.store.sync().await?;
             let position = self.backlog.state().position;
             self.ship_through(position).await;
             history.put_json(ENDED, &End { position }).await?;

@@ -308,3 +308,25 @@ fn a_new_standby_logs_how_far_its_restore_is() {
         assert_eq!(State::of(&start.join().unwrap().unwrap()), State::after(10));
     });
 }
+
+#[test]
+fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
+    let site = Site::new();
+    let mut primary = site.primary("data", &[]);
+    wait_until_shipped(&primary);
+    let standby = site.standby("standby", &[]);
+    site.s3.set(Fault::HangsFor("PUT", "/log/"));
+    make(&primary, 0..10);
+    primary.warnings();
+    let promote = || site.command("standby").arg("promote").output().unwrap();
+    expect_refusal(promote(), "its last writes have not arrived yet");
+    expect_writes_refused(&standby, STANDBY);
+    let looks = || site.s3.requests(&["GET", "/ending"]).len();
+    std::thread::scope(|scope| {
+        let (before, promoted) = (looks(), scope.spawn(promote));
+        until("it waits longer than for an answer", || looks() > before + 1);
+        site.s3.set(Fault::None);
+        assert!(text(&promoted.join().unwrap().stdout).contains("all that the former primary has acknowledged"));
+    });
+    assert_eq!(State::of(&standby), State::after(10));
+}
