@@ -332,7 +332,7 @@ impl Work {
     }
 
     async fn promote(&mut self, is_forced: bool) -> Result<Promoted, ArchiveError> {
-        let doubt = match self.take_rest().await {
+        let doubt = match self.take_rest(is_forced).await {
             Ok(doubt) => doubt,
             Err(error) if is_forced => Some(error.to_string()),
             Err(error) => {
@@ -363,16 +363,16 @@ impl Work {
     }
 
     /// Tells the primary to stop, and applies its last writes. Returns why there may be more, if so.
-    async fn take_rest(&mut self) -> Result<Option<String>, ArchiveError> {
+    async fn take_rest(&mut self, is_forced: bool) -> Result<Option<String>, ArchiveError> {
         let history = self.standby.history.clone();
         // A standby that is not fit to take over must not stop the primary.
         self.survey().await?;
         self.tell().await?;
         let stopped = |error| refused(format!("the primary was told to stop, but {error}"));
-        self.wait_for_end(&history).await.map_err(stopped)
+        self.wait_for_end(&history, is_forced).await.map_err(stopped)
     }
 
-    async fn wait_for_end(&mut self, history: &History) -> Result<Option<String>, ArchiveError> {
+    async fn wait_for_end(&mut self, history: &History, is_forced: bool) -> Result<Option<String>, ArchiveError> {
         let patience = 2 * self.follower.interval + ANSWER_TIME;
         let mut heard_at = Instant::now();
         loop {
@@ -389,9 +389,9 @@ impl Work {
                     return Ok(Some("the former primary has not answered".to_owned()));
                 }
                 None if silence >= patience + SHIPPING_TIME => {
-                    return Err(refused(
-                        "its last writes have not arrived yet: run `ombak promote` again while it ships them",
-                    ));
+                    let advice =
+                        if is_forced { "" } else { ": start it if it has ended, and run `ombak promote` again" };
+                    return Err(refused(format!("its last writes have not arrived yet{advice}")));
                 }
                 None => sleep(ANSWER_POLL_INTERVAL).await,
             }

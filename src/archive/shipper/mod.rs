@@ -108,7 +108,9 @@ impl Shipper {
 
     /// Waits until the archive can restore all writes.
     pub(crate) async fn finish(&self) {
-        if self.fence.cause().is_none() && self.store.sync().await.is_ok() {
+        if self.is_replaced() {
+            self.ship_while(|| self.backlog.state().data_since_us.is_some()).await;
+        } else if self.fence.cause().is_none() && self.store.sync().await.is_ok() {
             self.ship_while(|| self.is_behind()).await;
         }
     }

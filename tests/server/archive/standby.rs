@@ -317,10 +317,13 @@ fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
     let standby = site.standby("standby", &[]);
     site.s3.set(Fault::HangsFor("PUT", "/log/"));
     make(&primary, 0..10);
-    primary.warnings();
     let promote = || site.command("standby").arg("promote").output().unwrap();
     expect_refusal(promote(), "its last writes have not arrived yet");
     expect_writes_refused(&standby, STANDBY);
+    primary.signal("TERM");
+    assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("lacks the last writes")));
+    let mut primary = site.primary("data", &[]);
+    primary.warnings();
     let looks = || site.s3.requests(&["GET", "/ending"]).len();
     std::thread::scope(|scope| {
         let (before, promoted) = (looks(), scope.spawn(promote));
