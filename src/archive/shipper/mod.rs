@@ -109,7 +109,7 @@ impl Shipper {
     /// Waits until the archive can restore all writes.
     pub(crate) async fn finish(&self) {
         if self.is_replaced() {
-            self.ship_while(|| self.backlog.state().data_since_us.is_some()).await;
+            self.ship_while(|| !self.progress().has_ended).await;
         } else if self.fence.cause().is_none() && self.store.sync().await.is_ok() {
             self.ship_while(|| self.is_behind()).await;
         }
@@ -241,6 +241,7 @@ impl Shipper {
             self.ship_through(position).await;
             history.put_json(ENDED, &End { position }).await?;
         }
+        self.progress().has_ended = true;
         remembered
     }
 

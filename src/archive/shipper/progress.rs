@@ -35,6 +35,8 @@ pub(super) struct Progress {
     pub(super) complete_at: Moment,
     /// Whether a gap was reported, and no base has followed.
     pub(super) has_gap: bool,
+    /// Whether the archive tells a promoted standby that no more writes come.
+    pub(super) has_ended: bool,
     pub(super) gaps: u64,
     pub(super) uploaded_bytes: u64,
     pub(super) failures: BTreeMap<Job, String>,
@@ -42,8 +44,18 @@ pub(super) struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        let (whole, restorable, last_shipped, has_gap, gaps, uploaded_bytes, failures) = Default::default();
-        Self { whole, restorable, last_shipped, complete_at: Moment::now(), has_gap, gaps, uploaded_bytes, failures }
+        let (whole, restorable, last_shipped, has_gap, has_ended, gaps, uploaded_bytes, failures) = Default::default();
+        Self {
+            whole,
+            restorable,
+            last_shipped,
+            complete_at: Moment::now(),
+            has_gap,
+            has_ended,
+            gaps,
+            uploaded_bytes,
+            failures,
+        }
     }
 }
 

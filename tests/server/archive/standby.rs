@@ -301,9 +301,12 @@ fn a_new_standby_logs_how_far_its_restore_is() {
     command.envs(site.env.iter().cloned()).env("OMBAK_STANDBY_OF_ARCHIVE", &site.url).env("OMBAK_LOG", "info");
     std::thread::scope(|scope| {
         let start = scope.spawn(|| Server::try_spawn(command, &dir, &log));
-        until("it logs", || {
-            std::fs::read_to_string(&log).is_ok_and(|it| it.contains("base_bytes_left=0 writes_left=1"))
-        });
+        let writes_left = || {
+            let logged = std::fs::read_to_string(&log).ok()?;
+            logged.split_once("base_bytes_left=0 writes_left=")?.1.split_once('\n')?.0.parse::<u64>().ok()
+        };
+        // The store adds a few writes of its own.
+        until("it logs", || writes_left().is_some_and(|count| (10..20).contains(&count)));
         site.s3.set(Fault::None);
         assert_eq!(State::of(&start.join().unwrap().unwrap()), State::after(10));
     });
@@ -332,4 +335,24 @@ fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
         assert!(text(&promoted.join().unwrap().stdout).contains("all that the former primary has acknowledged"));
     });
     assert_eq!(State::of(&standby), State::after(10));
+}
+
+#[test]
+fn a_former_primary_waits_at_its_stop_until_the_archive_has_its_end() {
+    let site = Site::new();
+    let mut primary = site.primary("data", &[]);
+    wait_until_shipped(&primary);
+    let _standby = site.standby("standby", &[]);
+    site.s3.set(Fault::HangsFor("PUT", "/ended"));
+    let mut promote = site.command("standby").arg("promote").spawn().unwrap();
+    until("it has shipped its writes", || !site.s3.requests(&["PUT", "/ended"]).is_empty());
+    primary.signal("TERM");
+    assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("until the next start")));
+    site.s3.set(Fault::None);
+    let mut primary = site.primary("data", &[]);
+    assert!(promote.wait().unwrap().success());
+    primary.signal("TERM");
+    assert!(primary.wait().success());
+    // The log has both runs.
+    assert_eq!(primary.warnings().iter().filter(|line| line.contains("until the next start")).count(), 1);
 }
