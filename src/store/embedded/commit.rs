@@ -370,7 +370,8 @@ impl Commits {
                 break queue;
             }
             overtaken.get_or_insert_with(|| OvertakenWriter::new(&self.overtaken_writers));
-            drop(queue);
+            // Its rows can be as large as the request.
+            drop((queue, prepared));
             let base = self.find(None, entry)?;
             prepared = self.prepare(base, entry)?;
         };

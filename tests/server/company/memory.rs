@@ -177,6 +177,38 @@ fn fetches_that_wait_for_memory_keep_no_old_values_alive() {
 }
 
 #[test]
+fn fetches_that_wait_for_memory_keep_few_flushed_rows_alive() {
+    // A crowd of one moment, and then readers of many moments.
+    for (moments, readers) in [(1, 100), (60, 1)] {
+        let server = super::start(&[("OMBAK_STORE_MEMORY_BYTES_MAX", "64MiB"), ("OMBAK_BUFFERED_BYTES_MAX", "128MiB")]);
+        put_bytes(&server, ("default", "b", "k"), vec![0; 49 * MIB]);
+        let mut paused = Connection::open(server.http.unwrap());
+        paused.send(b"GET /buckets/b/keys/k HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        paused.stream.peek(&mut [0]).unwrap();
+        let register = |number: u64| MapUpdate {
+            register_op: Some(noise(number, 900).into()),
+            ..in_register(&number.to_string(), "")
+        };
+        let write = update("maps", "k", map(&[], &(0..5000).map(register).collect::<Vec<_>>()));
+        let (before, mut waiting) = (server.memory("VmHWM").unwrap(), Vec::new());
+        for _ in 0..moments {
+            server.connect().ask(&write);
+            for _ in 0..readers {
+                let mut reader = server.connect();
+                reader.send(&encode_request(&fetch("maps", "k")).unwrap());
+                waiting.push(reader);
+            }
+        }
+        (0..10).for_each(|_| drop(server.connect().ask(&write)));
+        let grown = server.memory("VmHWM").unwrap().saturating_sub(before);
+        assert!(grown < 400 * MIB as u64, "{moments} moments: {grown}");
+        waiting.truncate(1);
+        drop(paused);
+        assert!(waiting[0].receive().1.len() > 5000 * 900);
+    }
+}
+
+#[test]
 fn the_default_budget_shrinks_with_the_cap_and_another_does_not() {
     let dir = tempfile::tempdir().unwrap();
     for (configured, expected) in [("256MB", 96 * MIB), ("200MB", 200 * MIB)] {

@@ -88,9 +88,9 @@ pub(crate) fn open(
 ) -> Result<Fitting<OpenObject>, StoreError> {
     let header = header_or_empty(view, name)?;
     let spread = header.data_type.filter(|_| header.packed.is_none());
-    let large_bytes =
-        |data_type| view.large_bytes(|| row_key::scan_prefix(&row_key::subtree(data_type, &path)).to_vec());
-    match header.values_bytes() + spread.map_or(0, large_bytes) {
+    let reserved_bytes =
+        |data_type| view.reserved_bytes(|| row_key::scan_prefix(&row_key::subtree(data_type, &path)).to_vec());
+    match header.values_bytes() + spread.map_or(0, reserved_bytes) {
         bytes if bytes > room => Ok(Err(bytes)),
         _ => opened(view, &header, path, from).map(Ok),
     }

@@ -25,7 +25,7 @@ pub(super) struct Cursors<'a> {
 /// A place in a list or in a bulk, and the version of the row there.
 pub(super) struct Cursor<'a> {
     place: Place<'a>,
-    sequence: SequenceNumber,
+    pub(super) sequence: SequenceNumber,
     /// The position of the write with which the version becomes durable.
     pub(super) position: LogPosition,
     value: Value,

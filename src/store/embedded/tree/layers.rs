@@ -5,16 +5,17 @@
 //! together have the rows of every moment since the last freeze, and nothing changes for a reader.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::bulk::BulkBuilder;
 use super::changes::Changes;
 use super::counts::Counters;
 use super::cursors::Cursors;
 use super::garbage::{DELETE_MARK_BYTES, Garbage};
+use super::kept_rows::{KeptBytes, KeptRows, Unread};
 use super::memtable::{Memtable, SequenceNumber};
 use super::outdated::Outdated;
 use super::pieces::{Head, value_bytes};
@@ -25,9 +26,6 @@ use super::table_set::{TableRows, TableSet};
 use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
 use crate::receipt::StoreError;
 use crate::receipt::watermark::LogPosition;
-
-/// A scan that gives up its memtables copies values of up to so many bytes, and shares larger ones.
-const COPIED_BYTES_MAX: usize = 1024;
 
 /// The layers for all reads from a sequence number on.
 #[derive(Clone)]
@@ -45,6 +43,7 @@ pub(crate) struct Layers {
     /// these layers is for an earlier moment.
     pub(crate) stored: Arc<TableSet>,
     pub(crate) resting: Arc<Resting<TreeRows>>,
+    pub(crate) kept_bytes: KeptBytes,
     /// If the tables were opened a second time, the layers with the first ones. They keep the files from being deleted,
     /// and the versions of rows in memory.
     pub(crate) _originals: Option<Arc<Layers>>,
@@ -53,13 +52,43 @@ pub(crate) struct Layers {
 impl Layers {
     /// Tables without rows in memory.
     pub(super) fn over(stored: Arc<TableSet>) -> Self {
-        let (since, counters, garbage, outdated, active, recent, resting) = Default::default();
-        Self { since, counters, garbage, outdated, active, frozen: None, recent, stored, resting, _originals: None }
+        let (since, counters, garbage, outdated, active, recent, resting, kept_bytes) = Default::default();
+        Self {
+            since,
+            counters,
+            garbage,
+            outdated,
+            active,
+            frozen: None,
+            recent,
+            stored,
+            resting,
+            kept_bytes,
+            _originals: None,
+        }
     }
 
     /// The memtables whose rows the tables may lack, the newer one first.
     fn unflushed(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         [&self.active].into_iter().chain(&self.frozen)
+    }
+
+    /// Makes the resting scans that hold a memtable give up all of theirs.
+    pub(super) fn detach_scans_from(&self, memtable: &Arc<Memtable>) {
+        let mut groups = HashMap::<_, Vec<_>>::new();
+        for scan in self.resting.all().into_iter().filter(|scan| scan.wake().holds(memtable)) {
+            // It may go on meanwhile, and then needs less.
+            let unread = scan.wake().unread();
+            match unread {
+                Some(unread) => groups.entry(unread.group()).or_default().push((scan, unread)),
+                None => scan.wake().detach(None),
+            }
+        }
+        for scans in groups.into_values() {
+            let kept =
+                Arc::new(KeptRows::of(scans.iter().map(|(_, unread)| unread).collect(), self.kept_bytes.clone()));
+            scans.iter().for_each(|(scan, _)| scan.wake().detach(Some(kept.clone())));
+        }
     }
 }
 
@@ -158,6 +187,7 @@ impl TreeView {
             end: range.end,
             seen: LogPosition::default(),
             gate: Gate::OPEN,
+            kept: None,
         }
     }
 
@@ -176,8 +206,13 @@ impl TreeView {
         scanned.map(drop)
     }
 
-    /// The size of the [large rows](super::large_rows) under a prefix that a scan would keep in memory, in bytes.
-    pub(crate) fn large_bytes<P: AsRef<[u8]>>(&self, prefix: impl Fn() -> P) -> usize {
+    /// The memory that a resting scan of a prefix must have before it begins, in bytes: for the [large rows](super::large_rows)
+    /// that it would keep alive, or for all while other scans keep many.
+    pub(crate) fn reserved_bytes<P: AsRef<[u8]>>(&self, prefix: impl Fn() -> P) -> usize {
+        if self.layers.kept_bytes.are_many() {
+            let memtables = self.layers.unflushed().cloned().collect();
+            return Unread { memtables, range: Range::prefix(prefix().as_ref()), sequence: self.sequence }.size_bytes();
+        }
         let with_large = self.layers.unflushed().filter(|memtable| !memtable.large_rows.is_empty());
         with_large.map(|memtable| memtable.large_rows.bytes_under(prefix().as_ref())).sum()
     }
@@ -221,6 +256,7 @@ pub(crate) struct TreeRows {
     end: Bound<Vec<u8>>,
     seen: LogPosition,
     gate: Gate,
+    kept: Option<Arc<KeptRows>>,
 }
 
 /// Makes a scan break before a large value, so that its reader can first get the memory for it.
@@ -284,31 +320,21 @@ impl TreeRows {
         visited
     }
 
-    /// If this holds a memtable, it gives up all, and keeps a copy of the rows in them that are still to come.
-    pub(super) fn detach_from(&mut self, memtable: &Arc<Memtable>) {
-        if !self.layers.unflushed().chain(self.layers.recent.iter()).any(|held| Arc::ptr_eq(held, memtable)) {
-            return;
-        }
+    fn holds(&self, memtable: &Arc<Memtable>) -> bool {
+        self.layers.unflushed().chain(self.layers.recent.iter()).any(|held| Arc::ptr_eq(held, memtable))
+    }
+
+    fn unread(&self) -> Option<Unread> {
+        let range = Range { start: self.in_memory_from.clone()?, end: self.end.clone() };
+        Some(Unread { memtables: self.layers.unflushed().cloned().collect(), range, sequence: self.sequence })
+    }
+
+    /// Gives up all memtables for a copy of what is [unread](Self::unread).
+    fn detach(&mut self, kept: Option<Arc<KeptRows>>) {
+        self.kept = kept;
+        let active = self.kept.as_ref().map(|kept| kept.rows.clone()).unwrap_or_default();
         let Layers { counters, garbage, outdated, stored, .. } = Layers::clone(&self.layers);
-        let own = Layers { counters, garbage, outdated, ..Layers::over(stored) };
-        let mut rows = Cursors::new(self.end.as_ref().map(Vec::as_slice), self.sequence);
-        if let Some(from) = &self.in_memory_from {
-            self.layers.unflushed().for_each(|memtable| rows.add(memtable, from.as_ref().map(Vec::as_slice)));
-        }
-        let (mut small, mut position) = (BulkBuilder::default(), LogPosition::default());
-        while let Some(row) = rows.first() {
-            position = position.max(row.position);
-            match row.value() {
-                Some(value) if value.len() > COPIED_BYTES_MAX => {
-                    own.active.write(row.key().to_bytes(), Some(value.to_bytes()), self.sequence, position);
-                }
-                value => small.push(&row.key(), value.as_deref()),
-            }
-            rows.advance();
-        }
-        drop(rows);
-        own.active.link(small.finish(), self.sequence, position);
-        self.layers = Arc::new(own);
+        self.layers = Arc::new(Layers { counters, garbage, outdated, active, ..Layers::over(stored) });
     }
 
     fn visit_uncounted(&mut self, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {

@@ -14,6 +14,7 @@ mod disk_waits;
 pub(crate) mod file_fault;
 pub(crate) mod garbage;
 pub(crate) mod ingest;
+mod kept_rows;
 mod large_rows;
 pub(crate) mod layers;
 pub(crate) mod links;
@@ -327,8 +328,11 @@ impl Tree {
     /// Takes memtables that the current layers no longer have from the resting scans, and keeps them until they can be freed.
     fn retire(&self, gone: Vec<Arc<Memtable>>) {
         for memtable in gone {
-            self.layers().resting.for_each(|scan| scan.detach_from(&memtable));
-            self.replaced().memtables.push(memtable);
+            let layers = self.layers();
+            // With this lock, nobody else detaches a scan whose versions are being copied.
+            let mut replaced = self.replaced();
+            layers.detach_scans_from(&memtable);
+            replaced.memtables.push(memtable);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Scans that may rest for any time, as that of an export whose output nobody reads.
 //!
-//! A scan holds the memtables of its moment. When the tree frees one, it *detaches* the scans that still hold it: each
-//! gets a copy of the few rows that it has yet to read there. So it shows the same moment, and writers get the memory.
+//! A scan holds the memtables of its moment. When the tree frees one, it *detaches* the scans that still hold it: they
+//! get a [copy](super::kept_rows) of what they have yet to read there. So each shows the same moment, and writers get the memory.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -36,15 +36,14 @@ impl<S> Resting<S> {
         RestingScan(scan)
     }
 
-    /// Changes each scan, while it rests.
-    pub(super) fn for_each(&self, change: impl Fn(&mut S)) {
-        let scans: Vec<_> = lock(&self.0).iter().filter_map(Weak::upgrade).collect();
-        scans.iter().for_each(|scan| change(&mut lock(scan)));
+    /// Those that have not ended.
+    pub(super) fn all(&self) -> Vec<RestingScan<S>> {
+        lock(&self.0).iter().filter_map(Weak::upgrade).map(RestingScan).collect()
     }
 }
 
 impl<S> RestingScan<S> {
-    pub(super) fn wake(&mut self) -> MutexGuard<'_, S> {
+    pub(super) fn wake(&self) -> MutexGuard<'_, S> {
         lock(&self.0)
     }
 }
