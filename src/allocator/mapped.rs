@@ -3,8 +3,9 @@
 //! grows without a copy.
 
 use std::ffi::c_void;
-use std::ptr;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{ptr, thread};
 
 use libc::{MADV_HUGEPAGE, MAP_ANONYMOUS, MAP_FAILED, MAP_PRIVATE, MREMAP_MAYMOVE, PROT_READ, PROT_WRITE};
 
@@ -19,6 +20,10 @@ const PAGE_BYTES_MIN: usize = 4096;
 const SPARES_PART: u64 = 256;
 const SPARES_MAX: usize = 8;
 const CLASSES: usize = (FROM_BYTES_MAX / FROM_BYTES_MIN).ilog2() as usize;
+/// The largest request and the largest answer each have one more copy for a moment. If a cap has no room for both, the later
+/// one waits for up to so many pauses, since a failure ends the process.
+const PAUSES_MAX: usize = 500;
+const PAUSE: Duration = Duration::from_millis(10);
 
 static FROM_BYTES: AtomicUsize = AtomicUsize::new(FROM_BYTES_MAX);
 static SPARES: Spares = Spares::new(0);
@@ -131,14 +136,15 @@ impl Spares {
         }
     }
 
-    /// Asks the system for a mapping. If that fails, this frees all spares and asks again. Returns the block, or null.
+    /// Asks the system for a mapping. While that fails, this frees all spares and [waits](PAUSES_MAX). Returns the block, or null.
     fn give_way_to(&self, ask: impl Fn() -> *mut c_void) -> *mut u8 {
-        let mut block = ask();
-        if block == MAP_FAILED {
+        let (mut block, mut pauses) = (ask(), 0..PAUSES_MAX);
+        while block == MAP_FAILED && pauses.next().is_some() {
             for (spare, size) in self.classes.iter().flatten().filter_map(empty) {
                 // SAFETY: as in `take`.
                 unsafe { libc::munmap(spare.cast(), size) };
             }
+            thread::sleep(PAUSE);
             block = ask();
         }
         if block == MAP_FAILED { ptr::null_mut() } else { block.cast() }
@@ -169,6 +175,13 @@ mod tests {
         assert_eq!([64 << 10, 100 << 10, 300 << 10, 1 << 20, 100 << 20].map(kept), [8, 0, 2, 0, 0]);
         assert_eq!(std::iter::from_fn(|| spares.take(500 << 10)).count(), 2);
         assert!(spares.give_way_to(|| MAP_FAILED).is_null() && spares.take(64 << 10).is_none());
+    }
+
+    #[test]
+    fn a_mapping_waits_for_room() {
+        let (asked, block) = (AtomicUsize::new(0), map(FROM_BYTES_MIN));
+        let ask = || if asked.fetch_add(1, Ordering::Relaxed) < 10 { MAP_FAILED } else { block.cast() };
+        assert_eq!(Spares::new(0).give_way_to(ask), block);
     }
 
     #[test]
