@@ -151,6 +151,14 @@ impl Shipper {
         (manifest.origin, manifest.follows_gap) = (self.options.origin.clone(), follows_gap);
         // So whoever sees a base, and no log up to it, knows that writes are missing.
         self.ship_through(position).await;
+        // The backlog may have been lost during the upload.
+        if let Some(&last) = bases.last().filter(|_| !follows_gap)
+            && Chain::follow(last, history.segments(last.position).await?, &mut Clones::default()).tip.position
+                < position
+        {
+            manifest.follows_gap = true;
+            self.progress().note_gap(self.backlog.state().loss);
+        }
         history.put_json(&base.manifest_key(), &manifest).await?;
         tracing::info!(%time, bytes = manifest.size_bytes, "the archive has a new base");
         Ok(())

@@ -271,3 +271,29 @@ fn credentials_come_from_a_file_that_may_change() {
     assert!(!server.warnings().is_empty() && server.logged("-secret").is_empty());
     assert_eq!(site.restored(&[]), State::after(10));
 }
+
+#[test]
+fn a_backlog_that_is_lost_during_a_base_leaves_a_gap_and_no_fault() {
+    let site = Site::new();
+    let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "4s")];
+    let mut server = site.primary("data", &env);
+    wait_until_shipped(&server);
+    let puts = |folder| site.s3.requests(&["PUT", folder]).len();
+    let parts = puts("/parts/");
+    make(&server, 0..10);
+    wait_until_shipped(&server);
+    site.s3.set(Fault::HangsFor("PUT", "/log/"));
+    let segments = puts("/log/");
+    make(&server, 10..20);
+    until("a segment hangs", || puts("/log/") > segments);
+    make(&server, 20..30);
+    until("the next base has begun", || puts("/parts/") > parts);
+    put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
+    until("the gap is reported", || metric(&server, "gaps_total") > Some(0.0));
+    site.s3.set(Fault::None);
+    wait_until_shipped(&server);
+    assert!(server.warnings().iter().any(|line| line.contains("it has reached archive_backlog_bytes_max")));
+    succeeded(site.archive(&["verify"]));
+    assert!(!site.histories()[0]["gaps_after"][0].is_null());
+    assert_eq!(site.restored(&[]), State::after(30));
+}
