@@ -48,6 +48,12 @@ impl Chain {
         chain
     }
 
+    /// A base at the tip shows that nothing was written up to its time.
+    pub(super) fn extend_to(&mut self, bases: &[Point]) {
+        let at_tip = bases.iter().filter(|base| base.position == self.tip.position);
+        self.tip.time = at_tip.map(|base| base.time).fold(self.tip.time, Moment::max);
+    }
+
     /// The first of these bases that comes after the tip.
     pub(super) fn next_base(&self, bases: &[Point]) -> Option<Point> {
         bases.iter().copied().find(|base| base.position > self.tip.position)

@@ -42,6 +42,7 @@ impl Plan {
             // A listing may miss a segment that arrives meanwhile, and still show the next one.
             chain = Chain::follow(base, history.segments(base.position).await?, &mut Clones::default());
         }
+        chain.extend_to(&bases);
         if until > chain.tip.time
             && let Some(fault) = interruption(&history, &bases, &chain).await?
         {

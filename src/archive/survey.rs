@@ -76,7 +76,8 @@ impl Survey {
         // No restore begins with a base that lacks a piece.
         let mut next = survey.bases.first().map(|(base, _)| *base);
         while let Some(base) = next {
-            let chain = Chain::follow(base, listed.clone(), &mut Clones::default());
+            let mut chain = Chain::follow(base, listed.clone(), &mut Clones::default());
+            chain.extend_to(&bases);
             next = chain.next_base(&bases);
             survey.add_span(base, chain, next);
         }
@@ -84,8 +85,7 @@ impl Survey {
     }
 
     fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>) {
-        let reached = self.bases.iter().filter(|(base, _)| base.position <= chain.tip.position);
-        self.spans.push((base.time, reached.map(|(base, _)| base.time).fold(chain.tip.time, Moment::max)));
+        self.spans.push((base.time, chain.tip.time));
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
         match chain.interruption(next.map(|next| (next.position, follows_gap))) {
             Some(Interruption::Gap(time)) if next.is_some() => self.gaps.push(time),

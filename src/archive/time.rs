@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chrono::{DateTime, SecondsFormat};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,11 @@ pub(crate) struct Moment(pub(super) u64);
 
 impl Moment {
     pub(crate) fn now() -> Self {
-        Self(u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
+        Self::of(SystemTime::now())
+    }
+
+    pub(super) fn of(time: SystemTime) -> Self {
+        Self(u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
     }
 
     pub(crate) fn age(self) -> Duration {

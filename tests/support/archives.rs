@@ -102,7 +102,7 @@ pub struct State {
     objects: BTreeMap<u64, u64>,
     /// The terms in the index.
     terms: BTreeSet<u64>,
-    counter: i64,
+    pub counter: i64,
     members: BTreeSet<u64>,
     last: Option<u64>,
     inner: Option<i64>,

@@ -141,8 +141,10 @@ impl Shipper {
         if self.backlog.state().shipped.is_none() {
             self.backlog.begin().map_err(local)?;
         }
-        let (snapshot, position) = self.store.snapshot_with_position().await?;
-        let time = Moment(self.backlog.now_us()).max(Moment(last.unwrap_or_default().0 + 1));
+        let begun = Moment(self.backlog.now_us());
+        let (snapshot, position, time) = self.store.snapshot_with_position().await?;
+        // The clock may have gone back.
+        let time = Moment::of(time).max(begun).max(Moment(last.unwrap_or_default().0 + 1));
         let base = Point { position, time, run: lineage.run_of(position) };
         let memory = Allowance::new(&self.options.budget.answers, Duration::MAX);
         let backup = Backup::start(snapshot, false, memory, Spill::in_dir(&self.options.data_dir));

@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use crossbeam_utils::CachePadded;
 use tokio::sync::{oneshot, watch};
@@ -130,6 +130,8 @@ pub(super) struct Queue {
     pub(super) chunks: OpenChunks,
     /// No bucket with a feed has a write after this position.
     pub(super) feed_head: LogPosition,
+    /// The last two freezes, the later one first. The tables have the state of one of them, or that of the start.
+    pub(super) freezes: [Option<(LogPosition, SystemTime)>; 2],
     /// Sweeps that have not begun.
     pub(super) sweeps: VecDeque<Queued>,
     /// The sequence number at which a sweep last wrote the header of an object.
@@ -199,6 +201,7 @@ impl Commits {
             feeds: None,
             chunks: OpenChunks::default(),
             feed_head: position,
+            freezes: [None; 2],
             sweeps,
             swept_at: SequenceNumber::default(),
             frozen_at: SequenceNumber::default(),

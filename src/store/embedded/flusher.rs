@@ -4,7 +4,7 @@
 #[cfg(test)]
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use std::{mem, thread};
 
 use bytes::Bytes;
@@ -166,6 +166,7 @@ impl<'a> Flusher<'a> {
 
     fn freeze(&self, queue: &mut Queue) -> Frozen {
         queue.frozen_at = self.commits.tree.last_sequence();
+        queue.freezes = [Some((queue.position, SystemTime::now())), queue.freezes[0]];
         queue.swept_rows = 0;
         queue.frozen_waiter = queue.flush_waiter.take();
         let memtable = self.commits.tree.freeze(&mut queue.active);

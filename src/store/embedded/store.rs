@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -197,17 +197,23 @@ impl EmbeddedStore {
         })
     }
 
-    /// A snapshot that has all writes up to a position of the log, and no others. The disk has them.
+    /// A snapshot that has all writes up to a position of the log, and no others, with a time at which the store had that state.
+    /// The disk has them.
     ///
     /// # Errors
     /// When the store cannot flush.
-    pub(crate) async fn snapshot_with_position(&self) -> Result<(Box<dyn Snapshot>, u64), StoreError> {
+    pub(crate) async fn snapshot_with_position(&self) -> Result<(Box<dyn Snapshot>, u64, SystemTime), StoreError> {
+        let asked_at = SystemTime::now();
         self.commits.flush_for_copy().await?;
-        let tree = self.tree().clone();
+        let (view, freezes) = {
+            let queue = self.commits.queue();
+            (self.tree().view_of_tables(), queue.freezes)
+        };
         let snapshot = spawn_blocking("a snapshot", move || {
-            let view = tree.view_of_tables();
             let position = metadata::position_held(&view)?;
-            Ok((Box::new(EmbeddedSnapshot::new(&view, None)) as Box<dyn Snapshot>, position.0))
+            let frozen = freezes.into_iter().flatten().find(|(frozen, _)| *frozen == position);
+            let time = frozen.map_or(asked_at, |(_, time)| time.max(asked_at));
+            Ok((Box::new(EmbeddedSnapshot::new(&view, None)) as Box<dyn Snapshot>, position.0, time))
         });
         snapshot.await.map_err(|_| StoreError::Closed)?
     }

@@ -10,7 +10,7 @@ use super::s3::{Fault, KEY_ID, SECRET};
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{done, expect_refusal, succeeded};
-use crate::requests::{get, put};
+use crate::requests::{counter, get, put, update};
 use crate::support::{Server, http_get, text};
 
 fn wait_for_problem(server: &Server, problem: &str) {
@@ -296,4 +296,45 @@ fn a_backlog_that_is_lost_during_a_base_leaves_a_gap_and_no_fault() {
     succeeded(site.archive(&["verify"]));
     assert!(!site.histories()[0]["gaps_after"][0].is_null());
     assert_eq!(site.restored(&[]), State::after(30));
+}
+
+fn times_of_bases(site: &Site) -> Vec<String> {
+    serde_json::from_value(site.histories()[0]["bases"].clone()).unwrap()
+}
+
+#[test]
+fn a_base_alone_has_the_writes_up_to_its_time() {
+    let site = Site::new();
+    let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
+    wait_until_shipped(&server);
+    let (history, mut connection, mut acknowledged) = (history_of(&server), server.connect(), Vec::new());
+    until("there are some bases", || {
+        for _ in 0..300 {
+            done(&mut connection, &update("counters", "n", counter(1)));
+            acknowledged.push(now());
+        }
+        site.s3.requests(&["PUT", "/bases/"]).len() > 4
+    });
+    stop(server);
+    let times = times_of_bases(&site);
+    std::fs::remove_dir_all(site.pieces.join(history).join("log")).unwrap();
+    for time in times {
+        let (count, found) = (acknowledged.partition_point(|at| *at < time), site.restored(&["--at", &time]).counter);
+        assert!((count..=count + 1).contains(&found.try_into().unwrap()), "{found} of {count} at {time}");
+    }
+}
+
+#[test]
+fn the_idle_time_before_the_last_base_before_a_gap_can_be_restored() {
+    let site = Site::new();
+    let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "2s")];
+    let mut server = site.primary("data", &env);
+    wait_until_shipped(&server);
+    make(&server, 0..1);
+    until("there is a second base", || times_of_bases(&site).len() > 1);
+    let just_before = humantime::parse_rfc3339(&times_of_bases(&site)[1]).unwrap() - Duration::from_micros(1);
+    put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
+    wait_until_shipped(&server);
+    assert!(server.warnings().iter().any(|line| line.contains("has a gap")));
+    assert_eq!(site.restored(&["--at", &humantime::format_rfc3339_micros(just_before).to_string()]), State::after(1));
 }
