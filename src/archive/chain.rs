@@ -48,9 +48,9 @@ impl Chain {
         chain
     }
 
-    /// A base at the tip shows that nothing was written up to its time.
+    /// A base at the tip shows that nothing was written up to its time. That of a clone has other writes at the same position.
     pub(super) fn extend_to(&mut self, bases: &[Point]) {
-        let at_tip = bases.iter().filter(|base| base.position == self.tip.position);
+        let at_tip = bases.iter().filter(|base| (base.position, base.run) == (self.tip.position, self.tip.run));
         self.tip.time = at_tip.map(|base| base.time).fold(self.tip.time, Moment::max);
     }
 
@@ -123,6 +123,14 @@ mod tests {
         let (taken, fault) = followed(0, 1, &[(1, 4, 1, 0), (10, 12, 1, 1), (13, 14, 1, 1)]);
         assert!(taken == [4] && fault.contains("0000000000000005 to 0000000000000009 are missing"), "{fault}");
         assert!(followed(0, 1, &[(1, 4, 1, 0), (10, 12, 1, 0)]).1.contains("a gap"));
+    }
+
+    #[test]
+    fn the_base_of_a_clone_does_not_make_its_original_look_idle() {
+        let point = |position, time, run| Point { position, time: Moment(time), run };
+        let mut chain = Chain::follow(point(4, 10, 1), Vec::new(), &mut Clones::default());
+        chain.extend_to(&[point(4, 20, 1), point(4, 30, 2), point(5, 40, 1)]);
+        assert_eq!(chain.tip.time, Moment(20));
     }
 
     #[test]
