@@ -84,11 +84,20 @@ pub(super) unsafe fn free(block: *mut u8, size: usize) {
 /// The same, unless the result is null.
 #[cold]
 pub(super) unsafe fn resize(block: *mut u8, size: usize, new_size: usize) -> *mut u8 {
+    // SAFETY: the caller guarantees it.
+    SPARES.give_way_to(|| unsafe { remap(block, size, new_size) })
+}
+
+/// One attempt to [`resize`].
+///
+/// # Safety
+/// As for [`free`], unless the result is `MAP_FAILED`.
+unsafe fn remap(block: *mut u8, size: usize, new_size: usize) -> *mut c_void {
     if size.div_ceil(PAGE_BYTES_MIN) == new_size.div_ceil(PAGE_BYTES_MIN) {
-        return block;
+        return block.cast();
     }
     // SAFETY: as in `free`.
-    SPARES.give_way_to(|| unsafe { libc::mremap(block.cast(), size, new_size, MREMAP_MAYMOVE) })
+    unsafe { libc::mremap(block.cast(), size, new_size, MREMAP_MAYMOVE) }
 }
 
 /// A few freed blocks, since each page of a new one costs a fault. Flushes and compactions take and free a block for each
@@ -127,24 +136,28 @@ impl Spares {
         let (block, kept_size) = self.slots(size).find_map(empty)?;
         // SAFETY: the block is this thread's alone.
         unsafe {
-            let fitted = resize(block, kept_size, size);
-            if fitted.is_null() {
+            let fitted = remap(block, kept_size, size);
+            if fitted == MAP_FAILED {
                 libc::munmap(block.cast(), kept_size);
                 return None;
             }
-            Some(fitted)
+            Some(fitted.cast())
         }
     }
 
     /// Asks the system for a mapping. While that fails, this frees all spares and [waits](PAUSES_MAX). Returns the block, or null.
     fn give_way_to(&self, ask: impl Fn() -> *mut c_void) -> *mut u8 {
-        let (mut block, mut pauses) = (ask(), 0..PAUSES_MAX);
-        while block == MAP_FAILED && pauses.next().is_some() {
+        let (mut block, mut attempts) = (ask(), 0..=PAUSES_MAX);
+        while block == MAP_FAILED
+            && let Some(attempt) = attempts.next()
+        {
+            if attempt > 0 {
+                thread::sleep(PAUSE);
+            }
             for (spare, size) in self.classes.iter().flatten().filter_map(empty) {
                 // SAFETY: as in `take`.
                 unsafe { libc::munmap(spare.cast(), size) };
             }
-            thread::sleep(PAUSE);
             block = ask();
         }
         if block == MAP_FAILED { ptr::null_mut() } else { block.cast() }
