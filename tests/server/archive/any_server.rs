@@ -35,7 +35,7 @@ fn load(mut stream: TcpStream, first: u64) -> Vec<Instant> {
 }
 
 fn last_base(site: &Site) -> String {
-    site.histories()[0]["bases"].as_array().unwrap().last().unwrap().as_str().unwrap().to_owned()
+    site.times_of_bases().pop().unwrap()
 }
 
 /// A busy machine may ship late, and the server then says so. With `OMBAK_TEST_IN_TIME` it may not.
@@ -175,6 +175,8 @@ fn the_retention_keeps_the_archive_bounded_and_each_moment_within_it() {
 fn a_standby_follows_segments_of_several_pieces() {
     let site = Site::at_any_server();
     let mut primary = site.primary("data", &[]);
+    // A standby warns if it has to wait for the first base.
+    wait_until_shipped(&primary);
     let mut standby = site.standby("standby", &[]);
     for (seed, size_bytes) in [(1, 10 << 20), (2, 100), (3, 35 << 20)] {
         let value = noise(seed, size_bytes);

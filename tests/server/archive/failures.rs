@@ -298,10 +298,6 @@ fn a_backlog_that_is_lost_during_a_base_leaves_a_gap_and_no_fault() {
     assert_eq!(site.restored(&[]), State::after(30));
 }
 
-fn times_of_bases(site: &Site) -> Vec<String> {
-    serde_json::from_value(site.histories()[0]["bases"].clone()).unwrap()
-}
-
 #[test]
 fn a_base_alone_has_the_writes_up_to_its_time() {
     let site = Site::new();
@@ -316,7 +312,7 @@ fn a_base_alone_has_the_writes_up_to_its_time() {
         site.s3.requests(&["PUT", "/bases/"]).len() > 4
     });
     stop(server);
-    let times = times_of_bases(&site);
+    let times = site.times_of_bases();
     std::fs::remove_dir_all(site.pieces.join(history).join("log")).unwrap();
     for time in times {
         let (count, found) = (acknowledged.partition_point(|at| *at < time), site.restored(&["--at", &time]).counter);
@@ -327,12 +323,14 @@ fn a_base_alone_has_the_writes_up_to_its_time() {
 #[test]
 fn the_idle_time_before_the_last_base_before_a_gap_can_be_restored() {
     let site = Site::new();
-    let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "2s")];
-    let mut server = site.primary("data", &env);
+    let server = site.primary("data", &[]);
     wait_until_shipped(&server);
     make(&server, 0..1);
-    until("there is a second base", || times_of_bases(&site).len() > 1);
-    let just_before = humantime::parse_rfc3339(&times_of_bases(&site)[1]).unwrap() - Duration::from_micros(1);
+    stop(server);
+    let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "2s")];
+    let mut server = site.primary("data", &env);
+    until("there is a second base", || site.times_of_bases().len() > 1);
+    let just_before = humantime::parse_rfc3339(&site.times_of_bases()[1]).unwrap() - Duration::from_micros(1);
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
     wait_until_shipped(&server);
     assert!(server.warnings().iter().any(|line| line.contains("has a gap")));

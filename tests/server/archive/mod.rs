@@ -113,4 +113,8 @@ impl Site {
         serde_json::from_slice::<Json>(&status)
             .map_or(Vec::new(), |status| status["histories"].as_array().unwrap().clone())
     }
+
+    fn times_of_bases(&self) -> Vec<String> {
+        serde_json::from_value(self.histories()[0]["bases"].clone()).unwrap()
+    }
 }
