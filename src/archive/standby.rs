@@ -382,7 +382,11 @@ impl Work {
             let position = self.follower.following.at.position;
             match end {
                 Some(end) if end.position <= position => return Ok(None),
-                Some(_) => return Err(refused("it could not ship its last writes")),
+                Some(_) => {
+                    return Err(refused(
+                        "its last writes fell into a gap: only a standby that begins anew gets them, from its next base",
+                    ));
+                }
                 // It lives, and may have a backlog.
                 None if position > before => heard_at = Instant::now(),
                 None if silence >= patience && history.get_json::<Ending>(ENDING).await?.is_none() => {

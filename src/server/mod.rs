@@ -142,30 +142,37 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let mut serving = front_ends.serve(&stopping);
     let mut member = group.map(|group| group::run(effective, &group, logins));
     host.tell_systemd(NotifyState::Ready);
+    let served = async {
+        let ended = tokio::select! {
+            () = host.stop() => Ok(()),
+            error = group::failed(effective, member.as_mut()) => Err(error),
+        };
+        health.stop();
+        host.tell_systemd(NotifyState::Stopping);
+        if let Some(member) = &mut member {
+            member.hand_over().await;
+        }
+        if config.shutdown_delay_ms > 0 && ended.is_ok() {
+            // Load balancers need this time to notice, and their clients are served until then.
+            tracing::info!(delay_ms = config.shutdown_delay_ms, "about to stop: the server is no longer ready");
+            tokio::select! {
+                () = sleep(Duration::from_millis(config.shutdown_delay_ms.into())) => {}
+                () = host.stop() => {}
+            }
+        }
+        tracing::info!("stopping: no new requests are taken; a second signal stops at once");
+        stopping.cancel();
+        tokio::select! {
+            () = serving.end() => {}
+            () = host.stop() => tracing::warn!("stopped at once"),
+        }
+        ended
+    };
     let ended = tokio::select! {
-        () = host.stop() => Ok(()),
-        error = group::failed(effective, member.as_mut()) => Err(error),
+        ended = served => ended,
+        // A promotion waits for this, also one that ends during a stop.
         never = types.create_once_open(&store.fence, engine.buckets(), config, &archiving.roles.types_made), if is_fenced => match never {},
     };
-    health.stop();
-    host.tell_systemd(NotifyState::Stopping);
-    if let Some(member) = &mut member {
-        member.hand_over().await;
-    }
-    if config.shutdown_delay_ms > 0 && ended.is_ok() {
-        // Load balancers need this time to notice, and their clients are served until then.
-        tracing::info!(delay_ms = config.shutdown_delay_ms, "about to stop: the server is no longer ready");
-        tokio::select! {
-            () = sleep(Duration::from_millis(config.shutdown_delay_ms.into())) => {}
-            () = host.stop() => {}
-        }
-    }
-    tracing::info!("stopping: no new requests are taken; a second signal stops at once");
-    stopping.cancel();
-    tokio::select! {
-        () = serving.end() => {}
-        () = host.stop() => tracing::warn!("stopped at once"),
-    }
     if let Some(following) = following {
         following.stop().await;
     }

@@ -3,6 +3,7 @@
 use super::Site;
 use super::s3::Fault;
 use crate::archives::*;
+use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, done, expect_contents, expect_refusal, fill, members, succeeded};
 use crate::requests::{set, update, update_with};
 use crate::support::{Env, Server, http_get, serve, text};
@@ -355,4 +356,40 @@ fn a_former_primary_waits_at_its_stop_until_the_archive_has_its_end() {
     assert!(primary.wait().success());
     // The log has both runs.
     assert_eq!(primary.warnings().iter().filter(|line| line.contains("until the next start")).count(), 1);
+}
+
+#[test]
+fn a_promotion_that_ends_during_a_stop_is_answered() {
+    let site = Site::new();
+    let mut primary = site.primary("data", &[]);
+    wait_until_shipped(&primary);
+    let mut standby = site.standby("standby", &[]);
+    site.s3.set(Fault::HangsFor("GET", "/ended"));
+    let mut promote = site.command("standby").arg("promote").spawn().unwrap();
+    until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
+    standby.signal("TERM");
+    until("the standby takes no connections", || std::net::TcpStream::connect(standby.address).is_err());
+    site.s3.set(Fault::None);
+    assert!(promote.wait().unwrap().success() && standby.wait().success());
+    make(&site.standby("standby", &[]), 0..6);
+    primary.warnings();
+}
+
+#[test]
+fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
+    let site = Site::new();
+    let mut primary = site.primary("data", &[("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB")]);
+    wait_until_shipped(&primary);
+    let standby = site.standby("standby", &[]);
+    site.s3.set(Fault::HangsFor("PUT", "/parts/"));
+    put_bytes(&primary, ("default", "large", "k"), noise(0, 2 << 20));
+    // The text differs if a write of the store itself has followed the gap.
+    expect_refusal(standby.ombak(&["promote"]), "anew");
+    site.s3.set(Fault::None);
+    until("a base follows the gap", || site.times_of_bases().len() > 1);
+    let anew = site.standby("anew", &[]);
+    anew.printed(&["promote", "--force"]);
+    assert_eq!(anew.printed(&["keys", "large"]), "k\n");
+    make(&anew, 0..6);
+    primary.warnings();
 }
