@@ -17,6 +17,8 @@ pub(crate) struct Plan {
     pub(super) segments: Vec<Segment>,
     /// Later writes are left out.
     pub(super) until: Moment,
+    /// The end of the history, if the wanted moment is later. Its server was idle since, or has not shipped its writes.
+    pub(crate) early_end: Option<Moment>,
 }
 
 impl Plan {
@@ -52,9 +54,9 @@ impl Plan {
                 "in the history {name}, {fault}: --at can restore up to {time}{later}"
             )));
         }
-        let mut segments = chain.segments;
+        let (early_end, mut segments) = (at.filter(|at| *at > chain.tip.time).map(|_| chain.tip.time), chain.segments);
         segments.truncate(segments.iter().position(|segment| segment.end.time > until).map_or(usize::MAX, |at| at + 1));
-        Ok(Self { manifest: Manifest::get(&history, base).await?, history, base, segments, until })
+        Ok(Self { manifest: Manifest::get(&history, base).await?, history, base, segments, until, early_end })
     }
 
     pub(crate) fn history(&self) -> &History {

@@ -45,6 +45,10 @@ impl Storage {
         &self.url
     }
 
+    pub(super) fn is_directory(&self) -> bool {
+        matches!(self.backend, Backend::Directory(_))
+    }
+
     /// The piece is durable when this returns. Nobody sees a part of it.
     pub(super) async fn put(&self, key: &str, content: Bytes) -> Result<(), ArchiveError> {
         let put = match &self.backend {

@@ -51,7 +51,7 @@ impl RestoreArgs {
         if config.store == StoreKind::Embedded && !self.verify {
             check_owner(&config.data_dir)?;
         }
-        let (restored, text) = match (&self.from, &self.from_archive) {
+        let (restored, outcome) = match (&self.from, &self.from_archive) {
             (Some(from), _) => {
                 let dump = open(from).map_err(|error| failed(format!("cannot read {}: {error}", from.display())))?;
                 if self.verify {
@@ -61,13 +61,13 @@ impl RestoreArgs {
                 let restored =
                     Restore { dump, plan: None, maps, is_standby: false }.run(settings).await.map_err(failed)?;
                 let text = format!("The dump is restored\n{}", restored.summary);
-                (restored, text)
+                (restored, Outcome::done(text))
             }
             (None, Some(url)) => self.restore_archive(url, maps, settings).await?,
             (None, None) => return Err(failed("give --from or --from-archive")),
         };
-        let warning = self.warnings(&restored, config).into_iter().reduce(|first, second| format!("{first}; {second}"));
-        Ok(Outcome { warning, ..Outcome::done(text) })
+        let warnings = outcome.warning.into_iter().chain(self.warnings(&restored, config));
+        Ok(Outcome { warning: warnings.reduce(|first, second| format!("{first}; {second}")), ..outcome })
     }
 
     async fn restore_archive(
@@ -75,7 +75,7 @@ impl RestoreArgs {
         url: &str,
         maps: MapChoice,
         settings: &Settings,
-    ) -> Result<(Restored, String), CliError> {
+    ) -> Result<(Restored, Outcome), CliError> {
         let storage =
             storage(settings, url).map_err(|reason| CliError::Argument { argument: "--from-archive", reason })?;
         let history = choose_history(&storage, self.history, "--history").await.map_err(failed)?;
@@ -95,7 +95,10 @@ impl RestoreArgs {
             plan.base_time(),
             of_log.position()
         );
-        Ok((restored, text))
+        let warning = plan.early_end.map(|end| {
+            format!("the history ends at {end}, before --at: if its server has taken later writes, they are missing")
+        });
+        Ok((restored, Outcome { warning, ..Outcome::done(text) }))
     }
 
     fn warnings(&self, Restored { summary, left_out, until }: &Restored, config: &Config) -> Vec<String> {

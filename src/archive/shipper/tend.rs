@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::de::IgnoredAny;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -49,7 +50,8 @@ impl Shipper {
             let checked_at = Instant::now();
             loop {
                 sleep(self.options.interval).await;
-                if checked_at.elapsed() >= check_interval || self.is_base_due(base_interval) {
+                let is_due = checked_at.elapsed() >= check_interval || self.is_base_due(base_interval);
+                if is_due || has_lost_last_base(history, &bases).await {
                     break;
                 }
             }
@@ -165,4 +167,10 @@ impl Shipper {
         tracing::info!(%time, bytes = manifest.size_bytes, "the archive has a new base");
         Ok(())
     }
+}
+
+/// A directory loses it when its mount fails or returns. S3 is not asked, since each look costs money.
+async fn has_lost_last_base(history: &History, bases: &[Point]) -> bool {
+    let Some(base) = bases.last().filter(|_| history.storage().is_directory()) else { return false };
+    matches!(history.get_json::<IgnoredAny>(&base.manifest_key()).await, Ok(None))
 }

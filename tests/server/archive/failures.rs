@@ -336,3 +336,39 @@ fn the_idle_time_before_the_last_base_before_a_gap_can_be_restored() {
     assert!(server.warnings().iter().any(|line| line.contains("has a gap")));
     assert_eq!(site.restored(&["--at", &humantime::format_rfc3339_micros(just_before).to_string()]), State::after(1));
 }
+
+#[test]
+fn a_moment_after_the_end_of_the_archive_is_restored_with_a_warning() {
+    let site = Site::in_directory();
+    let server = site.primary("data", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    wait_until_shipped(&server);
+    make(&server, 0..5);
+    let moment = now();
+    assert!(succeeded(site.restore("early", &["--at", &moment])).contains("before --at: if its server has taken"));
+    assert_eq!(text(&site.restore("last", &[]).stderr), "");
+    make(&server, 5..10);
+    stop(server);
+    assert_eq!(text(&site.restore("late", &["--at", &moment]).stderr), "");
+    assert_eq!(State::of(&site.start("late", &[])), State::after(5));
+}
+
+#[test]
+fn a_server_notices_at_once_that_the_mount_of_its_archive_has_failed_or_returned() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    let (mounted, below) = (site.path("mounted"), site.path("below"));
+    std::fs::rename(&site.pieces, &mounted).unwrap();
+    make(&server, 0..10);
+    until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
+    wait_until_shipped(&server);
+    assert_eq!(site.restored(&[]), State::after(10));
+    // A base below the mount would otherwise begin between the two steps.
+    server.signal("STOP");
+    std::fs::rename(&site.pieces, below).and_then(|()| std::fs::rename(mounted, &site.pieces)).unwrap();
+    server.signal("CONT");
+    until("the next gap is counted", || metric(&server, "gaps_total") == Some(2.0));
+    wait_until_shipped(&server);
+    assert_eq!(site.restored(&[]), State::after(10));
+    server.warnings();
+}
