@@ -129,7 +129,7 @@ impl Standby {
         drop(self.orders.send((is_forced, answer)).await);
         answered.await.unwrap_or_else(|_| match self.state().is_promoted {
             true => Ok(Promoted::already()),
-            false => Err(StoreError::Closed.into()),
+            false => Err(refused("the server was stopped first: start it, and run `ombak promote` again")),
         })
     }
 
@@ -384,7 +384,7 @@ impl Work {
                 Some(end) if end.position <= position => return Ok(None),
                 Some(_) => {
                     return Err(refused(
-                        "its last writes fell into a gap: only a standby that begins anew gets them, from its next base",
+                        "its last writes fell into a gap: to keep them, begin this standby anew after its next base, and then force the promotion",
                     ));
                 }
                 // It lives, and may have a backlog.
