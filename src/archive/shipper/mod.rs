@@ -111,6 +111,7 @@ impl Shipper {
         if self.is_replaced() {
             self.ship_while(|| !self.progress().has_ended).await;
         } else if self.fence.cause().is_none() && self.store.sync().await.is_ok() {
+            self.look_for_base().await;
             self.ship_while(|| self.is_behind()).await;
         }
     }
@@ -184,6 +185,7 @@ impl Shipper {
         let losses = self.backlog.state().losses;
         let Some(file) = self.backlog.oldest() else { return Ok(false) };
         self.store.synced(file.last()).await?;
+        self.look_for_base().await;
         match upload(history, lineage, &file).await {
             Ok(uploaded) => {
                 let (segment, bytes) = uploaded?;

@@ -50,8 +50,8 @@ impl Shipper {
             let checked_at = Instant::now();
             loop {
                 sleep(self.options.interval).await;
-                let is_due = checked_at.elapsed() >= check_interval || self.is_base_due(base_interval);
-                if is_due || has_lost_last_base(history, &bases).await {
+                self.look_for_base().await;
+                if checked_at.elapsed() >= check_interval || self.is_base_due(base_interval) {
                     break;
                 }
             }
@@ -60,6 +60,17 @@ impl Shipper {
             history = history.name(),
             "another data directory writes this history, so this one begins its own"
         );
+    }
+
+    /// Makes a comparison due if a directory lacks the last base, as when its mount fails or returns. At S3 a look costs money.
+    pub(super) async fn look_for_base(&self) {
+        let history = self.lineage().as_ref().map(|lineage| History::new(self.storage.clone(), lineage.history));
+        let base = self.progress().whole.map(|whole| whole.base);
+        if let Some((history, base)) = history.zip(base).filter(|_| self.storage.is_directory())
+            && matches!(history.get_json::<IgnoredAny>(&base.manifest_key()).await, Ok(None))
+        {
+            self.progress().whole.take_if(|whole| whole.base == base);
+        }
     }
 
     fn is_base_due(&self, base_interval: Duration) -> bool {
@@ -167,10 +178,4 @@ impl Shipper {
         tracing::info!(%time, bytes = manifest.size_bytes, "the archive has a new base");
         Ok(())
     }
-}
-
-/// A directory loses it when its mount fails or returns. S3 is not asked, since each look costs money.
-async fn has_lost_last_base(history: &History, bases: &[Point]) -> bool {
-    let Some(base) = bases.last().filter(|_| history.storage().is_directory()) else { return false };
-    matches!(history.get_json::<IgnoredAny>(&base.manifest_key()).await, Ok(None))
 }

@@ -363,7 +363,7 @@ fn a_server_notices_at_once_that_the_mount_of_its_archive_has_failed_or_returned
     until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
     wait_until_shipped(&server);
     assert_eq!(site.restored(&[]), State::after(10));
-    // A base below the mount would otherwise begin between the two steps.
+    // Between the two steps, the server would make the directory again.
     server.signal("STOP");
     std::fs::rename(&site.pieces, below).and_then(|()| std::fs::rename(mounted, &site.pieces)).unwrap();
     server.signal("CONT");
@@ -371,4 +371,15 @@ fn a_server_notices_at_once_that_the_mount_of_its_archive_has_failed_or_returned
     wait_until_shipped(&server);
     assert_eq!(site.restored(&[]), State::after(10));
     server.warnings();
+}
+
+#[test]
+fn a_stop_tells_that_the_mount_of_the_archive_has_just_failed() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    wait_until_shipped(&server);
+    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+    server.signal("TERM");
+    assert!(server.wait().success());
+    server.expect_warning("the archive lacks the last writes until the next start");
 }
