@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, SecondsFormat};
 use serde::{Deserialize, Serialize};
+
+use crate::domain::dot::Time;
 
 /// Microseconds since 1970, by the clock of the server that has written the archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -17,7 +19,7 @@ impl Moment {
     }
 
     pub(super) fn of(time: SystemTime) -> Self {
-        Self(u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
+        Self(Time::of(time).0)
     }
 
     pub(crate) fn age(self) -> Duration {

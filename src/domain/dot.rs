@@ -1,6 +1,7 @@
 //! Actors, times and dots: they say who made a write, and when.
 
 use std::fmt;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 
@@ -17,6 +18,11 @@ pub struct ActorId(pub u64);
 pub struct Time(pub u64);
 
 impl Time {
+    /// A time of the wall clock. One before 1970 is zero.
+    pub(crate) fn of(wall: SystemTime) -> Self {
+        Self(u64::try_from(wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()).unwrap_or(u64::MAX))
+    }
+
     /// The time just before this one. There is none before zero.
     pub fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))

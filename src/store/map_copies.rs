@@ -2,7 +2,7 @@
 //! time, and the original may have used those in between.
 
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::partition::PartitionState;
 use super::records::{self, MAP_COPY};
 use crate::domain::atomix::Partition;
+use crate::domain::dot::Time;
 use crate::receipt::StoreError;
 
 const COPIES_MAX: usize = 32;
@@ -40,7 +41,7 @@ impl MapCopies {
         mut self,
         partitions: impl IntoIterator<Item = &'a PartitionState>,
     ) -> Result<Bytes, StoreError> {
-        let at_us = u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or_default();
+        let at_us = Time::of(SystemTime::now()).0;
         let versions = partitions.into_iter().map(|state| (state.partition.number(), state.numbers.timestamp));
         self.0.insert(0, MapCopy { at_us, versions: versions.collect() });
         self.0.truncate(COPIES_MAX);

@@ -1,6 +1,6 @@
 //! The clocks of a server.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use crate::domain::dot::Time;
 use crate::telemetry::clock;
@@ -20,7 +20,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn wall(&self) -> Time {
-        Time(micros(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()))
+        Time::of(SystemTime::now())
     }
 
     fn passed(&self) -> Duration {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -121,7 +121,7 @@ impl Attempt for FreeKey<'_> {
 }
 
 fn now() -> Time {
-    Time(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64)
+    Time::of(SystemTime::now())
 }
 
 fn lock(old_keys: &Mutex<()>) -> MutexGuard<'_, ()> {

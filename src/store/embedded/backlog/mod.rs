@@ -13,10 +13,11 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use super::directory::BACKLOG_DIR;
 use super::log_entry;
+use crate::domain::dot::Time;
 use crate::receipt::watermark::LogPosition;
 
 pub(crate) use self::commits::Commit;
@@ -154,7 +155,7 @@ impl Backlog {
     pub(super) fn append(&self, first: LogPosition, entries: &[u8], has_room: impl Fn() -> bool) {
         let mut guard = self.lock();
         let state = &mut *guard;
-        (state.position, state.time_us) = (first.0 - 1, state.time_us.max(micros(SystemTime::now())));
+        (state.position, state.time_us) = (first.0 - 1, state.time_us.max(Time::of(SystemTime::now()).0));
         for part in commits::parts(entries, COMMIT_BYTES) {
             let count = commits::split(part).count() as u64;
             state.position += count;
@@ -254,7 +255,7 @@ impl Backlog {
     /// A time that no commit so far is after, and that no later one is before.
     pub(crate) fn now_us(&self) -> u64 {
         let mut state = self.lock();
-        state.time_us = state.time_us.max(micros(SystemTime::now()));
+        state.time_us = state.time_us.max(Time::of(SystemTime::now()).0);
         state.time_us
     }
 
@@ -302,7 +303,7 @@ impl BacklogFile {
         };
         let Ok(first @ 1..) = u64::from_str_radix(first, 16) else { return Ok(None) };
         let (metadata, follows_loss) = (entry.metadata()?, extension == FIRST_EXTENSION);
-        let data_since_us = Some(micros(metadata.modified()?));
+        let data_since_us = Some(Time::of(metadata.modified()?).0);
         Ok(Some(Self { path: entry.path(), first, count: 0, follows_loss, bytes: metadata.len(), data_since_us }))
     }
 
@@ -317,8 +318,4 @@ fn remove_aside(files: Vec<BacklogFile>) {
         let remove = move || files.into_iter().for_each(|file| drop(fs::remove_file(file.path)));
         drop(thread::Builder::new().name("backlog".to_owned()).spawn(remove));
     }
-}
-
-fn micros(time: SystemTime) -> u64 {
-    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
 }
