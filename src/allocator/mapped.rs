@@ -147,12 +147,16 @@ impl Spares {
 
     /// Asks the system for a mapping. While that fails, this frees all spares and [waits](PAUSES_MAX). Returns the block, or null.
     fn give_way_to(&self, ask: impl Fn() -> *mut c_void) -> *mut u8 {
+        self.give_way_with(ask, || thread::sleep(PAUSE))
+    }
+
+    fn give_way_with(&self, ask: impl Fn() -> *mut c_void, mut pause: impl FnMut()) -> *mut u8 {
         let (mut block, mut attempts) = (ask(), 0..=PAUSES_MAX);
         while block == MAP_FAILED
             && let Some(attempt) = attempts.next()
         {
             if attempt > 0 {
-                thread::sleep(PAUSE);
+                pause();
             }
             for (spare, size) in self.classes.iter().flatten().filter_map(empty) {
                 // SAFETY: as in `take`.
@@ -191,10 +195,12 @@ mod tests {
     }
 
     #[test]
-    fn a_mapping_waits_for_room() {
-        let (asked, block) = (AtomicUsize::new(0), map(FROM_BYTES_MIN));
-        let ask = || if asked.fetch_add(1, Ordering::Relaxed) < 10 { MAP_FAILED } else { block.cast() };
-        assert_eq!(Spares::new(0).give_way_to(ask), block);
+    fn a_mapping_waits_for_room_unless_the_spares_make_it() {
+        for (failures, wanted_pauses) in [(0, 0), (1, 0), (10, 9)] {
+            let (asked, block, mut pauses) = (AtomicUsize::new(0), map(FROM_BYTES_MIN), 0);
+            let ask = || if asked.fetch_add(1, Ordering::Relaxed) < failures { MAP_FAILED } else { block.cast() };
+            assert_eq!((Spares::new(0).give_way_with(ask, || pauses += 1), pauses), (block, wanted_pauses));
+        }
     }
 
     #[test]
