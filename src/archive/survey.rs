@@ -74,17 +74,13 @@ impl Survey {
         let (listed, log_bytes) = history.sized_segments(0).await?;
         survey.log_bytes = log_bytes;
         // No restore begins with a base that lacks a piece.
-        let mut next = survey.bases.first().map(|(base, _)| *base);
-        while let Some(base) = next {
-            let mut chain = Chain::follow(base, listed.clone(), &mut Clones::default());
-            chain.extend_to(&bases);
-            next = chain.next_base(&bases);
-            survey.add_span(base, chain, next);
+        for (base, chain) in chains(survey.bases.first().map(|(base, _)| *base), &bases, &listed) {
+            survey.add_span(base, chain.next_base(&bases), chain);
         }
         Ok(survey)
     }
 
-    fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>) {
+    fn add_span(&mut self, base: Point, next: Option<Point>, chain: Chain) {
         self.spans.push((base.time, chain.tip.time));
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
         match chain.interruption(next.map(|next| (next.position, follows_gap))) {
@@ -150,7 +146,17 @@ impl fmt::Display for Survey {
     }
 }
 
-/// Reads every base and segment, and adds what is wrong to the faults. `advance` hears of each.
+/// The chains from the first base on, and from the next base after each hole.
+fn chains(first: Option<Point>, bases: &[Point], listed: &[Segment]) -> impl Iterator<Item = (Point, Chain)> {
+    let follow = move |base| {
+        let mut chain = Chain::follow(base, listed.to_vec(), &mut Clones::default());
+        chain.extend_to(bases);
+        (base, chain)
+    };
+    std::iter::successors(first.map(follow), move |(_, chain)| chain.next_base(bases).map(follow))
+}
+
+/// Reads every base and segment. What is wrong joins the faults, and leaves the spans. `advance` hears of each piece.
 ///
 /// # Errors
 /// When the archive cannot be reached.
@@ -159,16 +165,16 @@ pub(crate) async fn verify(
     block_bytes_max: usize,
     advance: impl Fn(),
 ) -> Result<(), ArchiveError> {
-    let Survey { history, bases, segments, faults, .. } = survey;
+    let Survey { history, bases, segments, spans, faults, .. } = survey;
+    let (mut sound_bases, mut sound_segments) = (Vec::new(), Vec::new());
     for (base, manifest) in bases {
         let dump = manifest.open(history, *base);
         let is_cut_off = dump.is_cut_off.clone();
         let verified = blocking(move || Ok(dump::verify(dump, block_bytes_max))).await;
-        if let Err(error) = verified.map_err(|error| ArchiveError::Refused(error.to_string()))? {
-            if is_cut_off.load(Ordering::Relaxed) {
-                return Err(error.into());
-            }
-            faults.push(format!("in the base of {}, {error}", base.time));
+        match verified.map_err(|error| ArchiveError::Refused(error.to_string()))? {
+            Ok(_) => sound_bases.push(*base),
+            Err(error) if is_cut_off.load(Ordering::Relaxed) => return Err(error.into()),
+            Err(error) => faults.push(format!("in the base of {}, {error}", base.time)),
         }
         advance();
     }
@@ -176,11 +182,13 @@ pub(crate) async fn verify(
     while let Some(downloaded) = downloads.next().await {
         let read = downloaded.and_then(|mut reader| {
             while reader.read(&mut Vec::new())?.is_some() {}
-            Ok(())
+            Ok(reader.segment)
         });
-        noted(read, faults)?;
+        sound_segments.extend(noted(read, faults)?);
         advance();
     }
+    let chains = chains(sound_bases.first().copied(), &sound_bases, &sound_segments);
+    *spans = chains.map(|(base, chain)| (base.time, chain.tip.time)).collect();
     Ok(())
 }
 

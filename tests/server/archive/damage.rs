@@ -56,8 +56,11 @@ fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
     let refusal =
         Server::try_spawn(serve(&site.path("restored")), &site.path("restored"), &site.path("log")).err().unwrap();
     assert!(refusal.contains("restore"), "{refusal}");
+    fs::write(segment, "cut").unwrap();
+    let verified = text(&site.archive(&["verify"]).stdout);
     fs::remove_file(segment).unwrap();
     let until = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
+    assert!(verified.contains(&format!(" to {until}\n")), "{verified}");
     let before = site.restored(&["--at", &until]);
     assert!(site.archive(&["status"]).status.code() == Some(3) && (10..30).any(|count| State::after(count) == before));
 }
