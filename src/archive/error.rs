@@ -9,7 +9,7 @@ pub(crate) enum ArchiveError {
     #[error("{0}")]
     Storage(String),
     /// The archive has nothing to restore so far.
-    #[error("the archive {0} has no complete base")]
+    #[error("the archive {0} has no complete base: check the URL, or wait for the first base of its server")]
     Empty(String),
     #[error("the piece {url} {fault}")]
     Piece { url: String, fault: String },

@@ -51,7 +51,7 @@ impl Plan {
             let later = chain.next_base(&bases).map(|base| format!(", or from {} on", base.time)).unwrap_or_default();
             let (name, time) = (history.name(), chain.tip.time);
             return Err(ArchiveError::Refused(format!(
-                "in the history {name}, {fault}: --at can restore up to {time}{later}"
+                "in the history {name}, {fault}: `ombak restore --at` can restore up to {time}{later}"
             )));
         }
         let (early_end, mut segments) = (at.filter(|at| *at > chain.tip.time).map(|_| chain.tip.time), chain.segments);

@@ -207,9 +207,9 @@ impl Work {
             let began = Instant::now();
             let round = match Instant::now() >= survey_at {
                 true => match self.survey().await {
-                    Ok(()) if self.has_told => Err(refused(
+                    Ok(()) if self.has_told => self.reach_end().await.and(Err(refused(
                         "its promotion has stopped the primary, and did not end: run `ombak promote` again",
-                    )),
+                    ))),
                     surveyed => surveyed.inspect(|()| survey_at = Instant::now() + SURVEY_INTERVAL),
                 },
                 false => self.catch_up().await,
@@ -377,28 +377,33 @@ impl Work {
         let mut heard_at = Instant::now();
         loop {
             let (silence, before) = (heard_at.elapsed(), self.follower.following.at.position);
-            let end = history.get_json::<End>(ENDED).await?;
-            self.catch_up().await?;
-            let position = self.follower.following.at.position;
-            match end {
-                Some(end) if end.position <= position => return Ok(None),
-                Some(_) => {
-                    return Err(refused(
-                        "its last writes fell into a gap: to keep them, begin this standby anew after its next base, and then force the promotion",
-                    ));
-                }
+            match self.reach_end().await? {
+                true => return Ok(None),
                 // It lives, and may have a backlog.
-                None if position > before => heard_at = Instant::now(),
-                None if silence >= patience && history.get_json::<Ending>(ENDING).await?.is_none() => {
+                false if self.follower.following.at.position > before => heard_at = Instant::now(),
+                false if silence >= patience && history.get_json::<Ending>(ENDING).await?.is_none() => {
                     return Ok(Some("the former primary has not answered".to_owned()));
                 }
-                None if silence >= patience + SHIPPING_TIME => {
+                false if silence >= patience + SHIPPING_TIME => {
                     let advice =
                         if is_forced { "" } else { ": start it if it has ended, and run `ombak promote` again" };
                     return Err(refused(format!("its last writes have not arrived yet{advice}")));
                 }
-                None => sleep(ANSWER_POLL_INTERVAL).await,
+                false => sleep(ANSWER_POLL_INTERVAL).await,
             }
+        }
+    }
+
+    /// Catches up. Returns whether the former primary has ended its history, all of which this standby then has.
+    async fn reach_end(&mut self) -> Result<bool, ArchiveError> {
+        let end = self.standby.history.get_json::<End>(ENDED).await?;
+        self.catch_up().await?;
+        match end {
+            Some(end) if end.position > self.follower.following.at.position => Err(refused(
+                "the primary's last writes fell into a gap: to keep them, begin this standby anew after its next base, and \
+                 then force the promotion",
+            )),
+            end => Ok(end.is_some()),
         }
     }
 }

@@ -16,6 +16,11 @@ pub(crate) struct PromoteArgs {
 }
 
 pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let Promoted { text, warning } = call(data_dir, &Request::Promote { is_forced: args.force }).await?;
+    let Promoted { text, warning } = match call(data_dir, &Request::Promote { is_forced: args.force }).await {
+        Err(CliError::Control(error)) if error.is_cut_off() => {
+            return Err(CliError::failed("the server has stopped: start it, and run `ombak promote` again".to_owned()));
+        }
+        promoted => promoted?,
+    };
     Ok(Outcome { warning, ..Outcome::done(text + "\n") })
 }

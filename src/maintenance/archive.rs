@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::directory::failed;
 use super::{DAMAGED, terminal};
-use crate::archive::{History, Survey, choose_history, verify};
+use crate::archive::{ArchiveError, History, Survey, choose_history, verify};
 use crate::cli::{CliError, Outcome};
 use crate::config::{Settings, parse_history};
 use crate::server::archive::storage;
@@ -48,7 +48,7 @@ impl ArchiveCommand {
         };
         let mut surveys = Survey::of_all(&histories.map_err(failed)?).await.map_err(failed)?;
         if !surveys.iter().any(|survey| survey.is_restorable() || !survey.faults.is_empty()) {
-            return Err(failed(format!("the archive {} has no complete base", storage.url())));
+            return Err(failed(ArchiveError::Empty(storage.url().to_owned())));
         }
         if let Self::Verify(_) = self {
             let bar = terminal::bar("verifying", surveys.iter().map(Survey::pieces).sum::<usize>() as u64);

@@ -73,7 +73,7 @@ pub(super) struct Archives {
 /// The tasks for them. They end when this is dropped.
 pub(super) struct Running {
     pub(super) roles: Roles,
-    _tasks: Vec<AbortOnDropHandle<()>>,
+    tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Archives {
@@ -194,7 +194,7 @@ impl Archives {
             tasks.push(AbortOnDropHandle::new(task::spawn("the archive", async move { match shipper.run().await {} })));
         }
         drop(timeout(FIRST_LOOK_TIME, roles.have_looked()).await);
-        Running { roles, _tasks: tasks }
+        Running { roles, tasks }
     }
 }
 
@@ -205,6 +205,11 @@ impl Running {
             && timeout(LAST_WRITES_TIME, shipper.finish()).await.is_err()
         {
             tracing::warn!("the archive lacks the last writes until the next start");
+        }
+        // Otherwise they would see the store or the runtime end, and report that as a failure.
+        for task in self.tasks {
+            task.abort();
+            drop(task.await);
         }
     }
 }

@@ -16,8 +16,8 @@ use crate::dump::{self, Reader, Summary, Target};
 use crate::engine::Loader;
 use crate::receipt::Receipt;
 use crate::store::cassandra::slots::Usage;
-use crate::store::embedded::OpenError;
 use crate::store::embedded::offline::Staging;
+use crate::store::embedded::{OpenError, without_space_needed};
 use crate::store::{Store, records};
 use crate::telemetry::task::spawn_blocking;
 
@@ -270,5 +270,5 @@ fn text(error: impl ToString) -> String {
 }
 
 fn unfinished(error: impl std::fmt::Display) -> String {
-    format!("{error}. No server starts on this store until a restore is complete")
+    format!("{}. No server starts on this store until a restore is complete", without_space_needed(&error.to_string()))
 }

@@ -106,13 +106,13 @@ impl Shipper {
         drop(self.has_looked.subscribe().wait_for(|has_looked| *has_looked).await);
     }
 
-    /// Waits until the archive can restore all writes.
+    /// Waits until the archive can restore all writes, and has the end of a former primary.
     pub(crate) async fn finish(&self) {
-        if self.is_replaced() {
-            self.ship_while(|| !self.progress().has_ended).await;
-        } else if self.fence.cause().is_none() && self.store.sync().await.is_ok() {
+        if self.fence.cause() != Some(Cause::Standby) {
+            // A store that has failed needs its archive most.
+            drop(self.store.sync().await);
             self.look_for_base().await;
-            self.ship_while(|| self.is_behind()).await;
+            self.ship_while(|| self.is_behind() || (self.is_replaced() && !self.progress().has_ended)).await;
         }
     }
 
@@ -172,8 +172,9 @@ impl Shipper {
     async fn ship(&self, history: &History, lineage: &Lineage) -> Infallible {
         loop {
             let next = Instant::now() + self.options.interval;
-            if self.backlog.state().data_since_us.is_some() {
-                self.backlog.seal();
+            match self.backlog.state().data_since_us {
+                Some(_) => self.backlog.seal(),
+                None => self.look_for_base().await,
             }
             while self.repeat(Job::Segment, || self.ship_oldest(history, lineage)).await {}
             drop(timeout_at(next, self.hurry.notified()).await);

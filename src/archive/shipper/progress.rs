@@ -25,8 +25,21 @@ pub(super) struct Whole {
     pub(super) losses: u64,
 }
 
+/// Why the archive lacks writes.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Gap {
+    #[error("the backlog was dropped: {0}")]
+    Backlog(String),
+    #[error("its last base is gone, as when a mount fails or returns")]
+    Mount,
+    #[error("writes are missing there")]
+    Pieces,
+}
+
 pub(super) struct Progress {
     pub(super) whole: Option<Whole>,
+    /// The same, even if it no longer holds.
+    pub(super) last_whole: Option<Whole>,
     /// The time of the last write that can be restored.
     pub(super) restorable: Option<Moment>,
     /// The time of the last segment, which a base may still have to precede.
@@ -47,6 +60,7 @@ impl Default for Progress {
         let (whole, restorable, last_shipped, has_gap, has_ended, gaps, uploaded_bytes, failures) = Default::default();
         Self {
             whole,
+            last_whole: None,
             restorable,
             last_shipped,
             complete_at: Moment::now(),
@@ -93,19 +107,18 @@ impl Progress {
     }
 
     pub(super) fn note_whole(&mut self, whole: Whole, until: Moment) {
-        (self.whole, self.restorable, self.has_gap) = (Some(whole), Some(until.max(self.last_shipped)), false);
+        (self.whole, self.last_whole) = (Some(whole), Some(whole));
+        (self.restorable, self.has_gap) = (Some(until.max(self.last_shipped)), false);
     }
 
     pub(super) fn note_lack(&mut self, restorable: Option<Moment>) {
         (self.whole, self.restorable) = (None, restorable);
     }
 
-    pub(super) fn note_gap(&mut self, loss: Option<String>) {
+    pub(super) fn note_gap(&mut self, gap: &Gap) {
         if !std::mem::replace(&mut self.has_gap, true) {
             self.gaps += 1;
-            let reason =
-                loss.map_or("writes are missing there".to_owned(), |loss| format!("the backlog was dropped: {loss}"));
-            let after = self.restorable.map(|time| time.to_string());
+            let (reason, after) = (gap.to_string(), self.restorable.map(|time| time.to_string()));
             tracing::error!(reason, after, "the archive has a gap, which ends with its next base");
         }
     }

@@ -1,6 +1,7 @@
 //! Tells what the archive can restore, and what fails: in metrics, `ombak status` and the console.
 
 use super::Shipper;
+use super::progress::Gap;
 use crate::archive::time::Moment;
 use crate::receipt::Cause;
 use crate::telemetry::health::Notice;
@@ -14,8 +15,8 @@ impl Shipper {
     /// Since when there are writes that the archive cannot restore.
     fn behind_since(&self) -> Option<Moment> {
         let (backlog, mut progress) = (self.backlog.state(), self.progress());
-        if backlog.loss.is_some() && backlog.shipped.is_none() && progress.whole.is_some() {
-            progress.note_gap(backlog.loss);
+        if let Some(loss) = backlog.loss.filter(|_| backlog.shipped.is_none() && progress.whole.is_some()) {
+            progress.note_gap(&Gap::Backlog(loss));
         }
         if progress.whole(backlog.losses).is_none() {
             return Some(progress.complete_at);

@@ -6,7 +6,7 @@ use serde::de::IgnoredAny;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::progress::{Job, Whole};
+use super::progress::{Gap, Job, Whole};
 use super::{Shipper, local};
 use crate::archive::base::Manifest;
 use crate::archive::chain::{Chain, Clones};
@@ -50,7 +50,6 @@ impl Shipper {
             let checked_at = Instant::now();
             loop {
                 sleep(self.options.interval).await;
-                self.look_for_base().await;
                 if checked_at.elapsed() >= check_interval || self.is_base_due(base_interval) {
                     break;
                 }
@@ -62,15 +61,28 @@ impl Shipper {
         );
     }
 
-    /// Makes a comparison due if a directory lacks the last base, as when its mount fails or returns. At S3 a look costs money.
+    /// Makes a comparison due unless a directory shows the last base, which it lacks when its mount fails or returns. The
+    /// comparison reports what is wrong. At S3 a look costs money.
     pub(super) async fn look_for_base(&self) {
         let history = self.lineage().as_ref().map(|lineage| History::new(self.storage.clone(), lineage.history));
         let base = self.progress().whole.map(|whole| whole.base);
         if let Some((history, base)) = history.zip(base).filter(|_| self.storage.is_directory())
-            && matches!(history.get_json::<IgnoredAny>(&base.manifest_key()).await, Ok(None))
+            && !matches!(history.get_json::<IgnoredAny>(&base.manifest_key()).await, Ok(Some(_)))
         {
             self.progress().whole.take_if(|whole| whole.base == base);
         }
+    }
+
+    /// Reports that an archive with these bases lacks writes, and why.
+    fn note_gap(&self, bases: &[Point]) {
+        let (backlog, mut progress) = (self.backlog.state(), self.progress());
+        let last = progress.last_whole;
+        let gap = match backlog.loss {
+            Some(loss) if last.is_none_or(|last| last.losses != backlog.losses) => Gap::Backlog(loss),
+            _ if self.storage.is_directory() && last.is_some_and(|last| !bases.contains(&last.base)) => Gap::Mount,
+            _ => Gap::Pieces,
+        };
+        progress.note_gap(&gap);
     }
 
     fn is_base_due(&self, base_interval: Duration) -> bool {
@@ -96,7 +108,7 @@ impl Shipper {
         };
         is_checked.notify_one();
         if is_lacking && (had_base || !bases.is_empty()) {
-            self.progress().note_gap(self.backlog.state().loss);
+            self.note_gap(&bases);
         }
         if !is_lacking && !self.is_base_due(base_interval) {
             return Ok(Some(bases));
@@ -172,7 +184,7 @@ impl Shipper {
                 < position
         {
             manifest.follows_gap = true;
-            self.progress().note_gap(self.backlog.state().loss);
+            self.note_gap(bases);
         }
         history.put_json(&base.manifest_key(), &manifest).await?;
         tracing::info!(%time, bytes = manifest.size_bytes, "the archive has a new base");

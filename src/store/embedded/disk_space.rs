@@ -33,9 +33,16 @@ const FLUSHED_FILE_BYTES: u64 = 64 * 1024 * 1024;
 /// The disk space for a new log, and for the lists of a start, in bytes.
 const START_BYTES: u64 = 20 * 1024 * 1024;
 
+const SPACE_NEEDED: &str = "to take writes, a start needs";
+
 /// Tells the operator how much of a full disk to free. Rows take less space in a table than in a memtable.
 pub(super) fn space_needed(unwritten_bytes: u64) -> String {
-    format!("to take writes, a start needs {} bytes of free disk space", unwritten_bytes + START_BYTES)
+    format!("{SPACE_NEEDED} {} bytes of free disk space", unwritten_bytes + START_BYTES)
+}
+
+/// The text of an error without that advice, for a store on which no server starts.
+pub(crate) fn without_space_needed(error: &str) -> &str {
+    error.rsplit_once(SPACE_NEEDED).map_or(error, |(cause, _)| cause.trim_end_matches("; "))
 }
 
 /// The disk of a store.

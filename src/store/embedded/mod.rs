@@ -62,6 +62,7 @@ mod tests;
 
 pub(crate) use self::backlog::{Backlog, BacklogFile, Commit};
 pub use self::directory::OpenError;
+pub(crate) use self::disk_space::without_space_needed;
 pub use self::idleness::Idleness;
 pub use self::log::LogError;
 pub use self::log::disk::{Disk, SystemDisk};

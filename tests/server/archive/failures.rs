@@ -11,7 +11,7 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{done, expect_refusal, succeeded};
 use crate::requests::{counter, get, put, update};
-use crate::support::{Server, http_get, text};
+use crate::support::{Server, after_shell, http_get, serve, text};
 
 fn wait_for_problem(server: &Server, problem: &str) {
     let has_it = |line: &str| line.starts_with("archive: PROBLEM: ") && line.contains(problem);
@@ -353,33 +353,36 @@ fn a_moment_after_the_end_of_the_archive_is_restored_with_a_warning() {
 }
 
 #[test]
-fn a_server_notices_at_once_that_the_mount_of_its_archive_has_failed_or_returned() {
+#[cfg(target_os = "linux")]
+fn a_store_that_has_failed_ships_its_last_writes_at_its_stop() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
     let site = Site::in_directory();
-    let mut server = site.primary("data", &[]);
+    let mut command = serve(&site.path("data"));
+    command.env("OMBAK_ARCHIVE_URL", &site.url).env("OMBAK_ARCHIVE_INTERVAL_MS", "1h");
+    let command = after_shell("trap '' XFSZ", &command);
+    let mut server = Server::try_spawn(command, &site.path("data"), &site.path("log")).unwrap();
     wait_until_shipped(&server);
-    let (mounted, below) = (site.path("mounted"), site.path("below"));
-    std::fs::rename(&site.pieces, &mounted).unwrap();
     make(&server, 0..10);
-    until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
-    wait_until_shipped(&server);
+    let limit = Rlimit { current: Some(1 << 20), maximum: None };
+    prlimit(Pid::from_raw(server.pid().try_into().unwrap()), Resource::Fsize, limit).unwrap();
+    let large: String = std::iter::repeat_with(fastrand::alphanumeric).take(2 << 20).collect();
+    assert!(matches!(server.connect().ask(&put("default", "large", "k", &large)), Reply::Error(_)));
+    server.signal("TERM");
+    assert!(server.wait().success() && server.warnings().iter().any(|line| line.contains("the disk is full")));
     assert_eq!(site.restored(&[]), State::after(10));
-    // Between the two steps, the server would make the directory again.
-    server.signal("STOP");
-    std::fs::rename(&site.pieces, below).and_then(|()| std::fs::rename(mounted, &site.pieces)).unwrap();
-    server.signal("CONT");
-    until("the next gap is counted", || metric(&server, "gaps_total") == Some(2.0));
-    wait_until_shipped(&server);
-    assert_eq!(site.restored(&[]), State::after(10));
-    server.warnings();
 }
 
 #[test]
-fn a_stop_tells_that_the_mount_of_the_archive_has_just_failed() {
+fn a_restore_on_a_full_disk_gives_no_advice_for_servers() {
     let site = Site::in_directory();
-    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    let server = site.primary("data", &[]);
     wait_until_shipped(&server);
-    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
-    server.signal("TERM");
-    assert!(server.wait().success());
-    server.expect_warning("the archive lacks the last writes until the next start");
+    put_bytes(&server, ("default", "large", "k"), noise(0, 4 << 20));
+    stop(server);
+    let mut restore = site.command("restored");
+    restore.args(["restore", "--from-archive", &site.url]);
+    let refusal = after_shell("trap '' XFSZ; ulimit -f 2048", &restore).output().unwrap();
+    expect_refusal(refusal, "(os error 27). No server starts on this store until a restore is complete");
+    succeeded(restore.output().unwrap());
 }

@@ -5,6 +5,7 @@
 mod any_server;
 mod damage;
 mod failures;
+mod mounts;
 mod s3;
 mod standby;
 

@@ -252,10 +252,13 @@ fn a_promotion_that_was_cut_off_is_told_and_can_be_repeated() {
     let mut primary = site.primary("primary", &[]);
     let mut standby = site.standby("standby", &[]);
     site.s3.set(Fault::HangsFor("GET", "/ended"));
-    let mut promotion = site.command("standby").arg("promote").stderr(std::process::Stdio::null()).spawn().unwrap();
+    let promotion = site.command("standby").arg("promote").stderr(std::process::Stdio::piped()).spawn().unwrap();
     until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
     standby.kill();
-    assert!(!promotion.wait().unwrap().success());
+    expect_refusal(
+        promotion.wait_with_output().unwrap(),
+        "the server has stopped: start it, and run `ombak promote` again",
+    );
     site.s3.set(Fault::None);
     let standby = site.standby("standby", &[]);
     until("its status says so", || standby.printed(&["status"]).contains("run `ombak promote` again"));
@@ -385,7 +388,12 @@ fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
     put_bytes(&primary, ("default", "large", "k"), noise(0, 2 << 20));
     // The text differs if a write of the store itself has followed the gap.
     expect_refusal(standby.ombak(&["promote"]), "anew");
+    until("its status has a problem", || standby.printed(&["status"]).contains("PROBLEM"));
+    assert!(standby.printed(&["status"]).contains("anew"), "{}", standby.printed(&["status"]));
+    primary.signal("TERM");
+    assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("until the next start")));
     site.s3.set(Fault::None);
+    let mut primary = site.primary("data", &[]);
     until("a base follows the gap", || site.times_of_bases().len() > 1);
     let anew = site.standby("anew", &[]);
     anew.printed(&["promote", "--force"]);

@@ -1,0 +1,69 @@
+//! An archive in a directory whose mount fails or returns.
+
+use super::Site;
+use crate::archives::*;
+use crate::company::{noise, put_bytes};
+
+const MOUNT: &str = "its last base is gone, as when a mount fails or returns";
+
+#[test]
+fn a_server_notices_at_once_that_the_mount_of_its_archive_has_failed_or_returned() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    let (mounted, below) = (site.path("mounted"), site.path("below"));
+    std::fs::rename(&site.pieces, &mounted).unwrap();
+    make(&server, 0..10);
+    until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
+    wait_until_shipped(&server);
+    assert_eq!(site.restored(&[]), State::after(10));
+    // Between the two steps, the server would make the directory again.
+    server.signal("STOP");
+    std::fs::rename(&site.pieces, below).and_then(|()| std::fs::rename(mounted, &site.pieces)).unwrap();
+    server.signal("CONT");
+    until("the next gap is counted", || metric(&server, "gaps_total") == Some(2.0));
+    wait_until_shipped(&server);
+    assert_eq!(site.restored(&[]), State::after(10));
+    assert_eq!(server.warnings().iter().filter(|line| line.contains(MOUNT)).count(), 2);
+}
+
+#[test]
+fn a_stop_tells_that_the_mount_of_the_archive_has_just_failed() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    wait_until_shipped(&server);
+    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+    server.signal("TERM");
+    assert!(server.wait().success());
+    server.expect_warning("the archive lacks the last writes until the next start");
+}
+
+#[test]
+fn a_server_with_writes_in_each_interval_notices_it_too_and_blames_no_earlier_gap() {
+    let site = Site::in_directory();
+    let env = [("OMBAK_ARCHIVE_INTERVAL_MS", "1s"), ("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB")];
+    let mut server = site.primary("data", &env);
+    wait_until_shipped(&server);
+    put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
+    wait_until_shipped(&server);
+    make(&server, 0..1);
+    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+    until("the gap is counted", || {
+        make(&server, 1..2);
+        metric(&server, "gaps_total") == Some(2.0)
+    });
+    assert!(server.warnings().last().unwrap().contains(MOUNT), "{:?}", server.warnings());
+}
+
+#[test]
+fn a_directory_that_cannot_be_read_is_told_without_a_write() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[]);
+    wait_until_shipped(&server);
+    let manifest = files(&site.pieces.join(history_of(&server)).join("bases")).remove(0);
+    // A link to itself fails each read, also one of root.
+    std::os::unix::fs::symlink(&manifest, site.path("link")).unwrap();
+    std::fs::rename(site.path("link"), &manifest).unwrap();
+    until("it fails", || metric(&server, "failing") == Some(1.0));
+    server.expect_warning("symbolic links");
+}
