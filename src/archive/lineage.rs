@@ -25,6 +25,8 @@ pub(super) struct Lineage {
     pub(super) is_replaced: bool,
     /// Since when all bases before a position are withdrawn.
     pub(super) withdrawn: Option<(Moment, u64)>,
+    /// The URL of the archive, and the time of the last base that was seen there.
+    pub(super) last_base: Option<(String, Moment)>,
 }
 
 /// Whether a standby of the directory with this backlog and this actor was promoted.
@@ -40,7 +42,7 @@ impl Lineage {
 
     pub(super) fn new(actor: u64) -> io::Result<Self> {
         let (history, runs) = (getrandom::u64().map_err(io::Error::other)?, vec![(Moment::now().0, 0)]);
-        Ok(Self { actor, history, runs, is_replaced: false, withdrawn: None })
+        Ok(Self { actor, history, runs, is_replaced: false, withdrawn: None, last_base: None })
     }
 
     /// Begins the run of this process.

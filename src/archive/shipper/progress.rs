@@ -38,8 +38,8 @@ pub(super) enum Gap {
 
 pub(super) struct Progress {
     pub(super) whole: Option<Whole>,
-    /// The same, even if it no longer holds.
-    pub(super) last_whole: Option<Whole>,
+    /// The number of losses of the backlog that a base has followed.
+    pub(super) mended_losses: u64,
     /// The time of the last write that can be restored.
     pub(super) restorable: Option<Moment>,
     /// The time of the last segment, which a base may still have to precede.
@@ -60,7 +60,7 @@ impl Default for Progress {
         let (whole, restorable, last_shipped, has_gap, has_ended, gaps, uploaded_bytes, failures) = Default::default();
         Self {
             whole,
-            last_whole: None,
+            mended_losses: 0,
             restorable,
             last_shipped,
             complete_at: Moment::now(),
@@ -107,7 +107,7 @@ impl Progress {
     }
 
     pub(super) fn note_whole(&mut self, whole: Whole, until: Moment) {
-        (self.whole, self.last_whole) = (Some(whole), Some(whole));
+        (self.whole, self.mended_losses) = (Some(whole), whole.losses);
         (self.restorable, self.has_gap) = (Some(until.max(self.last_shipped)), false);
     }
 

@@ -22,6 +22,8 @@ use crate::spill::Spill;
 
 /// The longest time between two comparisons.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
+/// The longest time for which a base or a comparison is due before it begins. A stop waits only a little longer.
+const DUE_TIME_MAX: Duration = Duration::from_secs(1);
 /// A smaller log is no reason for a new base.
 const LOG_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
@@ -49,7 +51,7 @@ impl Shipper {
             self.progress().note(Job::Retention, pruned.as_ref().err());
             let checked_at = Instant::now();
             loop {
-                sleep(self.options.interval).await;
+                sleep(self.options.interval.min(DUE_TIME_MAX)).await;
                 if checked_at.elapsed() >= check_interval || self.is_base_due(base_interval) {
                     break;
                 }
@@ -73,16 +75,25 @@ impl Shipper {
         }
     }
 
+    /// The time of the last base that this archive has had, also in an earlier run.
+    fn last_base_time(&self) -> Option<Moment> {
+        let (url, time) = self.lineage().as_ref()?.last_base.clone()?;
+        (url == self.storage.url()).then_some(time)
+    }
+
+    fn has_lost_last_base(&self, bases: &[Point]) -> bool {
+        bases.last().map(|base| base.time) < self.last_base_time()
+    }
+
     /// Reports that an archive with these bases lacks writes, and why.
     fn note_gap(&self, bases: &[Point]) {
-        let (backlog, mut progress) = (self.backlog.state(), self.progress());
-        let last = progress.last_whole;
+        let (backlog, mended_losses) = (self.backlog.state(), self.progress().mended_losses);
         let gap = match backlog.loss {
-            Some(loss) if last.is_none_or(|last| last.losses != backlog.losses) => Gap::Backlog(loss),
-            _ if self.storage.is_directory() && last.is_some_and(|last| !bases.contains(&last.base)) => Gap::Mount,
+            Some(loss) if backlog.losses > mended_losses => Gap::Backlog(loss),
+            _ if self.storage.is_directory() && self.has_lost_last_base(bases) => Gap::Mount,
             _ => Gap::Pieces,
         };
-        progress.note_gap(&gap);
+        self.progress().note_gap(&gap);
     }
 
     fn is_base_due(&self, base_interval: Duration) -> bool {
@@ -100,14 +111,13 @@ impl Shipper {
         base_interval: Duration,
         is_checked: &Notify,
     ) -> Result<Option<Vec<Point>>, ArchiveError> {
-        let had_base = self.progress().restorable.is_some();
         let (bases, is_lacking) = match self.check(history, lineage).await? {
             Found::Foreign => return Ok(None),
             Found::Whole(bases) => (bases, false),
             Found::Lacking(bases) => (bases, true),
         };
         is_checked.notify_one();
-        if is_lacking && (had_base || !bases.is_empty()) {
+        if is_lacking && (self.last_base_time().is_some() || !bases.is_empty()) {
             self.note_gap(&bases);
         }
         if !is_lacking && !self.is_base_due(base_interval) {
@@ -137,7 +147,9 @@ impl Shipper {
             return Ok(Found::Foreign);
         }
         let own = [base].into_iter().chain(chain.segments.iter().map(|segment| segment.end)).take_while(is_own).last();
-        let Some(tip) = own.filter(|tip| before.shipped.is_some_and(|shipped| tip.position >= shipped)) else {
+        let has_log = |tip: &Point| before.shipped.is_some_and(|shipped| tip.position >= shipped);
+        // With an earlier base, it may be the copy below a mount point.
+        let Some(tip) = own.filter(has_log).filter(|_| !self.has_lost_last_base(&bases)) else {
             self.progress().note_lack(own.map(|tip| tip.time.max(base.time)));
             return Ok(Found::Lacking(bases));
         };
@@ -148,6 +160,10 @@ impl Shipper {
             }
             manifest => manifest?.size_bytes,
         };
+        if self.last_base_time() != Some(base.time) {
+            // A full disk must not keep the segments back.
+            drop(self.remember(|lineage| lineage.last_base = Some((self.storage.url().to_owned(), base.time))));
+        }
         self.progress()
             .note_whole(Whole { base, base_bytes, log_bytes, losses: before.losses }, tip.time.max(base.time));
         Ok(Found::Whole(bases))
@@ -169,7 +185,7 @@ impl Shipper {
         let begun = Moment(self.backlog.now_us());
         let (snapshot, position, time) = self.store.snapshot_with_position().await?;
         // The clock may have gone back.
-        let time = Moment::of(time).max(begun).max(Moment(last.unwrap_or_default().0 + 1));
+        let time = Moment::of(time).max(begun).max(Moment(last.max(self.last_base_time()).unwrap_or_default().0 + 1));
         let base = Point { position, time, run: lineage.run_of(position) };
         let memory = Allowance::new(&self.options.budget.answers, Duration::MAX);
         let backup = Backup::start(snapshot, false, memory, Spill::in_dir(&self.options.data_dir));

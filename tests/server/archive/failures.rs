@@ -386,3 +386,16 @@ fn a_restore_on_a_full_disk_gives_no_advice_for_servers() {
     expect_refusal(refusal, "(os error 27). No server starts on this store until a restore is complete");
     succeeded(restore.output().unwrap());
 }
+
+#[test]
+fn the_base_after_a_gap_does_not_wait_for_a_long_interval() {
+    let site = Site::in_directory();
+    let env = [("OMBAK_ARCHIVE_INTERVAL_MS", "1h"), ("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB")];
+    let mut server = site.primary("data", &env);
+    wait_until_shipped(&server);
+    make(&server, 0..10);
+    put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
+    until("a base follows", || site.times_of_bases().len() > 1);
+    server.expect_warning("has a gap");
+    assert_eq!(site.restored(&[]), State::after(10));
+}

@@ -35,7 +35,29 @@ fn a_stop_tells_that_the_mount_of_the_archive_has_just_failed() {
     std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
     server.signal("TERM");
     assert!(server.wait().success());
-    server.expect_warning("the archive lacks the last writes until the next start");
+    assert!(server.warnings()[0].contains(MOUNT));
+}
+
+#[test]
+fn a_start_tells_of_it_also_if_the_copy_below_the_mount_point_has_all_writes() {
+    let site = Site::in_directory();
+    let server = site.primary("data", &[]);
+    make(&server, 0..10);
+    stop(server);
+    std::fs::create_dir(site.path("away-1")).unwrap();
+    for turn in 0..3 {
+        std::fs::rename(&site.pieces, site.path(&format!("away-{}", turn % 2))).unwrap();
+        std::fs::rename(site.path(&format!("away-{}", 1 - turn % 2)), &site.pieces).unwrap();
+        let mut server = site.primary("data", &[]);
+        wait_until_shipped(&server);
+        assert_eq!(metric(&server, "gaps_total"), Some(1.0), "{turn}");
+        assert!(server.warnings().last().unwrap().contains(MOUNT));
+        stop(server);
+    }
+    let mut moved = site.primary("data", &[("OMBAK_ARCHIVE_URL", &format!("{}-moved", site.url))]);
+    wait_until_shipped(&moved);
+    // The log has all runs.
+    assert_eq!((metric(&moved, "gaps_total"), moved.warnings().len()), (Some(0.0), 3));
 }
 
 #[test]
