@@ -24,7 +24,7 @@ use crate::telemetry::task;
 const PART_BYTES: usize = 8 * 1024 * 1024;
 const PARTS_AHEAD: usize = 3;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Manifest {
     format: u32,
     /// The host and the data directory, for people.
@@ -92,7 +92,7 @@ impl Manifest {
     }
 
     pub(super) async fn get(history: &History, base: Point) -> Result<Self, ArchiveError> {
-        match history.get_json::<Self>(&base.manifest_key()).await? {
+        match history.get_json::<Self>(&base.manifest_key()).await.map_err(|error| with_remedy(error, base))? {
             Some(manifest @ Self { format: FORMAT, .. }) => Ok(manifest),
             Some(_) => Err(history.fault(&base.manifest_key(), "comes from a later release")),
             None => Err(history.fault(&base.manifest_key(), "is missing")),

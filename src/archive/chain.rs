@@ -74,6 +74,11 @@ impl Chain {
             () => Interruption::Missing { first: position + 1, last: until, after: time },
         })
     }
+
+    /// The gap before the `end` of a history, if no piece follows that.
+    pub(super) fn gap_before(&self, end: Option<u64>) -> Option<Interruption> {
+        (end > Some(self.tip.position)).then_some(Interruption::Gap(self.tip.time))
+    }
 }
 
 /// Why the writes after a time cannot be restored.

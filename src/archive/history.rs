@@ -111,6 +111,11 @@ impl History {
         Ok(self.sized_segments(after).await?.0)
     }
 
+    /// The position of the last write, once a former primary has told it. Only later listings have all that it has shipped.
+    pub(super) async fn end(&self) -> Result<Option<u64>, ArchiveError> {
+        Ok(self.get_json::<End>(ENDED).await?.map(|end| end.position))
+    }
+
     pub(super) async fn put(&self, key: &str, content: Bytes) -> Result<(), ArchiveError> {
         self.storage.put(&self.key(key), content).await
     }

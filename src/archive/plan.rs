@@ -32,7 +32,7 @@ impl Plan {
                 "{at} is in the future: without --at, the last write is restored"
             )));
         }
-        let (bases, until) = (history.bases().await?, at.unwrap_or(Moment(u64::MAX)));
+        let (end, bases, until) = (history.end().await?, history.bases().await?, at.unwrap_or(Moment(u64::MAX)));
         let Some(&base) = bases.iter().rfind(|base| base.time <= until) else {
             return Err(match bases.first() {
                 Some(first) => ArchiveError::Refused(format!("the archive reaches back only to {}", first.time)),
@@ -46,9 +46,12 @@ impl Plan {
         }
         chain.extend_to(&bases);
         if until > chain.tip.time
-            && let Some(fault) = interruption(&history, &bases, &chain).await?
+            && let Some(fault) = interruption(&history, &bases, &chain).await?.or(chain.gap_before(end))
         {
-            let later = chain.next_base(&bases).map(|base| format!(", or from {} on", base.time)).unwrap_or_default();
+            let later = match chain.next_base(&bases) {
+                Some(base) => format!(", or from {} on", base.time),
+                None => ", and later times need a new base".to_owned(),
+            };
             let (name, time) = (history.name(), chain.tip.time);
             return Err(ArchiveError::Refused(format!(
                 "in the history {name}, {fault}: `ombak restore --at` can restore up to {time}{later}"

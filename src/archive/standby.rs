@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::base::interruption;
 use super::chain::{Chain, Clones};
 use super::error::ArchiveError;
-use super::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion};
+use super::history::{ENDING, Ending, History, PROMOTED, Promotion};
 use super::names::Point;
 use super::plan::Plan;
 use super::replay::{MapTarget, Replay};
@@ -396,10 +396,10 @@ impl Work {
 
     /// Catches up. Returns whether the former primary has ended its history, all of which this standby then has.
     async fn reach_end(&mut self) -> Result<bool, ArchiveError> {
-        let end = self.standby.history.get_json::<End>(ENDED).await?;
+        let end = self.standby.history.end().await?;
         self.catch_up().await?;
         match end {
-            Some(end) if end.position > self.follower.following.at.position => Err(refused(
+            Some(end) if end > self.follower.following.at.position => Err(refused(
                 "the primary's last writes fell into a gap: to keep them, begin this standby anew after its next base, and \
                  then force the promotion",
             )),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use indicatif::HumanBytes;
 use serde_json::{Value as Json, json};
 
@@ -23,8 +23,10 @@ pub(crate) struct Survey {
     history: History,
     origin: String,
     bases: Vec<(Point, Manifest)>,
-    /// Those that some restore needs.
-    segments: Vec<Segment>,
+    /// All bases that are listed, also those that lack a piece.
+    listed_bases: Vec<Point>,
+    /// Those that some restore needs, each with the first moment that needs it.
+    segments: Vec<(Segment, Moment)>,
     log_bytes: u64,
     /// The first and the last moment of each span that can be restored.
     spans: Vec<(Moment, Moment)>,
@@ -51,11 +53,13 @@ impl Survey {
     }
 
     async fn of(history: &History) -> Result<Self, ArchiveError> {
-        let (origin, bases, segments, spans, gaps, faults) = Default::default();
+        let (origin, bases, segments, spans, gaps, mut faults) = Default::default();
+        let (end, listed_bases) = (noted(history.end().await, &mut faults)?.flatten(), history.bases().await?);
         let mut survey = Self {
             history: history.clone(),
             origin,
             bases,
+            listed_bases: listed_bases.clone(),
             segments,
             log_bytes: 0,
             spans,
@@ -63,32 +67,56 @@ impl Survey {
             faults,
             promoted_at: None,
         };
-        let bases = history.bases().await?;
-        for &base in &bases {
-            let manifest = noted(Manifest::get_with_parts(history, base).await, &mut survey.faults)?;
-            survey.bases.extend(manifest.map(|manifest| (base, manifest)));
+        let mut broken = Vec::new();
+        for &base in &listed_bases {
+            match noted(Manifest::get_with_parts(history, base).await, &mut survey.faults)? {
+                Some(manifest) => survey.bases.push((base, manifest)),
+                None => broken.push(base),
+            }
         }
         survey.origin = survey.bases.last().map(|(_, manifest)| printable::line(&manifest.origin)).unwrap_or_default();
         let promotion = noted(history.get_json::<Promotion>(PROMOTED).await, &mut survey.faults)?;
         survey.promoted_at = promotion.flatten().map(|promotion| promotion.time);
         let (listed, log_bytes) = history.sized_segments(0).await?;
         survey.log_bytes = log_bytes;
-        // No restore begins with a base that lacks a piece.
-        for (base, chain) in chains(survey.bases.first().map(|(base, _)| *base), &bases, &listed) {
-            survey.add_span(base, chain.next_base(&bases), chain);
+        let mut next = survey.bases.first().map(|(base, _)| *base);
+        while let Some(base) = next {
+            let mut chain = Chain::follow(base, listed.clone(), &mut Clones::default());
+            chain.extend_to(&listed_bases);
+            next = chain.next_base(&listed_bases);
+            survey.add_span(base, chain, next, end);
         }
+        broken.into_iter().for_each(|base| survey.leave_out_base(base));
         Ok(survey)
     }
 
-    fn add_span(&mut self, base: Point, next: Option<Point>, chain: Chain) {
+    fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>, end: Option<u64>) {
         self.spans.push((base.time, chain.tip.time));
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
-        match chain.interruption(next.map(|next| (next.position, follows_gap))) {
+        match chain.interruption(next.map(|next| (next.position, follows_gap))).or(chain.gap_before(end)) {
             Some(Interruption::Gap(time)) if next.is_some() => self.gaps.push(time),
             Some(gap @ Interruption::Gap(_)) => self.faults.push(format!("{gap}, and no base after it yet")),
             fault => self.faults.extend(fault.map(|fault| fault.to_string())),
         }
-        self.segments.extend(chain.segments);
+        let mut from = base.time;
+        for segment in chain.segments {
+            self.segments.push((segment, from));
+            from = from.max(segment.end.time);
+        }
+    }
+
+    fn leave_out_base(&mut self, base: Point) {
+        self.leave_out(base.time, |later| later.time > base.time);
+    }
+
+    /// Takes the moments out of the spans from one on, and before the first base that mends them.
+    fn leave_out(&mut self, from: Moment, mends: impl Fn(&Point) -> bool) {
+        let mended = self.listed_bases.iter().copied().find(mends).map_or(Moment(u64::MAX), |base| base.time);
+        if from < mended {
+            let before = Moment(from.0.saturating_sub(1));
+            let cut = |&(first, last): &(Moment, Moment)| [(first, last.min(before)), (first.max(mended), last)];
+            self.spans = self.spans.iter().flat_map(cut).filter(|(first, last)| first <= last).collect();
+        }
     }
 
     pub(crate) fn is_restorable(&self) -> bool {
@@ -127,7 +155,8 @@ impl Survey {
 impl fmt::Display for Survey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some((_, last)) = self.spans.last() else {
-            writeln!(f, "history {}: it has no complete base", self.history.name())?;
+            let state = if self.bases.is_empty() { "has no complete base" } else { "restores no moment" };
+            writeln!(f, "history {}: it {state}", self.history.name())?;
             return self.write_faults(f);
         };
         writeln!(f, "history {}, of {}", self.history.name(), self.origin)?;
@@ -146,17 +175,7 @@ impl fmt::Display for Survey {
     }
 }
 
-/// The chains from the first base on, and from the next base after each hole.
-fn chains(first: Option<Point>, bases: &[Point], listed: &[Segment]) -> impl Iterator<Item = (Point, Chain)> {
-    let follow = move |base| {
-        let mut chain = Chain::follow(base, listed.to_vec(), &mut Clones::default());
-        chain.extend_to(bases);
-        (base, chain)
-    };
-    std::iter::successors(first.map(follow), move |(_, chain)| chain.next_base(bases).map(follow))
-}
-
-/// Reads every base and segment. What is wrong joins the faults, and leaves the spans. `advance` hears of each piece.
+/// Reads every base and segment. What is wrong joins the faults, and the moments that need it leave the spans. `advance` hears of each.
 ///
 /// # Errors
 /// When the archive cannot be reached.
@@ -165,30 +184,32 @@ pub(crate) async fn verify(
     block_bytes_max: usize,
     advance: impl Fn(),
 ) -> Result<(), ArchiveError> {
-    let Survey { history, bases, segments, spans, faults, .. } = survey;
-    let (mut sound_bases, mut sound_segments) = (Vec::new(), Vec::new());
-    for (base, manifest) in bases {
-        let dump = manifest.open(history, *base);
+    let (history, segments) = (survey.history.clone(), survey.segments.clone());
+    for (base, manifest) in survey.bases.clone() {
+        let dump = manifest.open(&history, base);
         let is_cut_off = dump.is_cut_off.clone();
         let verified = blocking(move || Ok(dump::verify(dump, block_bytes_max))).await;
-        match verified.map_err(|error| ArchiveError::Refused(error.to_string()))? {
-            Ok(_) => sound_bases.push(*base),
-            Err(error) if is_cut_off.load(Ordering::Relaxed) => return Err(error.into()),
-            Err(error) => faults.push(format!("in the base of {}, {error}", base.time)),
+        if let Err(error) = verified.map_err(|error| ArchiveError::Refused(error.to_string()))? {
+            if is_cut_off.load(Ordering::Relaxed) {
+                return Err(error.into());
+            }
+            survey.faults.push(format!("in the base of {}, {error}", base.time));
+            survey.leave_out_base(base);
         }
         advance();
     }
-    let mut downloads = download(history, segments.clone());
-    while let Some(downloaded) = downloads.next().await {
+    let listed = segments.iter().map(|(segment, _)| *segment).collect();
+    let mut downloads = download(&history, listed).zip(stream::iter(segments));
+    while let Some((downloaded, (segment, from))) = downloads.next().await {
         let read = downloaded.and_then(|mut reader| {
             while reader.read(&mut Vec::new())?.is_some() {}
-            Ok(reader.segment)
+            Ok(())
         });
-        sound_segments.extend(noted(read, faults)?);
+        if noted(read, &mut survey.faults)?.is_none() {
+            survey.leave_out(from, |base| base.position >= segment.end.position);
+        }
         advance();
     }
-    let chains = chains(sound_bases.first().copied(), &sound_bases, &sound_segments);
-    *spans = chains.map(|(base, chain)| (base.time, chain.tip.time)).collect();
     Ok(())
 }
 

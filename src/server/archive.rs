@@ -204,7 +204,7 @@ impl Running {
         if let Some(shipper) = &self.roles.shipper
             && timeout(LAST_WRITES_TIME, shipper.finish()).await.is_err()
         {
-            tracing::warn!("the archive lacks the last writes until the next start");
+            tracing::warn!("the archive may lack the last writes until the next start");
         }
         // Otherwise they would see the store or the runtime end, and report that as a failure.
         for task in self.tasks {

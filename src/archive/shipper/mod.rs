@@ -236,7 +236,7 @@ impl Shipper {
     async fn end(&self, history: &History) -> Result<(), ArchiveError> {
         // Its disk may be full, and the standby waits all the same.
         let remembered = self.remember(|lineage| lineage.is_replaced = true);
-        if history.get_json::<End>(ENDED).await?.is_none() {
+        if history.end().await?.is_none() {
             history.put_json(ENDING, &Ending {}).await?;
             self.fence.drain().await;
             self.store.sync().await?;

@@ -2,6 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
+
+use serde_json::Value as Json;
 
 use super::Site;
 use crate::archives::*;
@@ -56,13 +59,49 @@ fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
     let refusal =
         Server::try_spawn(serve(&site.path("restored")), &site.path("restored"), &site.path("log")).err().unwrap();
     assert!(refusal.contains("restore"), "{refusal}");
-    fs::write(segment, "cut").unwrap();
-    let verified = text(&site.archive(&["verify"]).stdout);
     fs::remove_file(segment).unwrap();
     let until = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
-    assert!(verified.contains(&format!(" to {until}\n")), "{verified}");
     let before = site.restored(&["--at", &until]);
     assert!(site.archive(&["status"]).status.code() == Some(3) && (10..30).any(|count| State::after(count) == before));
+}
+
+#[test]
+fn whichever_piece_is_damaged_verify_prints_just_the_moments_that_can_be_restored() {
+    let site = Site::in_directory();
+    for (bases, step) in [(1, 0), (1, 1), (2, 2), (3, 3)] {
+        let interval = if bases > 1 { "1s" } else { "1d" };
+        let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", interval)]);
+        wait_until_shipped(&server);
+        make(&server, step..step + 1);
+        until("it has its bases", || site.times_of_bases().len() >= bases);
+        stop(server);
+    }
+    let shifted = |time: &str, micros: i64| {
+        let time = humantime::parse_rfc3339(time).unwrap() - Duration::from_micros(1);
+        humantime::format_rfc3339_micros(time + Duration::from_micros((micros + 1).try_into().unwrap())).to_string()
+    };
+    let last = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
+    for piece in files(&site.pieces) {
+        let sound = fs::read(&piece).unwrap();
+        fs::write(&piece, vec![0; sound.len()]).unwrap();
+        let verified: Json = serde_json::from_slice(&site.archive(&["verify", "--json"]).stdout).unwrap();
+        let spans = verified["histories"][0]["restorable"].as_array().unwrap();
+        let spans: Vec<_> =
+            spans.iter().map(|it| it["from"].as_str().unwrap()..=it["until"].as_str().unwrap()).collect();
+        let edges =
+            spans.iter().flat_map(|span| [(span.start(), -1), (span.start(), 0), (span.end(), 0), (span.end(), 1)]);
+        let edges = edges.map(|(time, micros)| shifted(time, micros));
+        for moment in edges.chain([last.clone()]).filter(|moment| *moment <= last) {
+            let is_restored = site.restore("restored", &["--at", &moment]).status.success();
+            assert_eq!(
+                is_restored,
+                spans.iter().any(|span| span.contains(&&moment[..])),
+                "{piece:?} {moment} {spans:?}"
+            );
+            drop(fs::remove_dir_all(site.path("restored")));
+        }
+        fs::write(&piece, sound).unwrap();
+    }
 }
 
 #[test]

@@ -328,7 +328,9 @@ fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
     expect_refusal(promote(), "its last writes have not arrived yet");
     expect_writes_refused(&standby, STANDBY);
     primary.signal("TERM");
-    assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("lacks the last writes")));
+    assert!(
+        primary.wait().success() && primary.warnings().iter().any(|line| line.contains("may lack the last writes"))
+    );
     let mut primary = site.primary("data", &[]);
     primary.warnings();
     let looks = || site.s3.requests(&["GET", "/ending"]).len();
@@ -393,6 +395,9 @@ fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
     primary.signal("TERM");
     assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("until the next start")));
     site.s3.set(Fault::None);
+    assert_eq!(site.archive(&["verify"]).status.code(), Some(3));
+    let too_early = refusal_to_start(&site, "anew", &[("OMBAK_STANDBY_OF_ARCHIVE", &site.url)]);
+    assert!(too_early.contains("has a gap after") && too_early.contains("need a new base"), "{too_early}");
     let mut primary = site.primary("data", &[]);
     until("a base follows the gap", || site.times_of_bases().len() > 1);
     let anew = site.standby("anew", &[]);
