@@ -22,7 +22,7 @@ use crate::spill::Spill;
 
 /// The longest time between two comparisons.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
-/// The longest time for which a base or a comparison is due before it begins. A stop waits only a little longer.
+/// A base or a comparison that is due begins within this time, so also during a stop.
 const DUE_TIME_MAX: Duration = Duration::from_secs(1);
 /// A smaller log is no reason for a new base.
 const LOG_BYTES_MIN: u64 = 256 * 1024 * 1024;
@@ -160,9 +160,12 @@ impl Shipper {
             }
             manifest => manifest?.size_bytes,
         };
-        if self.last_base_time() != Some(base.time) {
+        if self.last_base_time() != Some(base.time)
+            && let Err(error) =
+                self.remember(|lineage| lineage.last_base = Some((self.storage.url().to_owned(), base.time)))
+        {
             // A full disk must not keep the segments back.
-            drop(self.remember(|lineage| lineage.last_base = Some((self.storage.url().to_owned(), base.time))));
+            tracing::warn!(%error, "the next start may not notice if the archive loses its last base");
         }
         self.progress()
             .note_whole(Whole { base, base_bytes, log_bytes, losses: before.losses }, tip.time.max(base.time));

@@ -35,7 +35,7 @@ fn a_stop_tells_that_the_mount_of_the_archive_has_just_failed() {
     std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
     server.signal("TERM");
     assert!(server.wait().success());
-    assert!(server.warnings()[0].contains(MOUNT));
+    server.expect_warning(MOUNT);
 }
 
 #[test]
@@ -88,4 +88,17 @@ fn a_directory_that_cannot_be_read_is_told_without_a_write() {
     std::fs::rename(site.path("link"), &manifest).unwrap();
     until("it fails", || metric(&server, "failing") == Some(1.0));
     server.expect_warning("symbolic links");
+}
+
+#[test]
+fn a_server_that_cannot_remember_its_last_base_says_so_and_goes_on() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
+    wait_until_shipped(&server);
+    std::fs::create_dir(site.path("data/backlog/HISTORY.new")).unwrap();
+    make(&server, 0..10);
+    until("it warns", || server.warnings().iter().any(|line| line.contains("the next start may not notice")));
+    make(&server, 10..20);
+    wait_until_shipped(&server);
+    assert_eq!(site.restored(&[]), State::after(20));
 }
