@@ -15,6 +15,9 @@ pub(crate) enum ArchiveError {
     Piece { url: String, fault: String },
     #[error("{0}")]
     Refused(String),
+    /// A standby cannot go on. A forced promotion makes the advice useless.
+    #[error("{reason}: {advice}")]
+    Stuck { reason: String, advice: &'static str },
     #[error(transparent)]
     Dump(#[from] DumpError),
     #[error(transparent)]

@@ -30,7 +30,7 @@ pub(crate) struct History {
 }
 
 /// A standby writes this when it takes over.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Promotion {
     /// A random number of the standby.
     pub(super) standby: u64,

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use super::history::Promotion;
 use super::names::Point;
 use super::time::Moment;
 use crate::store::embedded::Backlog;
@@ -21,8 +22,8 @@ pub(super) struct Lineage {
     pub(super) history: u64,
     /// The number of each run, and the position after which it has begun. The last one is this process.
     runs: Vec<(u64, u64)>,
-    /// Whether a standby has taken over.
-    pub(super) is_replaced: bool,
+    /// That of the standby that has taken over.
+    pub(super) promotion: Option<Promotion>,
     /// Since when all bases before a position are withdrawn.
     pub(super) withdrawn: Option<(Moment, u64)>,
     /// The URL of the archive, and the time of the last base that was seen there.
@@ -31,7 +32,7 @@ pub(super) struct Lineage {
 
 /// Whether a standby of the directory with this backlog and this actor was promoted.
 pub(crate) fn is_replaced(backlog: &Backlog, actor: u64) -> bool {
-    Lineage::read(backlog.dir(), actor).is_some_and(|lineage| lineage.is_replaced)
+    Lineage::read(backlog.dir(), actor).is_some_and(|lineage| lineage.promotion.is_some())
 }
 
 impl Lineage {
@@ -42,7 +43,7 @@ impl Lineage {
 
     pub(super) fn new(actor: u64) -> io::Result<Self> {
         let (history, runs) = (getrandom::u64().map_err(io::Error::other)?, vec![(Moment::now().0, 0)]);
-        Ok(Self { actor, history, runs, is_replaced: false, withdrawn: None, last_base: None })
+        Ok(Self { actor, history, runs, promotion: None, withdrawn: None, last_base: None })
     }
 
     /// Begins the run of this process.

@@ -271,9 +271,10 @@ impl Work {
             promotion => self.has_told = promotion.is_some(),
         }
         match self.successors.find(&history, base, self.follower.following.at.time).await? {
-            Some(name) => Err(refused(format!(
-                "its primary was restored or repaired, and writes the history {name} now: begin this standby anew with that one"
-            ))),
+            Some(name) => Err(stuck(
+                format!("its primary was restored or repaired, and writes the history {name} now"),
+                "begin this standby anew with that one",
+            )),
             None => Ok(()),
         }
     }
@@ -300,7 +301,7 @@ impl Work {
             self.follower.replay.may_repeat = false;
         }
         if let Some(fault) = fault? {
-            return Err(refused(format!("{fault}: begin this standby anew, with an empty store")));
+            return Err(stuck(fault, "begin this standby anew, with an empty store"));
         }
         self.standby.state().complete_at = listed_at;
         Ok(())
@@ -332,8 +333,9 @@ impl Work {
     }
 
     async fn promote(&mut self, is_forced: bool) -> Result<Promoted, ArchiveError> {
-        let doubt = match self.take_rest(is_forced).await {
+        let doubt = match self.take_rest().await {
             Ok(doubt) => doubt,
+            Err(ArchiveError::Stuck { reason, .. }) if is_forced => Some(reason),
             Err(error) if is_forced => Some(error.to_string()),
             Err(error) => {
                 return Err(refused(format!("{error}. --force promotes this server with the writes that it has")));
@@ -363,16 +365,19 @@ impl Work {
     }
 
     /// Tells the primary to stop, and applies its last writes. Returns why there may be more, if so.
-    async fn take_rest(&mut self, is_forced: bool) -> Result<Option<String>, ArchiveError> {
+    async fn take_rest(&mut self) -> Result<Option<String>, ArchiveError> {
         let history = self.standby.history.clone();
         // A standby that is not fit to take over must not stop the primary.
         self.survey().await?;
         self.tell().await?;
-        let stopped = |error| refused(format!("the primary was told to stop, but {error}"));
-        self.wait_for_end(&history, is_forced).await.map_err(stopped)
+        let stopped = |reason| format!("the primary was told to stop, but {reason}");
+        self.wait_for_end(&history).await.map_err(|error| match error {
+            ArchiveError::Stuck { reason, advice } => stuck(stopped(reason), advice),
+            error => refused(stopped(error.to_string())),
+        })
     }
 
-    async fn wait_for_end(&mut self, history: &History, is_forced: bool) -> Result<Option<String>, ArchiveError> {
+    async fn wait_for_end(&mut self, history: &History) -> Result<Option<String>, ArchiveError> {
         let patience = 2 * self.follower.interval + ANSWER_TIME;
         let mut heard_at = Instant::now();
         loop {
@@ -385,9 +390,8 @@ impl Work {
                     return Ok(Some("the former primary has not answered".to_owned()));
                 }
                 false if silence >= patience + SHIPPING_TIME => {
-                    let advice =
-                        if is_forced { "" } else { ": start it if it has ended, and run `ombak promote` again" };
-                    return Err(refused(format!("its last writes have not arrived yet{advice}")));
+                    let advice = "start it if it has ended, and run `ombak promote` again";
+                    return Err(stuck("its last writes have not arrived yet", advice));
                 }
                 false => sleep(ANSWER_POLL_INTERVAL).await,
             }
@@ -399,9 +403,10 @@ impl Work {
         let end = self.standby.history.end().await?;
         self.catch_up().await?;
         match end {
-            Some(end) if end > self.follower.following.at.position => Err(refused(
-                "the primary's last writes fell into a gap: to keep them, begin this standby anew after its next base, and \
-                 then force the promotion",
+            Some(end) if end > self.follower.following.at.position => Err(stuck(
+                "the primary's last writes fell into a gap",
+                "to keep them, let the primary make a base, for which it must run and have free disk space. Then begin \
+                 this standby anew, and force the promotion",
             )),
             end => Ok(end.is_some()),
         }
@@ -410,4 +415,8 @@ impl Work {
 
 fn refused(reason: impl ToString) -> ArchiveError {
     ArchiveError::Refused(reason.to_string())
+}
+
+fn stuck(reason: impl ToString, advice: &'static str) -> ArchiveError {
+    ArchiveError::Stuck { reason: reason.to_string(), advice }
 }

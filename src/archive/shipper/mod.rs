@@ -29,6 +29,8 @@ use crate::store::{Fence, StoreBase};
 /// The pause after a failure doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const DAMAGE_PAUSE: Duration = Duration::from_secs(15 * 60);
+/// Work that is due begins within this time, so also during a stop.
+const DUE_TIME_MAX: Duration = Duration::from_secs(1);
 /// How often the backlog is shipped while somebody waits for that.
 const HURRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -81,6 +83,8 @@ impl Shipper {
 
     /// Runs until it is dropped. In a standby, it begins with the promotion.
     pub(crate) async fn run(&self) -> Infallible {
+        // It still holds if a clone has to begin a history of its own.
+        let mut promotion = self.lineage().as_ref().and_then(|lineage| lineage.promotion);
         loop {
             if self.fence.cause() == Some(Cause::Standby) {
                 self.fence.opened().await;
@@ -95,7 +99,7 @@ impl Shipper {
             tokio::select! {
                 never = ship => match never {},
                 () = self.tend(&history, &lineage, &is_checked) => {}
-                () = self.watch(&history) => {}
+                () = self.watch(&history, &mut promotion) => {}
             }
             *self.lineage() = None;
         }
@@ -209,33 +213,48 @@ impl Shipper {
     }
 
     /// Stops the writes once a standby has taken over, and ships the last ones. Returns if the server takes writes again.
-    async fn watch(&self, history: &History) {
-        while self.fence.cause().is_none() {
-            let next = Instant::now() + self.options.interval;
-            let promotion = history.get_json::<Promotion>(PROMOTED).await;
-            self.progress().note(Job::Look, promotion.as_ref().err());
-            if let Ok(Some(Promotion { time, .. })) = promotion {
-                self.fence.close(Cause::Replaced);
-                tracing::error!(at = %time, "a standby was promoted: this server takes no more writes");
-                break;
-            }
-            self.has_looked.send_replace(true);
-            tokio::time::sleep_until(next).await;
-        }
+    async fn watch(&self, history: &History, seen: &mut Option<Promotion>) {
+        let promotion = match seen.filter(|_| self.is_replaced()) {
+            Some(promotion) => promotion,
+            None => *seen.insert(self.wait_for_promotion(history).await),
+        };
         self.has_looked.send_replace(true);
-        let end = async {
-            self.repeat(Job::Look, || self.end(history)).await;
-            std::future::pending().await
+        let keep_ended = async {
+            loop {
+                self.repeat(Job::Look, || self.end(history, promotion)).await;
+                while self.progress().has_ended {
+                    sleep(self.options.interval.min(DUE_TIME_MAX)).await;
+                }
+            }
         };
         tokio::select! {
-            () = end => {}
+            () = keep_ended => {}
             () = self.fence.opened() => {}
         }
     }
 
-    async fn end(&self, history: &History) -> Result<(), ArchiveError> {
+    async fn wait_for_promotion(&self, history: &History) -> Promotion {
+        loop {
+            let next = Instant::now() + self.options.interval;
+            let promotion = history.get_json::<Promotion>(PROMOTED).await;
+            self.progress().note(Job::Look, promotion.as_ref().err());
+            if let Ok(Some(promotion)) = promotion {
+                self.fence.close(Cause::Replaced);
+                tracing::error!(at = %promotion.time, "a standby was promoted: this server takes no more writes");
+                return promotion;
+            }
+            self.has_looked.send_replace(true);
+            tokio::time::sleep_until(next).await;
+        }
+    }
+
+    async fn end(&self, history: &History, promotion: Promotion) -> Result<(), ArchiveError> {
         // Its disk may be full, and the standby waits all the same.
-        let remembered = self.remember(|lineage| lineage.is_replaced = true);
+        let remembered = self.remember(|lineage| lineage.promotion = Some(promotion));
+        // The standby may have left it below a mount point, where no other one finds it.
+        if history.get_json::<Promotion>(PROMOTED).await?.is_none() {
+            history.put_json(PROMOTED, &promotion).await?;
+        }
         if history.end().await?.is_none() {
             history.put_json(ENDING, &Ending {}).await?;
             self.fence.drain().await;

@@ -30,7 +30,7 @@ pub(super) struct Whole {
 pub(super) enum Gap {
     #[error("the backlog was dropped: {0}")]
     Backlog(String),
-    #[error("its last base is gone, as when a mount fails or returns")]
+    #[error("its last base is gone, as when a mount fails or returns: check that the directory is mounted")]
     Mount,
     #[error("writes are missing there")]
     Pieces,
@@ -111,8 +111,9 @@ impl Progress {
         (self.restorable, self.has_gap) = (Some(until.max(self.last_shipped)), false);
     }
 
+    /// The notes of a promotion may be missing too.
     pub(super) fn note_lack(&mut self, restorable: Option<Moment>) {
-        (self.whole, self.restorable) = (None, restorable);
+        (self.whole, self.restorable, self.has_ended) = (None, restorable, false);
     }
 
     pub(super) fn note_gap(&mut self, gap: &Gap) {

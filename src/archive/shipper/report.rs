@@ -14,8 +14,9 @@ const LAG_INTERVALS_MAX: u32 = 10;
 impl Shipper {
     /// Since when there are writes that the archive cannot restore.
     fn behind_since(&self) -> Option<Moment> {
+        let has_had_base = self.last_base_time().is_some();
         let (backlog, mut progress) = (self.backlog.state(), self.progress());
-        if let Some(loss) = backlog.loss.filter(|_| backlog.shipped.is_none() && progress.whole.is_some()) {
+        if let Some(loss) = backlog.loss.filter(|_| backlog.shipped.is_none() && has_had_base) {
             progress.note_gap(&Gap::Backlog(loss));
         }
         if progress.whole(backlog.losses).is_none() {

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::progress::{Gap, Job, Whole};
-use super::{Shipper, local};
+use super::{DUE_TIME_MAX, Shipper, local};
 use crate::archive::base::Manifest;
 use crate::archive::chain::{Chain, Clones};
 use crate::archive::error::ArchiveError;
@@ -22,8 +22,6 @@ use crate::spill::Spill;
 
 /// The longest time between two comparisons.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
-/// A base or a comparison that is due begins within this time, so also during a stop.
-const DUE_TIME_MAX: Duration = Duration::from_secs(1);
 /// A smaller log is no reason for a new base.
 const LOG_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
@@ -76,7 +74,7 @@ impl Shipper {
     }
 
     /// The time of the last base that this archive has had, also in an earlier run.
-    fn last_base_time(&self) -> Option<Moment> {
+    pub(super) fn last_base_time(&self) -> Option<Moment> {
         let (url, time) = self.lineage().as_ref()?.last_base.clone()?;
         (url == self.storage.url()).then_some(time)
     }

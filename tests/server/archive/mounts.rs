@@ -3,6 +3,7 @@
 use super::Site;
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
+use crate::dumps::expect_refusal;
 
 const MOUNT: &str = "its last base is gone, as when a mount fails or returns";
 
@@ -101,4 +102,50 @@ fn a_server_that_cannot_remember_its_last_base_says_so_and_goes_on() {
     make(&server, 10..20);
     wait_until_shipped(&server);
     assert_eq!(site.restored(&[]), State::after(20));
+}
+
+#[test]
+fn a_backlog_that_overflows_while_the_directory_cannot_be_read_is_a_gap_at_once() {
+    let site = Site::in_directory();
+    let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB")]);
+    wait_until_shipped(&server);
+    server.signal("STOP");
+    std::fs::rename(&site.pieces, site.path("mounted")).and_then(|()| std::fs::write(&site.pieces, "")).unwrap();
+    server.signal("CONT");
+    until("it no longer knows what the archive has", || metric(&server, "lag_seconds") > Some(0.5));
+    put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
+    assert_eq!(metric(&server, "gaps_total"), Some(1.0));
+    assert!(server.warnings().last().unwrap().contains("it has reached archive_backlog_bytes_max"));
+}
+
+#[test]
+fn a_promotion_below_the_mount_point_reaches_the_archive_when_that_returns() {
+    for restarts in [false, true] {
+        let site = Site::in_directory();
+        let mut primary = site.primary("data", &[]);
+        make(&primary, 0..10);
+        wait_until_shipped(&primary);
+        std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+        until("the gap is counted", || metric(&primary, "gaps_total") == Some(1.0));
+        make(&primary, 10..20);
+        wait_until_shipped(&primary);
+        site.standby("first", &[]).printed(&["promote"]);
+        let promoted_at = site.histories()[0]["promoted_at"].clone();
+        primary.signal("STOP");
+        std::fs::rename(&site.pieces, site.path("below")).unwrap();
+        std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
+        if restarts {
+            primary.warnings();
+            primary.kill();
+            primary = site.primary("data", &[]);
+        }
+        primary.signal("CONT");
+        until("the archive has the end", || site.pieces.join(history_of(&primary)).join("ended").exists());
+        until("it has a new base", || site.times_of_bases().len() > 1);
+        assert!(promoted_at.is_string() && site.histories()[0]["promoted_at"] == promoted_at);
+        let second = site.standby("second", &[]);
+        expect_refusal(second.ombak(&["promote"]), "another standby was promoted");
+        assert_eq!(State::of(&second), State::after(20));
+        primary.warnings();
+    }
 }

@@ -138,7 +138,7 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     let site = Site::new();
     let primary = site.primary("primary", &[]);
     make(&primary, 0..20);
-    let standby = site.standby("standby", &[]);
+    let (standby, other) = (site.standby("standby", &[]), site.standby("other", &[]));
     stop(primary);
     let unarchived = site.start("primary", &[]);
     make(&unarchived, 20..30);
@@ -156,6 +156,8 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     make(&standby, 20..25);
     site.s3.set(Fault::None);
     until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
+    let warning = text(&other.ombak(&["promote", "--force"]).stderr);
+    assert!(warning.contains("the archive has a gap") && !warning.contains("anew"), "{warning}");
 }
 
 #[test]
@@ -405,4 +407,30 @@ fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
     assert_eq!(anew.printed(&["keys", "large"]), "k\n");
     make(&anew, 0..6);
     primary.warnings();
+}
+
+#[test]
+fn the_snapshot_of_a_former_primary_takes_no_writes_in_its_own_history_either() {
+    let site = Site::new();
+    let mut primary = site.primary("data", &[]);
+    wait_until_shipped(&primary);
+    let (history, snapshot) = (history_of(&primary), site.path("snapshot"));
+    assert!(
+        std::process::Command::new("cp").arg("-a").arg(site.path("data")).arg(&snapshot).status().unwrap().success()
+    );
+    std::fs::remove_file(snapshot.join("IDENTITY")).unwrap();
+    make(&primary, 0..30);
+    site.standby("standby", &[]).printed(&["promote"]);
+    primary.warnings();
+    // It sees the promotion before the later writes of its original.
+    site.s3.set(Fault::HangsFor("GET", "list-type"));
+    let mut clone = site.primary("snapshot", &[]);
+    until("it sees the promotion", || metric(&clone, "replaced") == Some(1.0));
+    site.s3.set(Fault::None);
+    until("it has its own history", || history_of(&clone) != history);
+    clone.warnings();
+    stop(clone);
+    let mut clone = site.primary("snapshot", &[]);
+    expect_writes_refused(&clone, REPLACED);
+    clone.warnings();
 }
