@@ -136,7 +136,8 @@ case $1 in
     python-javascript) CLIENTS_ALL=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh test_mapreduce ;;
     node-*) client_suite node.sh "${1#node-}" ;;
     cassandra-servers)
-        cargo_test --test cassandra
+        # These tests often wait for deadlines.
+        RUST_TEST_THREADS=4 cargo_test --test cassandra
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
