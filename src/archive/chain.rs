@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use super::history::End;
 use super::names::{NO_RUN, Point, Segment};
 use super::time::Moment;
 
@@ -76,8 +77,8 @@ impl Chain {
     }
 
     /// The gap before the `end` of a history, if no piece follows that.
-    pub(super) fn gap_before(&self, end: Option<u64>) -> Option<Interruption> {
-        (end > Some(self.tip.position)).then_some(Interruption::Gap(self.tip.time))
+    pub(super) fn gap_before(&self, end: Option<End>) -> Option<Interruption> {
+        end.is_some_and(|end| end.position > self.tip.position).then_some(Interruption::Gap(self.tip.time))
     }
 }
 

@@ -42,9 +42,12 @@ pub(super) struct Promotion {
 pub(super) struct Ending {}
 
 /// It writes this once the archive has all its writes.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct End {
+    /// That of its last write.
     pub(super) position: u64,
+    /// The one that it has seen. Another standby may have replaced the note since.
+    pub(super) promotion: Option<Promotion>,
 }
 
 impl History {
@@ -111,9 +114,13 @@ impl History {
         Ok(self.sized_segments(after).await?.0)
     }
 
-    /// The position of the last write, once a former primary has told it. Only later listings have all that it has shipped.
-    pub(super) async fn end(&self) -> Result<Option<u64>, ArchiveError> {
-        Ok(self.get_json::<End>(ENDED).await?.map(|end| end.position))
+    pub(super) async fn promotion(&self) -> Result<Option<Promotion>, ArchiveError> {
+        self.get_json(PROMOTED).await
+    }
+
+    /// Only later listings have all that the former primary has shipped.
+    pub(super) async fn end(&self) -> Result<Option<End>, ArchiveError> {
+        self.get_json(ENDED).await
     }
 
     pub(super) async fn put(&self, key: &str, content: Bytes) -> Result<(), ArchiveError> {

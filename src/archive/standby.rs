@@ -170,7 +170,7 @@ impl Promoted {
 }
 
 impl Follower {
-    /// Returns the handle, and the work, which ends with the promotion.
+    /// Returns the handle, and the work. After the promotion, that only sees to its note in the archive.
     pub(crate) fn start(mut self, history: History) -> (Arc<Standby>, impl Future<Output = ()> + Send) {
         // The last process may have ended inside a segment.
         self.replay.may_repeat = true;
@@ -235,6 +235,15 @@ impl Work {
         while !self.has_told && self.tell().await.is_err() {
             sleep(SURVEY_INTERVAL).await;
         }
+        let (history, promotion, interval) = (self.standby.history.clone(), self.promotion(), self.follower.interval);
+        drop(self);
+        // The note may be below a mount point. A history without a base is not the real one, or was deleted.
+        while history.storage().is_directory() {
+            sleep(interval).await;
+            if matches!(history.promotion().await, Ok(None)) && history.bases().await.is_ok_and(|all| !all.is_empty()) {
+                drop(history.put_json(PROMOTED, &promotion).await);
+            }
+        }
     }
 
     /// A primary that is busy ships once in an interval. So the next round follows its next segment closely.
@@ -248,10 +257,24 @@ impl Work {
         }
     }
 
+    fn promotion(&self) -> Promotion {
+        Promotion { standby: self.follower.following.standby, time: Moment::now() }
+    }
+
     /// Tells the primary to stop.
     async fn tell(&mut self) -> Result<(), ArchiveError> {
-        let promotion = Promotion { standby: self.follower.following.standby, time: Moment::now() };
-        self.standby.history.put_json(PROMOTED, &promotion).await.inspect(|()| self.has_told = true)
+        self.standby.history.put_json(PROMOTED, &self.promotion()).await.inspect(|()| self.has_told = true)
+    }
+
+    /// Refuses the promotion of another standby. Returns whether there is one of this standby.
+    fn is_own(&self, promotion: Option<Promotion>) -> Result<bool, ArchiveError> {
+        match promotion {
+            Some(Promotion { standby, time }) if standby != self.follower.following.standby => Err(stuck(
+                format!("another standby was promoted at {time}, and may go on taking writes"),
+                "begin this one anew as its standby",
+            )),
+            promotion => Ok(promotion.is_some()),
+        }
     }
 
     /// Catches up, and checks that the history has not gone on without this standby.
@@ -263,13 +286,10 @@ impl Work {
         self.bases = history.bases().await?;
         let base =
             *self.bases.last().ok_or_else(|| refused("the archive has no base of this history: check the URL"))?;
-        self.catch_up().await?;
-        match history.get_json::<Promotion>(PROMOTED).await? {
-            Some(Promotion { standby, time }) if standby != self.follower.following.standby => {
-                return Err(refused(format!("another standby was promoted at {time}, and this history has ended")));
-            }
-            promotion => self.has_told = promotion.is_some(),
-        }
+        // Another promotion matters more than a gap: it is the reason not to force this one.
+        let caught_up = self.catch_up().await;
+        self.has_told = self.is_own(history.promotion().await?)?;
+        caught_up?;
         match self.successors.find(&history, base, self.follower.following.at.time).await? {
             Some(name) => Err(stuck(
                 format!("its primary was restored or repaired, and writes the history {name} now"),
@@ -387,6 +407,8 @@ impl Work {
                 // It lives, and may have a backlog.
                 false if self.follower.following.at.position > before => heard_at = Instant::now(),
                 false if silence >= patience && history.get_json::<Ending>(ENDING).await?.is_none() => {
+                    // Two standbys may have been promoted at once.
+                    self.is_own(history.promotion().await?)?;
                     return Ok(Some("the former primary has not answered".to_owned()));
                 }
                 false if silence >= patience + SHIPPING_TIME => {
@@ -401,9 +423,11 @@ impl Work {
     /// Catches up. Returns whether the former primary has ended its history, all of which this standby then has.
     async fn reach_end(&mut self) -> Result<bool, ArchiveError> {
         let end = self.standby.history.end().await?;
-        self.catch_up().await?;
+        let caught_up = self.catch_up().await;
+        self.is_own(end.and_then(|end| end.promotion))?;
+        caught_up?;
         match end {
-            Some(end) if end > self.follower.following.at.position => Err(stuck(
+            Some(end) if end.position > self.follower.following.at.position => Err(stuck(
                 "the primary's last writes fell into a gap",
                 "to keep them, let the primary make a base, for which it must run and have free disk space. Then begin \
                  this standby anew, and force the promotion",

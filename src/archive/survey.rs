@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use super::base::Manifest;
 use super::chain::{Chain, Clones, Interruption};
 use super::error::ArchiveError;
-use super::history::{History, PROMOTED, Promotion};
+use super::history::{End, History};
 use super::names::{Point, Segment};
 use super::segment::download;
 use super::storage::blocking;
@@ -75,7 +75,7 @@ impl Survey {
             }
         }
         survey.origin = survey.bases.last().map(|(_, manifest)| printable::line(&manifest.origin)).unwrap_or_default();
-        let promotion = noted(history.get_json::<Promotion>(PROMOTED).await, &mut survey.faults)?;
+        let promotion = noted(history.promotion().await, &mut survey.faults)?;
         survey.promoted_at = promotion.flatten().map(|promotion| promotion.time);
         let (listed, log_bytes) = history.sized_segments(0).await?;
         survey.log_bytes = log_bytes;
@@ -90,7 +90,7 @@ impl Survey {
         Ok(survey)
     }
 
-    fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>, end: Option<u64>) {
+    fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>, end: Option<End>) {
         self.spans.push((base.time, chain.tip.time));
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
         match chain.interruption(next.map(|next| (next.position, follows_gap))).or(chain.gap_before(end)) {

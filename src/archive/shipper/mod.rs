@@ -236,7 +236,7 @@ impl Shipper {
     async fn wait_for_promotion(&self, history: &History) -> Promotion {
         loop {
             let next = Instant::now() + self.options.interval;
-            let promotion = history.get_json::<Promotion>(PROMOTED).await;
+            let promotion = history.promotion().await;
             self.progress().note(Job::Look, promotion.as_ref().err());
             if let Ok(Some(promotion)) = promotion {
                 self.fence.close(Cause::Replaced);
@@ -252,7 +252,7 @@ impl Shipper {
         // Its disk may be full, and the standby waits all the same.
         let remembered = self.remember(|lineage| lineage.promotion = Some(promotion));
         // The standby may have left it below a mount point, where no other one finds it.
-        if history.get_json::<Promotion>(PROMOTED).await?.is_none() {
+        if history.promotion().await?.is_none() {
             history.put_json(PROMOTED, &promotion).await?;
         }
         if history.end().await?.is_none() {
@@ -261,7 +261,7 @@ impl Shipper {
             self.store.sync().await?;
             let position = self.backlog.state().position;
             self.ship_through(position).await;
-            history.put_json(ENDED, &End { position }).await?;
+            history.put_json(ENDED, &End { position, promotion: Some(promotion) }).await?;
         }
         self.progress().has_ended = true;
         remembered

@@ -16,8 +16,8 @@ impl Shipper {
     fn behind_since(&self) -> Option<Moment> {
         let has_had_base = self.last_base_time().is_some();
         let (backlog, mut progress) = (self.backlog.state(), self.progress());
-        if let Some(loss) = backlog.loss.filter(|_| backlog.shipped.is_none() && has_had_base) {
-            progress.note_gap(&Gap::Backlog(loss));
+        if backlog.shipped.is_none() && has_had_base {
+            progress.note_gap(&backlog.loss.map_or(Gap::Pieces, Gap::Backlog));
         }
         if progress.whole(backlog.losses).is_none() {
             return Some(progress.complete_at);

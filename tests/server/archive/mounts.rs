@@ -116,6 +116,10 @@ fn a_backlog_that_overflows_while_the_directory_cannot_be_read_is_a_gap_at_once(
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
     assert_eq!(metric(&server, "gaps_total"), Some(1.0));
     assert!(server.warnings().last().unwrap().contains("it has reached archive_backlog_bytes_max"));
+    server.kill();
+    let mut server = site.primary("data", &[]);
+    assert!(server.printed(&["status"]).contains("it has a gap until its next base"));
+    server.warnings();
 }
 
 #[test]
@@ -148,4 +152,46 @@ fn a_promotion_below_the_mount_point_reaches_the_archive_when_that_returns() {
         assert_eq!(State::of(&second), State::after(20));
         primary.warnings();
     }
+}
+
+#[test]
+fn a_former_primary_confirms_no_promotion_that_has_come_first_after_the_return_of_the_mount() {
+    let site = Site::in_directory();
+    let mut primary = site.primary("data", &[]);
+    // It waits long for an answer.
+    let mut second = site.standby("second", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
+    let note = site.pieces.join(history_of(&primary)).join("promoted");
+    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+    until("the gap is counted", || metric(&primary, "gaps_total") == Some(1.0));
+    site.standby("first", &[]).printed(&["promote"]);
+    primary.signal("STOP");
+    std::fs::rename(&site.pieces, site.path("below")).unwrap();
+    std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
+    std::thread::scope(|scope| {
+        let promoted = scope.spawn(|| site.command("second").arg("promote").output().unwrap());
+        until("it has left its note", || note.exists());
+        primary.signal("CONT");
+        expect_refusal(promoted.join().unwrap(), "another standby was promoted");
+    });
+    primary.warnings();
+    second.warnings();
+}
+
+#[test]
+fn a_promotion_that_is_forced_on_an_empty_mount_point_reaches_the_archive_when_that_returns() {
+    let site = Site::in_directory();
+    let primary = site.primary("data", &[]);
+    let mut standby = site.standby("standby", &[]);
+    let history = history_of(&primary);
+    drop(primary);
+    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+    standby.printed(&["promote", "--force"]);
+    until("the note is below the mount point", || site.pieces.join(&history).join("promoted").exists());
+    std::fs::rename(&site.pieces, site.path("below")).unwrap();
+    std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
+    until("the archive has the note", || site.histories()[0]["promoted_at"].is_string());
+    let mut primary = site.primary("data", &[]);
+    until("the primary takes no writes", || metric(&primary, "replaced") == Some(1.0));
+    primary.warnings();
+    standby.warnings();
 }

@@ -157,7 +157,7 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     site.s3.set(Fault::None);
     until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
     let warning = text(&other.ombak(&["promote", "--force"]).stderr);
-    assert!(warning.contains("the archive has a gap") && !warning.contains("anew"), "{warning}");
+    assert!(warning.contains("another standby was promoted") && !warning.contains("anew"), "{warning}");
 }
 
 #[test]
@@ -433,4 +433,30 @@ fn the_snapshot_of_a_former_primary_takes_no_writes_in_its_own_history_either() 
     let mut clone = site.primary("snapshot", &[]);
     expect_writes_refused(&clone, REPLACED);
     clone.warnings();
+}
+
+#[test]
+fn of_two_standbys_that_are_promoted_at_once_only_one_takes_writes() {
+    for primary_runs in [false, true] {
+        let site = Site::new();
+        let mut primary = site.primary("data", &[]);
+        let standbys = ["first", "second"].map(|name| site.standby(name, &[]));
+        if !primary_runs {
+            primary.kill();
+        }
+        site.s3.set(Fault::HangsFor("PUT", "/promoted"));
+        let promotions = ["first", "second"].map(|name| site.command(name).arg("promote").spawn().unwrap());
+        until("neither has seen the other", || site.s3.requests(&["PUT", "/promoted"]).len() >= 2);
+        site.s3.set(Fault::None);
+        let promoted = promotions.map(|mut promotion| promotion.wait().unwrap().success());
+        assert_eq!(promoted.iter().filter(|is_promoted| **is_promoted).count(), 1, "{primary_runs}");
+        for (mut standby, is_promoted) in standbys.into_iter().zip(promoted) {
+            match is_promoted {
+                true => make(&standby, 0..6),
+                false => expect_writes_refused(&standby, STANDBY),
+            }
+            standby.warnings();
+        }
+        primary.warnings();
+    }
 }
