@@ -7,14 +7,20 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-/// A file has this after its name until it is complete.
-pub(super) const PARTIAL_SUFFIX: &str = ".partial";
+/// Until a file is complete, its name goes on with this and a random number: two servers may write one key at once.
+const PARTIAL: &str = ".partial-";
+
+/// The key of a piece, also if it was never completed.
+pub(super) fn intended_key(listed: &str) -> &str {
+    listed.split_once(PARTIAL).map_or(listed, |(key, _)| key)
+}
 
 pub(super) fn put(dir: &Path, key: &str, content: &[u8]) -> io::Result<()> {
-    let (path, partial) = (dir.join(key), dir.join(format!("{key}{PARTIAL_SUFFIX}")));
+    let number = getrandom::u64().map_err(io::Error::other)?;
+    let (path, partial) = (dir.join(key), dir.join(format!("{key}{PARTIAL}{number:016x}")));
     let folder = path.parent().unwrap_or(dir);
     make_folder(folder)?;
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&partial)?;
     let written = file.write_all(content).and_then(|()| file.sync_all()).and_then(|()| fs::rename(&partial, &path));
     written.inspect_err(|_| drop(fs::remove_file(&partial)))?;
     File::open(folder)?.sync_all()
@@ -74,5 +80,24 @@ fn if_there<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         found => found.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn puts_of_one_key_at_once_all_succeed_and_leave_one_of_them() {
+        let dir = tempfile::tempdir().unwrap();
+        std::thread::scope(|scope| {
+            for content in [&b"short"[..], b"a longer one"] {
+                let dir = dir.path();
+                scope.spawn(move || (0..100).for_each(|_| put(dir, "history/key", content).unwrap()));
+            }
+        });
+        let content = get(&dir.path().join("history/key")).unwrap().unwrap();
+        assert!(content == "short" || content == "a longer one", "{content:?}");
+        assert_eq!(entries(&dir.path().join("history")).unwrap().len(), 1);
     }
 }

@@ -12,6 +12,7 @@ mod error;
 mod history;
 mod lineage;
 mod names;
+mod note;
 mod plan;
 mod replay;
 mod retention;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::directory::PARTIAL_SUFFIX;
+use super::directory::intended_key;
 use super::error::ArchiveError;
 use super::history::History;
 use super::names::{LOG, PARTS, Point, Segment};
@@ -36,7 +36,7 @@ pub(super) async fn prune(
 async fn delete_before(history: &History, position: u64, kept: &[Point]) -> Result<(), ArchiveError> {
     delete_parts(history, |base| base.position <= position && !kept.contains(&base)).await?;
     let is_old = move |key: &str, _| {
-        let (segment, _) = Segment::parse(key.trim_end_matches(PARTIAL_SUFFIX))?;
+        let (segment, _) = Segment::parse(intended_key(key))?;
         (segment.end.position <= position).then(|| key.to_owned())
     };
     history.delete(history.list(LOG, None, is_old).await?).await

@@ -14,6 +14,7 @@ use super::chain::{Chain, Clones};
 use super::error::ArchiveError;
 use super::history::{ENDING, Ending, History, PROMOTED, Promotion};
 use super::names::Point;
+use super::note::Note;
 use super::plan::Plan;
 use super::replay::{MapTarget, Replay};
 use super::segment::download;
@@ -145,11 +146,21 @@ impl Standby {
 
     pub(crate) fn notice(&self) -> Option<Notice> {
         let (state, url, history) = (self.state(), self.history.archive_url(), self.history.name());
+        let (name, problem) = ("standby".to_owned(), state.failure.clone());
+        if state.is_promoted {
+            let text = format!("has followed {url}, history {history}, and takes writes now");
+            return problem.is_some().then_some(Notice { name, text, problem });
+        }
         let (lag, time, age) = (state.complete_at.age().as_secs_f64(), state.applied, state.applied.age_text());
         let text = format!(
             "follows {url}, history {history}, with a lag of {lag:.1} s, and takes no writes; it has those up to {time}, {age} ago"
         );
-        (!state.is_promoted).then(|| Notice { name: "standby".to_owned(), text, problem: state.failure.clone() })
+        Some(Notice { name, text, problem })
+    }
+
+    fn note_promotion(&self) {
+        let mut state = self.state();
+        (state.is_promoted, state.failure) = (true, None);
     }
 
     fn note(&self, round: Result<(), &ArchiveError>) {
@@ -183,6 +194,7 @@ impl Follower {
             clones: Clones::default(),
             bases: Vec::new(),
             has_told: false,
+            rival: None,
             successors: Successors::default(),
         };
         (standby, work.run(ordered))
@@ -197,6 +209,8 @@ struct Work {
     bases: Vec<Point>,
     /// Whether the archive has the promotion of this standby.
     has_told: bool,
+    /// The last other standby whose promotion it has seen.
+    rival: Option<u64>,
     successors: Successors,
 }
 
@@ -231,18 +245,14 @@ impl Work {
             }
         }
         drop(orders);
-        // After a forced promotion, the former primary may still take writes.
-        while !self.has_told && self.tell().await.is_err() {
-            sleep(SURVEY_INTERVAL).await;
-        }
-        let (history, promotion, interval) = (self.standby.history.clone(), self.promotion(), self.follower.interval);
+        let (standby, interval) = (self.standby.clone(), self.follower.interval.min(SURVEY_INTERVAL));
+        let (history, promotion) = (standby.history.clone(), self.promotion());
+        let note = Note { history, promotion, is_written: self.has_told, known_rival: self.rival };
         drop(self);
-        // The note may be below a mount point. A history without a base is not the real one, or was deleted.
-        while history.storage().is_directory() {
-            sleep(interval).await;
-            if matches!(history.promotion().await, Ok(None)) && history.bases().await.is_ok_and(|all| !all.is_empty()) {
-                drop(history.put_json(PROMOTED, &promotion).await);
-            }
+        if let Some(Promotion { time, .. }) = note.keep(interval).await {
+            let problem = format!("another standby has begun a promotion at {time}: make sure that it takes no writes");
+            tracing::error!("{problem}");
+            standby.state().failure = Some(problem);
         }
     }
 
@@ -261,18 +271,14 @@ impl Work {
         Promotion { standby: self.follower.following.standby, time: Moment::now() }
     }
 
-    /// Tells the primary to stop.
-    async fn tell(&mut self) -> Result<(), ArchiveError> {
-        self.standby.history.put_json(PROMOTED, &self.promotion()).await.inspect(|()| self.has_told = true)
-    }
-
     /// Refuses the promotion of another standby. Returns whether there is one of this standby.
-    fn is_own(&self, promotion: Option<Promotion>) -> Result<bool, ArchiveError> {
+    fn is_own(&mut self, promotion: Option<Promotion>) -> Result<bool, ArchiveError> {
         match promotion {
-            Some(Promotion { standby, time }) if standby != self.follower.following.standby => Err(stuck(
-                format!("another standby was promoted at {time}, and may go on taking writes"),
-                "begin this one anew as its standby",
-            )),
+            Some(Promotion { standby, time }) if standby != self.follower.following.standby => {
+                self.rival = Some(standby);
+                let reason = format!("another standby was promoted at {time}, and may go on taking writes");
+                Err(stuck(reason, "begin this one anew as its standby"))
+            }
             promotion => Ok(promotion.is_some()),
         }
     }
@@ -284,8 +290,12 @@ impl Work {
             self.keep(Following { store: Some(identity), ..self.follower.following.clone() }).await?;
         }
         self.bases = history.bases().await?;
-        let base =
-            *self.bases.last().ok_or_else(|| refused("the archive has no base of this history: check the URL"))?;
+        let base = *self.bases.last().ok_or_else(|| {
+            stuck(
+                "the archive has no base of this history",
+                "check the URL, and that no failover has ended the history",
+            )
+        })?;
         // Another promotion matters more than a gap: it is the reason not to force this one.
         let caught_up = self.catch_up().await;
         self.has_told = self.is_own(history.promotion().await?)?;
@@ -371,7 +381,7 @@ impl Work {
         self.reload().await?;
         self.follower.replay.target.loader.put_record(records::RESTORE.as_bytes(), None).await?;
         self.keep(Following { is_promoted: true, ..self.follower.following.clone() }).await?;
-        self.standby.state().is_promoted = true;
+        self.standby.note_promotion();
         self.follower.fence.open();
         let time = self.follower.following.at.time;
         tracing::info!(last_write = %time, doubt, "this standby is promoted, and takes writes");
@@ -389,7 +399,8 @@ impl Work {
         let history = self.standby.history.clone();
         // A standby that is not fit to take over must not stop the primary.
         self.survey().await?;
-        self.tell().await?;
+        history.put_json(PROMOTED, &self.promotion()).await?;
+        self.has_told = true;
         let stopped = |reason| format!("the primary was told to stop, but {reason}");
         self.wait_for_end(&history).await.map_err(|error| match error {
             ArchiveError::Stuck { reason, advice } => stuck(stopped(reason), advice),

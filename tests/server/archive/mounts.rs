@@ -190,8 +190,36 @@ fn a_promotion_that_is_forced_on_an_empty_mount_point_reaches_the_archive_when_t
     std::fs::rename(&site.pieces, site.path("below")).unwrap();
     std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
     until("the archive has the note", || site.histories()[0]["promoted_at"].is_string());
+    std::fs::write(site.pieces.join(&history).join("promoted"), "damaged").unwrap();
     let mut primary = site.primary("data", &[]);
     until("the primary takes no writes", || metric(&primary, "replaced") == Some(1.0));
     primary.warnings();
     standby.warnings();
+}
+
+#[test]
+fn a_promoted_server_stops_and_reports_a_second_promotion_that_has_not_seen_its_note() {
+    let site = Site::in_directory();
+    let primary = site.primary("data", &[]);
+    // The second waits long for an answer.
+    let (mut first, mut second) =
+        (site.standby("first", &[]), site.standby("second", &[("OMBAK_ARCHIVE_INTERVAL_MS", "3s")]));
+    let note = site.pieces.join(history_of(&primary)).join("promoted");
+    drop(primary);
+    std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
+    first.printed(&["promote", "--force"]);
+    until("the note is below the mount point", || note.exists());
+    assert!(!first.printed(&["status"]).contains("PROBLEM"));
+    first.signal("STOP");
+    std::fs::rename(&site.pieces, site.path("below")).unwrap();
+    std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
+    std::thread::scope(|scope| {
+        let promoted = scope.spawn(|| site.command("second").arg("promote").output().unwrap());
+        until("it has left its note", || note.exists());
+        first.signal("CONT");
+        expect_refusal(promoted.join().unwrap(), "another standby was promoted");
+    });
+    assert!(first.printed(&["status"]).contains("standby: PROBLEM: another standby has begun a promotion"));
+    assert!(first.warnings().last().unwrap().contains("make sure that it takes no writes"));
+    second.warnings();
 }

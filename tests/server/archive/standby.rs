@@ -406,6 +406,7 @@ fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
     anew.printed(&["promote", "--force"]);
     assert_eq!(anew.printed(&["keys", "large"]), "k\n");
     make(&anew, 0..6);
+    assert!(!anew.printed(&["status"]).contains("PROBLEM"));
     primary.warnings();
 }
 
