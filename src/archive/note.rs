@@ -19,10 +19,17 @@ pub(super) struct Note {
 impl Note {
     /// Ends with the promotion of another standby, or with `None` once the note is safe.
     pub(super) async fn keep(mut self, interval: Duration) -> Option<Promotion> {
+        let mut has_failed = false;
         while !self.is_written || self.history.storage().is_directory() {
-            if let Ok(Some(rival)) = self.renew().await {
-                return Some(rival);
+            let renewed = self.renew().await;
+            match &renewed {
+                Ok(Some(rival)) => return Some(*rival),
+                Err(error) if !has_failed => {
+                    tracing::warn!(%error, "the archive may lack the note of this promotion, which is tried again");
+                }
+                _ => {}
             }
+            has_failed = renewed.is_err();
             sleep(interval).await;
         }
         None

@@ -154,6 +154,7 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     site.s3.set(Fault::Refuses);
     assert!(text(&standby.ombak(&["promote", "--force"]).stderr).contains("SlowDown"));
     make(&standby, 20..25);
+    until("it warns", || !standby.logged("may lack the note of this promotion").is_empty());
     site.s3.set(Fault::None);
     until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
     let warning = text(&other.ombak(&["promote", "--force"]).stderr);
