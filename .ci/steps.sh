@@ -118,7 +118,7 @@ case $1 in
         benches/bystander.sh --megabytes 5 --rate 200 --seconds 1 checkpoint paused-sets paused-pbc sweep
         QUERY_SECONDS=0 benches/expiry.sh 1
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
-        benches/chart.py | cmp - docs/performance.svg
+        benches/chart.py | cmp - docs/reference/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
         LOAD_SECONDS=1 ROUNDS=1 benches/archive.sh ;;

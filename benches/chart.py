@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws the first table of docs/performance.md: benches/chart.py > docs/performance.svg"""
+"""Draws the first table of docs/reference/performance.md: benches/chart.py > docs/reference/performance.svg"""
 
 import itertools
 from collections.abc import Iterator
@@ -45,5 +45,5 @@ def chart(table: list[Row]) -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    page = Path(__file__).resolve().parent.parent / "docs" / "performance.md"
+    page = Path(__file__).resolve().parent.parent / "docs/reference/performance.md"
     print("\n".join(chart(rows(page.read_text(encoding="utf-8")))))

@@ -1,7 +1,7 @@
 //! Ombak is a CRDT server that existing Riak clients connect to unchanged.
 //!
 //! To run one in the tests of your program, use [`server::TestServer`]. The other public items are those of earlier
-//! releases. They keep working, and get no additions (`docs/compatibility.md`).
+//! releases. They keep working, and get no additions (`docs/reference/compatibility.md`).
 //!
 //! The modules are in five layers, and none imports from a layer above its own:
 //!

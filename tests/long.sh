@@ -16,7 +16,7 @@
 #   retries    100,000 increments with idempotency keys through lost answers and kills, and 10,000 at two servers over Cassandra
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
-#   limits     the limits of docs/cassandra.md at their full size, and the sweep after a crash, on one node, with times
+#   limits     the limits of docs/operating/cassandra.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
 #   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 0.2.0 for
 #              the upgrade, unless OMBAK_EARLIER_PROGRAM names a program. tests/cassandra/faults.sh says what it needs

@@ -1,4 +1,4 @@
-//! What earlier releases had in public, and the program no longer uses (`docs/compatibility.md`).
+//! What earlier releases had in public, and the program no longer uses (`docs/reference/compatibility.md`).
 //!
 //! Each module here is re-exported as a whole by the module that it is named after, and nothing else may use it. Two kinds
 //! of old paths cannot be here, and are marked `#[doc(hidden)]` in their own modules: names that the module imports itself,
@@ -22,7 +22,7 @@ use crate::message::Request;
 macro_rules! aliases {
     ($($old:ident = $($new:ident)::+;)+) => {$(
         #[doc(hidden)]
-        #[deprecated(since = "0.2.0", note = "it has moved: see docs/compatibility.md")]
+        #[deprecated(since = "0.2.0", note = "it has moved: see docs/reference/compatibility.md")]
         pub type $old = crate::$($new)::+;
     )+};
 }

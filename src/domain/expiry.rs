@@ -1,4 +1,4 @@
-//! The age of an object, and when it has expired (`docs/expiry.md`).
+//! The age of an object, and when it has expired (`docs/coding/expiry.md`).
 //!
 //! The age needs no rows of its own. It follows from the cells that
 //! [`Selection::values`](super::selection::Selection::values) selects:

@@ -1,4 +1,4 @@
-//! Which buckets have a change feed, and the tokens with which its readers go on (`docs/changes.md`).
+//! Which buckets have a change feed, and the tokens with which its readers go on (`docs/coding/changes.md`).
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Which search indexes and schemas there are, and which buckets each index has (`docs/search-design.md`).
+//! Which search indexes and schemas there are, and which buckets each index has (`docs/internals/search-design.md`).
 
 use std::collections::BTreeMap;
 

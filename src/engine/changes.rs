@@ -1,4 +1,4 @@
-//! The change feed of a bucket, for clients and for other parts of the server (`docs/changes.md`).
+//! The change feed of a bucket, for clients and for other parts of the server (`docs/coding/changes.md`).
 //!
 //! A reader takes a [page](ChangeFeed::page) of keys, reads their objects, and has the page [confirmed](ChangeFeed::confirm).
 //! Only then may it pass on what it has read, and keep the [token](ChangeFeed::token).

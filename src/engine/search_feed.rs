@@ -1,4 +1,4 @@
-//! What search indexes are made of: the search feed, listings, and the objects (`docs/search-design.md`).
+//! What search indexes are made of: the search feed, listings, and the objects (`docs/internals/search-design.md`).
 //!
 //! All attached buckets share that one feed. So their writes have one order, and an index has one position.
 

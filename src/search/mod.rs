@@ -1,4 +1,4 @@
-//! Job: keep search indexes in step with their buckets, and run queries on them (`docs/search-design.md`).
+//! Job: keep search indexes in step with their buckets, and run queries on them (`docs/internals/search-design.md`).
 //! Knows: the engine, the domain, Solr's schemas and queries, tantivy.
 //! Must not know: messages, connections, permissions, which store it is.
 

@@ -1,4 +1,4 @@
-//! The table of all metrics, with their labels and meanings. `docs/metrics.md` has the same table.
+//! The table of all metrics, with their labels and meanings. `docs/reference/metrics.md` has the same table.
 
 /// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum MetricType {
 }
 
 impl MetricType {
-    /// The name of the type in `docs/metrics.md`.
+    /// The name of the type in `docs/reference/metrics.md`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Counter => "counter",

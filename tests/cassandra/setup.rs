@@ -17,7 +17,7 @@ use crate::examples::{blocks, expect_output};
 use crate::requests::put;
 use crate::support::{Server, cluster_env, hex, ombak, serve, text};
 
-const DOCUMENT: &str = "docs/cassandra.md";
+const DOCUMENT: &str = "docs/operating/cassandra.md";
 
 /// A keyspace for servers that do not create tables themselves.
 struct Keyspace {

@@ -6,7 +6,7 @@ use ombak::maintenance::MaintenanceCommand;
 
 use super::source::read;
 
-const PAGE: &str = "docs/commands.md";
+const PAGE: &str = "docs/reference/commands.md";
 const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --test house commands";
 
 fn program() -> Command {

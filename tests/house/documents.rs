@@ -43,6 +43,14 @@ fn leads_somewhere(documents: &BTreeMap<String, String>, link: &str) -> bool {
         && (anchor.is_empty() || documents.get(file).is_some_and(|text| anchors(text).contains(anchor)))
 }
 
+/// Turns a link in a document of `dir` into a path from the root of the repository.
+fn from_root(dir: &Path, link: &str) -> String {
+    match link.strip_prefix("../") {
+        Some(rest) => from_root(dir.parent().unwrap(), rest),
+        None => dir.join(link).to_str().unwrap().to_owned(),
+    }
+}
+
 #[test]
 fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
     let shown = ombak::config::Settings::load(&ombak::config::Sources::default()).unwrap().to_toml();
@@ -55,7 +63,7 @@ fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
             defaults.insert(format!("{section}{key}"), value);
         }
     }
-    let document = read("docs/configuration.md");
+    let document = read("docs/reference/configuration.md");
     let rows: BTreeSet<&str> = document.lines().filter(|line| line.starts_with("| `")).collect();
     let expected =
         ombak::config::Settings::key_docs().map(|(key, doc)| format!("| `{key}` | `{}` | {doc} |", defaults[key]));
@@ -65,7 +73,7 @@ fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
 
 #[test]
 fn every_metric_is_documented_with_its_type_and_its_meaning() {
-    let document = read("docs/metrics.md");
+    let document = read("docs/reference/metrics.md");
     let is_row = |line: &&str| line.starts_with("| `ombak_") || line.starts_with("| `process_");
     let rows: BTreeSet<&str> = document.lines().filter(is_row).collect();
     let row = |metric: &&ombak::telemetry::metrics::Metric| {
@@ -87,10 +95,7 @@ fn links_lead_somewhere() {
             let link = match link.split_once("://") {
                 Some(_) => continue,
                 None if link.starts_with('#') => format!("{name}{link}"),
-                None => match link.strip_prefix("../") {
-                    Some(link) => link.to_owned(),
-                    None => dir.join(link).to_str().unwrap().to_owned(),
-                },
+                None => from_root(dir, link),
             };
             assert!(leads_somewhere(&documents, &link), "{name}: {link}");
         }
@@ -107,7 +112,8 @@ fn comments_cite_pages_of_this_repository() {
         for cited in comments.flat_map(|line| line.split('`')) {
             let file = cited.split('#').next().unwrap_or_default();
             if file.ends_with(".md") {
-                let found = ["", "docs/"].iter().any(|dir| leads_somewhere(&documents, &format!("{dir}{cited}")));
+                let mut dirs = documents.keys().filter_map(|name| Path::new(name).parent());
+                let found = dirs.any(|dir| leads_somewhere(&documents, &from_root(dir, cited)));
                 assert!(found, "{}: {cited}", path.display());
             }
         }

@@ -1,4 +1,4 @@
-//! Riak's configuration file, `riak.conf` (`docs/riak-conf.md`).
+//! Riak's configuration file, `riak.conf` (`docs/reference/riak-conf.md`).
 
 mod convert;
 mod file;

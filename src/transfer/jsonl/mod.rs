@@ -1,4 +1,4 @@
-//! Whole objects as JSON Lines (`docs/export.md`).
+//! Whole objects as JSON Lines (`docs/operating/export.md`).
 
 mod export;
 mod import;

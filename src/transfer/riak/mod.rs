@@ -1,4 +1,4 @@
-//! Copies bucket types, properties, search indexes and objects from Riak, pass by pass (`docs/migrating.md`). It runs in the server.
+//! Copies bucket types, properties, search indexes and objects from Riak, pass by pass (`docs/start/migrating.md`). It runs in the server.
 
 mod job;
 mod names;

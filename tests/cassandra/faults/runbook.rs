@@ -1,4 +1,4 @@
-//! What docs/cassandra-operations.md tells an operator to do with nodes, once and under load. No request may fail.
+//! What docs/operating/cassandra-operations.md tells an operator to do with nodes, once and under load. No request may fail.
 
 use rustix::process::Signal;
 

@@ -32,7 +32,7 @@ enum Step {
     Reconnect,
 }
 
-/// The stages of a login, as `docs/security.md` describes them.
+/// The stages of a login, as `docs/operating/security.md` describes them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Plain,

@@ -23,14 +23,15 @@ const RUN_ELSEWHERE: [&str; 8] =
     ["deploy/release.sh", "nodetool ", "grpcurl ", "cargo ", ".ci/", "benches/", "tests/", "openssl "];
 
 /// This document sets up a server step by step. `security.rs` runs all of it.
-pub const SET_UP: &str = "docs/security.md";
+pub const SET_UP: &str = "docs/operating/security.md";
 
 /// The document about Cassandra. `tests/cassandra` runs its commands, because they need a cluster.
-const OF_CLUSTERS: &str = "docs/cassandra.md";
+const OF_CLUSTERS: &str = "docs/operating/cassandra.md";
 
 /// All documents at the top and in `docs`.
 fn documents() -> Vec<PathBuf> {
-    let files = [".", "docs"].into_iter().flat_map(|dir| fs::read_dir(dir).unwrap());
+    let dirs = [".", "docs", "docs/start", "docs/coding", "docs/operating", "docs/reference", "docs/internals"];
+    let files = dirs.into_iter().flat_map(|dir| fs::read_dir(dir).unwrap());
     let mut documents: Vec<_> = files.map(|file| file.unwrap().path()).collect();
     documents.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
     documents.sort();
@@ -154,7 +155,7 @@ fn every_example_is_run_by_somebody() {
             let place = document.display();
             match language.as_str() {
                 "bash" | "python" | "toml" => {}
-                "haproxy" if document == Path::new("docs/proxies.md") => {}
+                "haproxy" if document == Path::new("docs/operating/proxies.md") => {}
                 "sh" if text.starts_with("ombak ") => {}
                 "sh" => {
                     for line in text.lines().filter(|line| !line.starts_with(' ')) {

@@ -1,5 +1,5 @@
 //! The keys, commands, flags, routes, metrics, output and stored data of earlier releases keep working
-//! (`docs/compatibility.md`). `record.py` adds the names of a release.
+//! (`docs/reference/compatibility.md`). `record.py` adds the names of a release.
 
 #[path = "../../support/released.rs"]
 mod released;
@@ -84,7 +84,7 @@ fn every_released_command_has_its_flags() {
 /// No single server shows all metrics. A test in `tests/house` holds this page equal to the code.
 #[test]
 fn every_released_metric_has_its_type_and_its_labels() {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/metrics.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/metrics.md")).unwrap();
     for line in entries(include_str!("metrics.txt")) {
         let words: Vec<_> = line.split(' ').collect();
         let [name, kind, ref labels @ ..] = words[..] else { panic!("{line}") };

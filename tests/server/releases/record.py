@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""record.py OMBAK METRICS: adds the names of a release to the lists in this folder. METRICS is its `docs/metrics.md`.
+"""record.py OMBAK METRICS: adds the names of a release to the lists in this folder. METRICS is its `docs/reference/metrics.md`.
 
 It adds to `commands.txt` and `metrics.txt`, and writes the keys to `VERSION.toml`. No name is ever taken away. Routes, and the
 commands and flags that no help shows, are added by hand.

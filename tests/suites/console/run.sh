@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh [WORDS] : tests the console in Chromium. With WORDS, it runs only the tests that have them in their name.
-# run.sh --picture : makes docs/console.png.
+# run.sh --picture : makes docs/coding/console.png.
 #   OMBAK           the program (default: target/release/ombak)
 #   CHROMIUM        the browser (default: chromium)
 #   CONSOLE_FILES   a folder whose files replace those inside the program, to try a change without a build
@@ -24,5 +24,5 @@ mkdir -p "$packages"
 
 CHROMIUM=$(command -v "${CHROMIUM:-chromium}")
 export OMBAK CHROMIUM NODE_PATH=$packages/node_modules
-[ "${1:-}" != --picture ] || exec node "$here/picture.mjs" "$here/../../../docs/console.png"
+[ "${1:-}" != --picture ] || exec node "$here/picture.mjs" "$here/../../../docs/coding/console.png"
 exec node "$here/main.mjs" "$@"

@@ -1,4 +1,4 @@
-"""Replaces grpcurl if it is not installed. It has the options that docs/atomix.md uses.
+"""Replaces grpcurl if it is not installed. It has the options that docs/operating/atomix.md uses.
 
     grpcurl.py [-plaintext] [-d JSON] ADDRESS (list | SERVICE/METHOD)
 

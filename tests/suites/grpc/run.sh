@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh : tests maps with a standard gRPC client: Python's grpcio, with stubs made from proto/. It checks the operations and their errors.
-# Then it runs the examples of docs/atomix.md. The script starts the server, and prints 'N passed, N failed' for both parts. The exit code
+# Then it runs the examples of docs/operating/atomix.md. The script starts the server, and prints 'N passed, N failed' for both parts. The exit code
 # is 0 only if nothing failed.
 #   OMBAK   the program (default: target/release/ombak)
 #   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
@@ -26,11 +26,11 @@ protos=$(cd "$root/proto" && find atomix -name '*.proto')
 start_server "$work"
 PYTHONPATH=$work/stubs "$VENV/bin/python" "$here/acceptance.py" "127.0.0.1:$GRPC_PORT"
 
-# This runs the examples of docs/atomix.md. grpcurl.py replaces grpcurl. tests/server/pbc/documents.rs runs the commands of
+# This runs the examples of docs/operating/atomix.md. grpcurl.py replaces grpcurl. tests/server/pbc/documents.rs runs the commands of
 # `ombak`.
 grpcurl() { "$VENV/bin/python" "$here/grpcurl.py" "$@"; }
 ombak() { :; }
-examples=$(awk '/^```$/ { take = 0 } take; /^```sh$/ { take = 1 }' "$root/docs/atomix.md")
+examples=$(awk '/^```$/ { take = 0 } take; /^```sh$/ { take = 1 }' "$root/docs/operating/atomix.md")
 eval "${examples//127.0.0.1:5678/127.0.0.1:$GRPC_PORT}" >"$work/examples"
 stop_server
 expect_no_warnings "$work"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# run.sh : compares `ombak pbc encode` with `protoc --encode`, and runs the scripts of docs/protocol.md that need `nc` or `protoc`.
+# run.sh : compares `ombak pbc encode` with `protoc --encode`, and runs the scripts of docs/coding/protocol.md that need `nc` or `protoc`.
 #   OMBAK   the program (default: target/release/ombak)
 #   VENV    a Python environment with grpcio-tools (tests/support/venv.sh)
 set -euo pipefail
@@ -17,7 +17,7 @@ cd "$root"
 "$VENV/bin/python" tests/suites/pbc/encode.py "$OMBAK"
 
 awk -v to="$work/block" '/^```/ { file = $0 == "```bash" ? to (++n) ".sh" : $0 == "```text" && last ? to n ".txt" : ""
-    if ($0 != "```") last = $0 == "```bash"; next } file { print >file }' docs/protocol.md
+    if ($0 != "```") last = $0 == "```bash"; next } file { print >file }' docs/coding/protocol.md
 passed=0
 for script in "$work"/block*.sh; do
     grep -q 'nc -N' "$script" || continue

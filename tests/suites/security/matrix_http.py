@@ -3,7 +3,7 @@
 
 usage: matrix_http.py HTTP_PORT HTTPS_PORT CERTIFICATES     with the commands of `matrix.py --commands` as security_file
 
-The table lists the permissions that Riak needs. docs/differences.md names the requests that need more in Ombak. People write this table by
+The table lists the permissions that Riak needs. docs/reference/differences.md names the requests that need more in Ombak. People write this table by
 hand, so that it is independent of the server's code.
 """
 import base64, http.client, ssl, sys
