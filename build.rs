@@ -1,5 +1,5 @@
 //! Generates the Rust types and services of `proto/`. They are included in the files `generated.rs` of
-//! `src/message`, `src/grpc`, `src/dump` and `src/group/etcd`.
+//! `src/api/pbc/message`, `src/api/grpc`, `src/backup/dump` and `src/group/etcd`.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use protox::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, 
 
 const RIAK: [&str; 5] = ["riak.proto", "riak_kv.proto", "riak_dt.proto", "riak_search.proto", "riak_yokozuna.proto"];
 
-/// The last field of messages that have more than their released types. `src/message/later.rs` reads the others.
+/// The last field of messages that have more than their released types. `src/api/pbc/message/later.rs` reads the others.
 const LAST_RELEASED_FIELDS: [(&str, i32); 2] = [("RpbBucketProps", 29), ("DtUpdateReq", 14)];
 
 const GRPC: [&str; 5] = [
@@ -38,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Fields of bytes are slices of the received frame, so that values are not copied.
         .bytes(["."])
         // This message has two layouts, so it is declared by hand.
-        .extern_path(".MapOp", "crate::message::map_op::MapOp")
+        .extern_path(".MapOp", "crate::api::pbc::message::map_op::MapOp")
         .compile_fds(descriptors)?;
 
     prost_build::Config::new().bytes(["."]).compile_fds(protox::compile(["ombak/dump.proto"], ["proto"])?)?;
@@ -49,14 +49,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The reflection service sends these descriptors.
     std::fs::write(out_dir.join("grpc_descriptors.bin"), descriptors.encode_to_vec())?;
     tonic_prost_build::configure()
-        .codec_path("crate::grpc::codec::BoundedCodec")
+        .codec_path("crate::api::grpc::codec::BoundedCodec")
         .bytes(".")
         .include_file("grpc.rs")
         .compile_fds(descriptors)?;
     Ok(())
 }
 
-/// The value of `SCHEMA` in `src/message/generated.rs`.
+/// The value of `SCHEMA` in `src/api/pbc/message/generated.rs`.
 fn schema(descriptors: &FileDescriptorSet) -> String {
     let messages: Vec<_> = descriptors.file.iter().flat_map(|file| &file.message_type).collect();
     let field = |field: &FieldDescriptorProto| {

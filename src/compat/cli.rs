@@ -1,4 +1,4 @@
-//! The enums of commands that were public. Their variants run the same functions as those of their successor.
+//! The command line. The released enums of commands run the same functions as their private successor.
 #![allow(missing_docs, reason = "`program::Command` has the help of the variants")]
 
 use std::ffi::OsString;
@@ -8,12 +8,13 @@ use std::sync::LazyLock;
 use clap::builder::Resettable;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::cli::completions::CompletionsArgs;
-use crate::cli::{
-    CassandraCommand, CliError, Outcome, ServeArgs, bench, bucket_type, config_show, del, fetch, get, help, inspect,
-    list, map, node, props, put, security, status, update, watch,
+use crate::admin::cli::completions::CompletionsArgs;
+pub use crate::admin::cli::*;
+use crate::admin::cli::{
+    bench, bucket_type, config_show, del, fetch, get, help, inspect, list, map, node, props, put, security, status,
+    update, watch,
 };
-use crate::config::{Config, Effective, Flags, Sources};
+use crate::admin::config::{Config, Effective, Flags, Sources};
 
 /// The arguments of 0.1.1.
 #[derive(Debug, Parser)]
@@ -148,7 +149,7 @@ pub fn completions(arguments: &ArgMatches, program: impl FnOnce() -> clap::Comma
 
 /// Gives a command the help of its successor.
 pub(in crate::compat) fn with_help(command: clap::Command) -> clap::Command {
-    static PROGRAM: LazyLock<clap::Command> = LazyLock::new(crate::program::definition);
+    static PROGRAM: LazyLock<clap::Command> = LazyLock::new(crate::admin::program::definition);
     let Some(successor) = PROGRAM.find_subcommand(command.get_name()) else { return command };
     let [about, long] = [successor.get_about(), successor.get_long_about()].map(|text| Resettable::from(text.cloned()));
     command.about(about).long_about(long)

@@ -1,14 +1,11 @@
-//! The requests of the control socket that were public. They send the same bytes as their successors.
+//! The control socket. The released request type sends the same bytes as its private successor.
 #![allow(missing_docs, reason = "the variants are those of `control::Request`")]
 
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::control::{
-    ControlError, ControlReply, Inspection, MapChange, MapPlace, Replies, Request, SecurityWords, StandbyRequest, ask,
-    send,
-};
+pub use crate::admin::control::*;
 
 /// The requests that a server of 0.1.1 knew. `props_json` is `{"props":{…}}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,12 +1,12 @@
-//! The enum of the commands for the data directory that was public.
+//! The commands that work on a data directory.
 #![allow(missing_docs, reason = "`program::Command` has the help of the variants")]
 
 use clap::Subcommand;
 
 use super::cli::with_help;
-use crate::cli::{CliError, Outcome};
-use crate::config::Settings;
-use crate::maintenance::{BackupArgs, ExportArgs, ImportCommand, RestoreArgs, check, compact, repair};
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::Settings;
+pub use crate::admin::maintenance::*;
 
 /// A command that works on the data directory.
 #[derive(Debug, Subcommand)]

@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::latin_1;
 
 #[doc(hidden)]
-pub use crate::compat::domain_index::*;
+pub use super::old_names::index::*;
 
 /// The longest integer in an index, in decimal digits. Riak has no such limit. Here there is one, because a
 /// continuation holds integers in binary, and the time to convert them grows with the square of their length.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::erlang::print;
+use crate::support::erlang::print;
 
 /// The bucket type that always exists. A request without a type means this one (`riak-behaviour.md#names`).
 pub const DEFAULT_TYPE: &[u8] = b"default";

@@ -23,6 +23,7 @@ pub(crate) mod latin_1;
 pub(crate) mod metadata;
 pub mod object;
 pub(crate) mod object_size;
+mod old_names;
 pub(crate) mod part;
 #[doc(hidden)]
 pub mod pattern;
@@ -42,4 +43,4 @@ pub(crate) mod search;
 pub mod selection;
 
 #[doc(hidden)]
-pub use crate::compat::domain::*;
+pub use self::old_names::root::*;

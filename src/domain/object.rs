@@ -18,7 +18,7 @@ use super::selection::LiveCells;
 #[doc(hidden)]
 pub use super::content::Content;
 #[doc(hidden)]
-pub use crate::compat::domain_object::*;
+pub use super::old_names::object::*;
 
 /// The conditions of a put. A request can have both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use flate2::bufread::{DeflateDecoder, ZlibDecoder};
 
 use super::context::MAGIC;
-use crate::erlang::Term;
-use crate::erlang::external::{TermLimits, decode, encode};
+use crate::support::erlang::Term;
+use crate::support::erlang::external::{TermLimits, decode, encode};
 
 /// The largest clock, before and after it is inflated. This is enough for a thousand actors; Riak prunes at 50.
 const BYTES_MAX: usize = 64 * 1024;

@@ -4,7 +4,7 @@
 use sha1::{Digest, Sha1};
 
 use super::key::{BucketName, ObjectName};
-use crate::erlang::{Term, external};
+use crate::support::erlang::{Term, external};
 
 /// The numbers of the partitions that would hold an object's replicas, in the order of the ring.
 ///

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::key::BucketName;
-use crate::erlang::print::binary;
+use crate::support::erlang::print::binary;
 
 /// The value of `search_index` that detaches a bucket.
 pub(crate) const DONT_INDEX: &[u8] = b"_dont_index_";

@@ -12,12 +12,12 @@ use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Engine, EngineError, NamesRequest};
-use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::feed::{Cursor, Token, encode_bucket};
 use crate::domain::key::{BucketName, ObjectName, separator};
-use crate::fault;
-use crate::receipt::{Cause, Receipt, StoreError};
 use crate::store::change_log::ChangeLog;
+use crate::support::budget::SMALL_BYTES_MAX;
+use crate::support::fault;
+use crate::support::receipt::{Cause, Receipt, StoreError};
 
 /// A page that finds few keys ends after so many reads of the store. All but the first ask for so many entries.
 const READS_MAX: usize = 16;

@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::receipt::StoreError;
 use crate::store::{Grant, Store};
+use crate::support::receipt::StoreError;
 
 /// Tells the time since 1970.
 pub(super) type WallClock = Arc<dyn Fn() -> Duration + Send + Sync>;

@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
-use super::riak_contexts::Use;
+use super::import::riak_contexts::Use;
 use super::{Engine, EngineError, Guarantees};
 use crate::domain::key::ObjectName;
 use crate::domain::object::{self, PutCondition};
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::LiveCells;
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 impl Engine {
     /// The same guarantees, with a context of this server for a vclock of Riak.

@@ -9,8 +9,8 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object::PutCondition;
 use crate::domain::props::BucketProps;
 use crate::domain::riak_clock;
-use crate::receipt::Receipt;
-use crate::telemetry::tally::{self, Event};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::tally::{self, Event};
 
 impl Inner {
     /// The properties of a bucket as they hold for plain objects.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::idempotency::Once;
+use super::import::riak_contexts::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
-use super::riak_contexts::Use;
 use super::{Engine, EngineError, Guarantees, ReadOptions, WriteOptions, check_hooks};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::update::{self, Request};
@@ -20,10 +20,10 @@ use crate::domain::object;
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::Receipt;
 use crate::store::Demand;
-use crate::telemetry::operation::Operation as Timed;
-use crate::telemetry::tally;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::operation::Operation as Timed;
+use crate::support::telemetry::tally;
 
 /// A bucket that a data type request names.
 #[derive(Clone, Debug)]

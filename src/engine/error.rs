@@ -2,7 +2,6 @@
 
 use thiserror::Error;
 
-use crate::budget::NoMemory;
 use crate::domain::context::ContextError;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, UpdateError};
@@ -10,8 +9,9 @@ use crate::domain::index::IndexError;
 use crate::domain::object::ObjectError;
 use crate::domain::props::{Hook, PropsError};
 use crate::domain::quorum::QuorumError;
-use crate::receipt::StoreError;
-use crate::telemetry::request::Severity;
+use crate::support::budget::NoMemory;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::request::Severity;
 
 /// Why an operation failed. Nothing of it was applied, unless the store failed while it was writing.
 #[derive(Debug, Error)]

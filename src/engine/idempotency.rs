@@ -16,10 +16,10 @@ use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Level;
-use crate::receipt::{Cause, Receipt};
 use crate::store::Store;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
-use crate::telemetry::task;
+use crate::support::receipt::{Cause, Receipt};
+use crate::support::telemetry::task;
 
 /// The pause between two searches for old keys is a quarter of their retention, but at least this.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -8,14 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::ages::{AGES_TOGETHER, Alive};
+use super::expiry::ages::{AGES_TOGETHER, Alive};
 use super::listing::read_before;
 use super::{Engine, EngineError};
 use crate::domain::index::{IndexRange, Posting, Term};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
-use crate::receipt::{Receipt, StoreError};
-use crate::telemetry::tally::{self, LongWork, Task};
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::tally::{self, LongWork, Task};
 
 /// A query. It finds all postings in the range, unless the other fields narrow it.
 #[derive(Clone, Debug)]

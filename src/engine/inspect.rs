@@ -14,8 +14,8 @@ use crate::domain::datatype::value::{Folder, Kind, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::{CellPages, Demand, Layout, ObjectState, Seen};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// Why a part of an object cannot be read.
 #[derive(Debug, Error)]

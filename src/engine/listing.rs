@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
-use super::ages::Alive;
+use super::expiry::ages::Alive;
 use super::{Engine, EngineError};
 use crate::domain::key::BucketName;
-use crate::receipt::{Receipt, StoreError};
-use crate::telemetry::tally::{self, Event, LongWork, Task};
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::tally::{self, Event, LongWork, Task};
 
 /// The names of a listing that are still to come.
 pub struct Listing {

@@ -17,9 +17,9 @@ use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
 use crate::domain::quorum::Level;
 use crate::domain::selection::Selection;
-use crate::receipt::{Receipt, StoreError};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, Store};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// How often a write is tried while a database is overloaded or away. The same cells may be written twice.
 const ATTEMPTS_MAX: u32 = 8;

@@ -8,7 +8,7 @@ use crate::domain::delta::Delta;
 use crate::domain::floor::Floor;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 impl Engine {
     /// Merges cells and floors into an object, all or none. The cells keep their dots. States may come in any order and

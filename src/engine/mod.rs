@@ -3,7 +3,6 @@
 //! Knows: the domain, the store's trait, bucket types and properties, deadlines.
 //! Must not know: messages, connections, any front end, any particular store.
 
-mod ages;
 pub mod atomix;
 #[doc(hidden)]
 pub mod buckets;
@@ -13,20 +12,19 @@ mod conditions;
 mod consistent;
 mod datatypes;
 mod error;
-mod expirer;
 mod expiry;
 mod idempotency;
-mod imported;
+mod import;
 mod indexes;
 mod inspect;
 mod large;
-mod ledger;
 mod listing;
 mod load;
 mod merge;
 mod name_pages;
 mod object_locks;
 mod objects;
+mod old_names;
 mod options;
 mod parts;
 mod races;
@@ -36,14 +34,11 @@ mod removers;
 mod replace;
 mod replicas;
 mod requests;
-mod riak_contexts;
 mod scan;
 mod search_feed;
 mod start;
 mod trimmer;
 mod watch;
-mod watched;
-mod watched_state;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -56,8 +51,7 @@ use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
 use self::reaper::Reaper;
 use self::removers::Removers;
-use self::watched::Watched;
-use crate::budget::MemoryBudget;
+use self::watch::watched::Watched;
 use crate::domain::context::{CausalContext, ContextError, ObjectIdentity};
 use crate::domain::delta::Delta;
 use crate::domain::key::{BucketName, ObjectName};
@@ -66,12 +60,13 @@ use crate::domain::props::{BucketProps, SyncOnWrite};
 use crate::domain::quorum::Level;
 use crate::domain::riak_clock::is_riak_clock;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::Receipt;
 use crate::store::used_keys::{Attempt, KeyLimits};
 use crate::store::write_budget::WritePermit;
 use crate::store::{Demand, Snapshot, Store};
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::support::budget::MemoryBudget;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};
@@ -80,11 +75,12 @@ pub(crate) use self::changes::{ChangeFeed, FeedError, Page, Since};
 pub use self::datatypes::{DataTypeBucket, Fetched, Update};
 pub use self::error::EngineError;
 pub use self::expiry::ExpiryOptions;
+pub(crate) use self::import::ledger::Topic;
+pub(crate) use self::import::riak_contexts::FOLLOWING_LEASE;
 pub use self::indexes::{IndexQuery, Postings};
 pub use self::inspect::{CausalState, InspectError, MemberRange, Members, SiblingState};
 pub use self::large::decode_aside;
 pub(crate) use self::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn, text_elements};
-pub(crate) use self::ledger::Topic;
 pub use self::listing::Listing;
 pub(crate) use self::load::Loader;
 pub(crate) use self::name_pages::NamesRequest;
@@ -97,17 +93,16 @@ pub(crate) use self::replace::CheckedReplacement;
 pub use self::replicas::{ReadOptions, WriteOptions};
 pub(crate) use self::requests::Guarantees;
 pub use self::requests::{DeleteRequest, PutRequest};
-pub(crate) use self::riak_contexts::FOLLOWING_LEASE;
 pub(crate) use self::scan::Scanned;
 pub(crate) use self::search_feed::SearchFeed;
+pub(crate) use self::watch::state::State;
+pub(crate) use self::watch::watched::WatchError;
 pub(crate) use self::watch::{Watch, WatchOptions};
-pub(crate) use self::watched::WatchError;
-pub(crate) use self::watched_state::State;
 
 #[doc(hidden)]
-pub use crate::compat::engine::*;
+pub use self::old_names::*;
 #[doc(hidden)]
-pub use crate::{receipt::StoreError, telemetry::measure::DurableCounts};
+pub use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// Runs operations on one store. Cloning gives another handle to the same engine.
 ///

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{Engine, EngineError, IndexQuery};
 use crate::domain::index::IndexRange;
 use crate::domain::key::{BucketName, prefix_end};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// Every store orders buckets by at least so many of their first bytes.
 const ORDERED_BYTES: usize = 512;

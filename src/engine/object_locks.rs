@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::error::EngineError;
-use crate::telemetry::tally;
+use crate::support::telemetry::tally;
 
 /// The number of lists. With more of them, threads rarely wait for each other. With fewer, all lists stay in the
 /// processor's cache.

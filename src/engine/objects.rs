@@ -9,13 +9,12 @@ use md5::{Digest, Md5};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::idempotency::Once;
+use super::import::riak_contexts::Use;
 use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
 use super::reads::{send_value, unhurried};
-use super::riak_contexts::Use;
 use super::{
     DeleteRequest, Engine, EngineError, Guarantees, PutRequest, ReadOptions, WriteOptions, check_hooks, consistent,
 };
-use crate::budget::Allowance;
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
@@ -29,10 +28,11 @@ use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
 use crate::domain::selection::LiveCells;
 use crate::domain::{base62, index, object_size};
-use crate::receipt::Receipt;
 use crate::store::{Demand, Seen};
-use crate::telemetry::operation::Operation;
-use crate::telemetry::tally::{self, Event};
+use crate::support::budget::Allowance;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::operation::Operation;
+use crate::support::telemetry::tally::{self, Event};
 
 /// A plain object as a client sees it.
 #[derive(Clone, Debug, Default, PartialEq)]

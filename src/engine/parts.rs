@@ -5,16 +5,16 @@ use bytes::Bytes;
 use super::datatypes::timed_fetch;
 use super::reads::{next_page, send_value};
 use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView};
-use crate::budget::{Allowance, SMALL_BYTES_MAX};
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
 use crate::domain::datatype::{DataType, FieldValue, Value};
 use crate::domain::key::ObjectName;
 use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is_collection, name_after};
-use crate::receipt::{Cause, Receipt};
 use crate::store::OpenObject;
-use crate::telemetry::operation::Operation;
-use crate::telemetry::tally;
+use crate::support::budget::{Allowance, SMALL_BYTES_MAX};
+use crate::support::receipt::{Cause, Receipt};
+use crate::support::telemetry::operation::Operation;
+use crate::support::telemetry::tally;
 
 /// A page to read. It has the members or fields that follow `after`.
 #[derive(Clone, Debug)]

@@ -18,9 +18,9 @@ use crate::domain::key::ObjectName;
 use crate::domain::object;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::{Demand, StoreFuture};
-use crate::telemetry::task;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::task;
 
 /// If a write fails or its client leaves, the object is read after this time. By then, a replica that was away for a moment
 /// has passed the write on.

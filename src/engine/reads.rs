@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use super::{EngineError, Inner};
-use crate::budget::Allowance;
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::key::ObjectName;
 use crate::domain::selection::Selection;
-use crate::receipt::{Cause, Receipt, StoreError};
 use crate::store::{CellPages, Demand, OpenObject, Seen, StoreFuture};
+use crate::support::budget::Allowance;
+use crate::support::receipt::{Cause, Receipt, StoreError};
 
 impl Inner {
     /// Reads what [`Selection::values`] selects.

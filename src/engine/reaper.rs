@@ -17,9 +17,9 @@ use super::error::EngineError;
 use super::removers::Removers;
 use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::pacing::RemovalPacer;
-use crate::telemetry::task;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task;
 
 /// The number of objects whose tombstones are removed at the same time.
 const REMOVALS_MAX: usize = 64;

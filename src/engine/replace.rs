@@ -23,7 +23,7 @@ use crate::domain::object_size;
 use crate::domain::props::BucketProps;
 use crate::domain::replacement::{self, Replacement};
 use crate::domain::selection::LiveCells;
-use crate::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// A replacement that its bucket and the limits allow.
 pub(crate) struct CheckedReplacement {

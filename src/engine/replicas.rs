@@ -7,7 +7,7 @@ use super::EngineError;
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::{self, Level, Quorum, QuorumError};
 use crate::domain::selection::LiveCells;
-use crate::receipt::{Cause, QuorumName, StoreError};
+use crate::support::receipt::{Cause, QuorumName, StoreError};
 
 /// The demands of a read. The bucket's properties replace missing ones.
 #[derive(Clone, Copy, Debug, Default)]

@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::buckets::FrozenProps;
 use super::{Engine, EngineError, ObjectView};
-use crate::budget::Allowance;
 use crate::domain::context::CausalContext;
 use crate::domain::expiry;
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
-use crate::receipt::Receipt;
 use crate::store::{CellPages, Demand, OpenObject, Snapshot};
+use crate::support::budget::Allowance;
+use crate::support::receipt::Receipt;
 
 const KEYS_PER_PAGE: usize = 1000;
 

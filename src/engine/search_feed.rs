@@ -13,10 +13,10 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::feed::{Position, SEARCH_FEED, searched_object};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::fault;
-use crate::receipt::{Receipt, StoreError};
 use crate::store::OpenObject;
 use crate::store::change_log::ChangeLog;
+use crate::support::fault;
+use crate::support::receipt::{Receipt, StoreError};
 
 /// Nothing that it returns may be shown before [`sync`](Self::sync). None of its reads counts as a client's.
 #[derive(Clone, Copy)]

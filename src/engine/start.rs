@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use super::clock::HybridClock;
+use super::expiry::expirer;
 use super::large::LargeRequests;
 use super::object_locks::ObjectLocks;
 use super::reaper::Reaper;
 use super::removers::Removers;
-use super::{
-    Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, expirer, idempotency, trimmer,
-};
-use crate::budget::MemoryBudget;
+use super::{Buckets, DeleteMode, Engine, EngineError, EngineOptions, ExpiryOptions, Inner, idempotency, trimmer};
 use crate::store::Store;
 use crate::store::used_keys::KeyLimits;
+use crate::support::budget::MemoryBudget;
 
 impl Engine {
     /// Starts an engine on a store. Must be called inside a tokio runtime, since tombstones and expired objects are

@@ -8,8 +8,8 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Inner;
-use crate::receipt::StoreError;
-use crate::telemetry::task;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task;
 
 // The pause between two trims is a quarter of the shortest retention, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use super::peers::Link;
 use super::roster::Roster;
 use super::view::{Snapshot, Transaction};
 use crate::engine::atomix::MapError;
-use crate::telemetry::{clock, task};
+use crate::support::telemetry::{clock, task};
 
 /// The pause between two reads of etcd.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

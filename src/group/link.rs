@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use thiserror::Error;
 
 use crate::domain::atomix::{Change, ChangePage, KeyState, Partition, Partitions};
-use crate::fault;
+use crate::support::fault;
 
 /// A round takes no further partition once it has so many bytes.
 const ROUND_BYTES: usize = 4 * 1024 * 1024;

@@ -10,7 +10,7 @@ use super::membership::Membership;
 use super::options::Rules;
 use super::view::{MEMBERS_MAX, Member, Presence, Renewal, Snapshot, Transaction, View};
 use crate::domain::atomix::{Refusal, Role, Standing};
-use crate::fault;
+use crate::support::fault;
 
 /// A member that may take over waits so long for each one before it.
 const RANK_DELAY: Duration = Duration::from_millis(300);

@@ -15,8 +15,8 @@ use super::record;
 use super::roster::{Roster, Shard, Topology};
 use crate::domain::atomix::{Partition, PartitionSet, Role};
 use crate::engine::atomix::{Maps, Replicated};
-use crate::receipt::StoreError;
-use crate::telemetry::clock;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::clock;
 
 /// A member of a group. Clones share it.
 #[derive(Clone)]

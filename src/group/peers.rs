@@ -11,7 +11,7 @@ use super::member::Group;
 use super::view::Presence;
 use crate::domain::atomix::{ChangePage, KeyState, Partition, Partitions};
 use crate::engine::atomix::{Entries, Replicated};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// How long a backup waits to hear from etcd of a new term that a caller has.
 const NEW_TERM_TIMEOUT: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::membership::Membership;
 use crate::engine::atomix::Maps;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 const DAMAGED: StoreError = StoreError::Damaged { what: "record of the maps' group" };
 

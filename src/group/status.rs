@@ -8,8 +8,8 @@ use super::machine::Machine;
 use super::member::{EtcdRequest, Group};
 use super::roster::{Roster, Shard};
 use crate::domain::atomix::{Partition, PartitionSet, Refusal};
-use crate::telemetry::measure::Measure;
-use crate::telemetry::{clock, metrics};
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::{clock, metrics};
 
 /// The group as one member sees it.
 #[derive(Clone, Debug, Serialize, Deserialize)]

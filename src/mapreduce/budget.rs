@@ -9,9 +9,9 @@ use thiserror::Error;
 use super::MapReduceOptions;
 use super::error::{JobError, SendingError};
 use super::job::{Inputs, Job, PhaseKind};
-use crate::budget::NoMemory;
 use crate::engine::{Engine, LARGE_BYTES_MIN};
-use crate::erlang::Term;
+use crate::support::budget::NoMemory;
+use crate::support::erlang::Term;
 
 /// How many copies of an input or an argument a job may hold at once, in its tasks and in the reports of their errors.
 const COPIES_MAX: usize = 8;

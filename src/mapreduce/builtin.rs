@@ -8,8 +8,8 @@ use super::filter::parse_integer;
 use super::input::MapInput;
 use super::job::LinkMatch;
 use crate::domain::content::Content;
-use crate::erlang::Term;
-use crate::erlang::print::QUOTED_BYTES_MAX;
+use crate::support::erlang::Term;
+use crate::support::erlang::print::QUOTED_BYTES_MAX;
 
 /// The name of Riak's module.
 pub(super) const MODULE: &str = "riak_kv_mapreduce";
@@ -325,8 +325,8 @@ fn string_to_integer(input: Term) -> Result<Term, Fault> {
 mod tests {
     use super::*;
     use crate::domain::content::Link;
-    use crate::erlang::tests::terms;
-    use crate::erlang::{json, print};
+    use crate::support::erlang::tests::terms;
+    use crate::support::erlang::{json, print};
     use proptest::prelude::*;
 
     fn input() -> MapInput {

@@ -6,9 +6,9 @@ use thiserror::Error;
 use super::filter::FilterError;
 use crate::domain::index::IndexError;
 use crate::engine::EngineError;
-use crate::erlang::Term;
-use crate::erlang::external::{DecodeError, EncodeError};
-use crate::erlang::json::{ParseError, RenderError};
+use crate::support::erlang::Term;
+use crate::support::erlang::external::{DecodeError, EncodeError};
+use crate::support::erlang::json::{ParseError, RenderError};
 
 /// A job was refused or has failed.
 #[derive(Debug, Error)]

@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::domain::latin_1::{lower_case, upper_case};
 use crate::domain::pattern::Pattern;
-use crate::erlang::{Term, print};
+use crate::support::erlang::{Term, print};
 
 /// The longest text for `similar_to`. The time of a comparison grows with the product of both lengths.
 const SIMILAR_TEXT_BYTES_MAX: usize = 1024;
@@ -377,7 +377,7 @@ fn is_within_distance(a: &[u8], b: &[u8], distance_max: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::erlang::json;
+    use crate::support::erlang::json;
     use proptest::prelude::*;
 
     fn compile(steps: &str) -> Result<KeyFilter, FilterError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::error::Fault;
 use crate::domain::key::BucketName;
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 /// The buckets that a job may read. By default these are all.
 #[derive(Clone, Default)]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::domain::key::{BucketName, ObjectName};
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 /// An input of a map or link phase: the name of an object, with the key data that came with it.
 ///
@@ -96,7 +96,7 @@ pub(super) fn bucket_name(term: &Term) -> Option<BucketName> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::erlang::{json, print};
+    use crate::support::erlang::{json, print};
 
     fn term(text: &str) -> Term {
         json::parse(text.as_bytes(), 100).unwrap()

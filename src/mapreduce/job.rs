@@ -9,7 +9,7 @@ use super::error::InputsError;
 use super::input::{MapInput, bucket_name};
 use crate::domain::index::{self, IndexError, IndexRange, Integer, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 /// The timeout of a job that names none.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);

@@ -12,8 +12,8 @@ use super::job::Script;
 use super::plan::{Run, Stage, phase_number};
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, ObjectView};
-use crate::erlang::Term;
-use crate::receipt::Receipt;
+use crate::support::erlang::Term;
+use crate::support::receipt::Receipt;
 
 /// A map or link phase. A clone is another handle to the same phase.
 #[derive(Clone)]

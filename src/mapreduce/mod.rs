@@ -13,6 +13,7 @@ mod input;
 mod javascript;
 mod job;
 mod map;
+mod old_names;
 mod output;
 mod parse;
 mod plan;
@@ -35,10 +36,10 @@ pub use self::output::{PhaseResults, Sent};
 pub use self::run::start;
 pub(crate) use self::run::start_with;
 pub(crate) use self::search_input::{Matches, SearchInput};
-use crate::erlang::external::TermLimits;
+use crate::support::erlang::external::TermLimits;
 
 #[doc(hidden)]
-pub use crate::compat::mapreduce::*;
+pub use self::old_names::*;
 
 /// Limits on each job. The default values are given below.
 #[derive(Clone, Debug)]

@@ -11,9 +11,9 @@ use super::input::as_list;
 use super::javascript::marker_as_object;
 use super::job::Encoding;
 use super::plan::phase_number;
-use crate::budget::{Allowance, Pool};
-use crate::erlang::{Term, external, json};
-use crate::receipt::Receipt;
+use crate::support::budget::{Allowance, Pool};
+use crate::support::erlang::{Term, external, json};
+use crate::support::receipt::Receipt;
 
 /// The largest number of results in one frame.
 const FRAME_RESULTS_MAX: usize = 1000;

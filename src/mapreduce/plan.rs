@@ -3,7 +3,7 @@
 use super::builtin::{MODULE, MapFunction, ReduceFunction};
 use super::error::{Caller, JobError, PhaseName, PhaseRefusal};
 use super::job::{Function, Phase, PhaseKind, Script};
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 /// A phase that can be run.
 #[derive(Clone, Debug, PartialEq)]

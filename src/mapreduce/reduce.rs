@@ -5,8 +5,8 @@ use super::builtin::ReduceFunction;
 use super::error::{Failure, JobError};
 use super::javascript::{JavaScript, ReduceCall, Reduction};
 use super::plan::{Run, Stage};
-use crate::erlang::Term;
-use crate::telemetry::task::spawn_blocking;
+use crate::support::erlang::Term;
+use crate::support::telemetry::task::spawn_blocking;
 
 /// The smallest number of inputs for which the function is called, except at the end.
 const BATCH_MIN: usize = 1000;

@@ -23,10 +23,10 @@ use super::search_input::Matches;
 use super::source::Source;
 use crate::domain::key::ObjectName;
 use crate::engine::Engine;
-use crate::erlang::Term;
-use crate::receipt::Receipt;
-use crate::telemetry::tally;
-use crate::telemetry::task::{self, Panicked, Tasks};
+use crate::support::erlang::Term;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::tally;
+use crate::support::telemetry::task::{self, Panicked, Tasks};
 
 /// The number of inputs in one batch of a map.
 const MAP_BATCH: usize = 64;
@@ -253,10 +253,10 @@ mod tests {
     use crate::domain::key::BucketName;
     use crate::domain::object::PutCondition;
     use crate::engine::{EngineOptions, PutRequest, WriteOptions};
-    use crate::erlang::external::TermLimits;
-    use crate::erlang::print;
     use crate::mapreduce::{Fault, JavaScriptLimits, PhaseRefusal};
     use crate::store::memory::MemoryStore;
+    use crate::support::erlang::external::TermLimits;
+    use crate::support::erlang::print;
 
     async fn engine() -> Engine {
         let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::input::key_term;
 use crate::domain::key::ObjectName;
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 /// The objects that a search has found.
 pub(crate) type Matches = Box<dyn Iterator<Item = ObjectName> + Send>;

@@ -11,8 +11,8 @@ use super::job::{IndexInput, Inputs};
 use super::search_input::{Matches, match_term};
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, EngineError, IndexQuery, Listing as KeyListing, Postings};
-use crate::erlang::Term;
-use crate::receipt::Receipt;
+use crate::support::erlang::Term;
+use crate::support::receipt::Receipt;
 
 /// The largest number of inputs in a page.
 const PAGE_MAX: usize = 1000;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 
-use crate::allocator;
+use crate::process::allocator;
 
 /// The interval at which the process looks at its memory. In this time, clients can send about 50 MB of new rows.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use super::error::SearchError;
 use super::limits::{INDEXES_MAX, NAME_BYTES_MAX, SCHEMA_BYTES_MAX, SCHEMAS_BYTES_MAX, SCHEMAS_MAX};
 use crate::domain::search::{Catalog, DONT_INDEX, IndexRecord, SchemaRecord};
 use crate::engine::{CatalogChange, Engine};
-use crate::solr::{self, Schema};
+use crate::search::solr::{self, Schema};
 
 pub(crate) const DEFAULT_SCHEMA: &str = "_yz_default";
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::limits::{LARGE_OBJECT_BYTES, MEDIUM_OBJECT_BYTES, SMALL_OBJECT_BYTES};
-use crate::budget::{Allowance, Pool};
 use crate::domain::key::ObjectName;
 use crate::engine::{EngineError, ObjectView, SearchFeed};
-use crate::receipt::{Cause, Receipt, StoreError};
-use crate::solr::{DataTypeExtractor, Documents, Schema};
-use crate::telemetry::task;
+use crate::search::solr::{DataTypeExtractor, Documents, Schema};
+use crate::support::budget::{Allowance, Pool};
+use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::telemetry::task;
 
 /// An object is tried with each of these in turn.
 #[derive(Clone, Copy, PartialEq)]

@@ -10,7 +10,7 @@ use super::index::IndexError;
 use crate::domain::key::{BucketName, quoted};
 use crate::domain::props::PropsError;
 use crate::engine::EngineError;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 #[derive(Debug, Error)]
 pub(crate) enum SearchError {

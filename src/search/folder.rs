@@ -12,7 +12,7 @@ use super::error::UpdateError;
 use super::index::Index;
 use super::plan::{Plan, Progress};
 use crate::domain::search::IndexId;
-use crate::solr::Schema;
+use crate::search::solr::Schema;
 
 /// It is part of the checksum of a payload. So an index of another format is built anew.
 const FORMAT: u64 = 1;

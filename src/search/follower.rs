@@ -16,7 +16,7 @@ use super::status::Board;
 use super::writing::Slots;
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::{Engine, SearchFeed};
-use crate::telemetry::task;
+use crate::support::telemetry::task;
 
 /// The indexes that are behind share this time in a round.
 const WORK_TIME: Duration = Duration::from_millis(400);

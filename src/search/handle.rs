@@ -16,9 +16,9 @@ use super::limits::QUERIES_MAX;
 use super::status::{Board, Status};
 use crate::domain::search::IndexId;
 use crate::engine::Engine;
-use crate::telemetry::health::Notice;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::task;
+use crate::support::telemetry::health::Notice;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::task;
 
 /// As in Riak.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(45);
@@ -158,7 +158,7 @@ mod tests {
     use crate::domain::dot::{ActorId, Dot, Time};
     use crate::domain::key::{BucketName, ObjectName};
     use crate::engine::EngineOptions;
-    use crate::solr::{Documents, Schema, default_schema};
+    use crate::search::solr::{Documents, Schema, default_schema};
     use crate::store::memory::MemoryStore;
 
     #[tokio::test]

@@ -20,8 +20,8 @@ use crate::domain::key::{ObjectName, quoted};
 use crate::domain::printable;
 use crate::domain::search::{Catalog, IndexId, IndexRecord};
 use crate::engine::{Engine, SearchFeed};
-use crate::fault;
-use crate::telemetry::task;
+use crate::support::fault;
+use crate::support::telemetry::task;
 
 /// The pause after a failure is so many times the duration of the attempt, within these bounds.
 const RETRY_TIMES: u32 = 4;

@@ -13,6 +13,7 @@ mod indexer;
 mod limits;
 mod plan;
 mod query;
+pub(crate) mod solr;
 mod status;
 mod update;
 mod window;

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use super::error::SearchError;
 use super::handle::Search;
 use super::index::{Index, IndexError, Keys, Limits};
-use crate::receipt::Receipt;
-use crate::solr::{Answer, QueryError, Request};
-use crate::telemetry::request::Severity;
+use crate::search::solr::{Answer, QueryError, Request};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::request::Severity;
 
 const MIB: usize = 1024 * 1024;
 /// The memory for the work of a query, and again for its worded answer.

@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use super::index::Index;
 use crate::domain::printable;
 use crate::domain::search::{Catalog, IndexId, Revision};
-use crate::telemetry::health::Notice;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::support::telemetry::health::Notice;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 #[derive(Clone, Default)]
 pub(super) struct Board(watch::Sender<HashMap<IndexId, Status>>);

@@ -17,7 +17,7 @@ use super::window::Window;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::SearchFeed;
-use crate::solr::Schema;
+use crate::search::solr::Schema;
 
 const KEYS_TOGETHER: usize = 256;
 /// After a window with at most so many objects, the feed is read again.

@@ -11,8 +11,8 @@ use crate::domain::feed::Position;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::SearchFeed;
-use crate::fault;
-use crate::receipt::StoreError;
+use crate::support::fault;
+use crate::support::receipt::StoreError;
 
 const ENTRIES_TOGETHER: usize = 1000;
 const READ_TIME: Duration = Duration::from_millis(100);

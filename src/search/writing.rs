@@ -10,7 +10,7 @@ use super::error::UpdateError;
 use super::index::{Batch, Index, IndexError, Writer};
 use super::limits::{SMALL_MERGE_BYTES, WRITERS_MAX};
 use crate::engine::Engine;
-use crate::telemetry::task;
+use crate::support::telemetry::task;
 
 const IDLE_TIME: Duration = Duration::from_secs(3);
 /// The follower waits for a merge up to this size. So no number of indexes makes segments faster than they are merged.

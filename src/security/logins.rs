@@ -14,7 +14,7 @@ use super::proxies::{Forwarded, TrustedProxies};
 use super::remembered::Remembered;
 use super::throttle::{Counts, Throttle};
 use super::{Access, Credentials, Security, SecurityError};
-use crate::telemetry::{refused, task, traffic};
+use crate::support::telemetry::{refused, task, traffic};
 
 /// The pause between two answers to a client that has failed too often.
 const PAUSE: Duration = Duration::from_secs(5);

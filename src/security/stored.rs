@@ -14,9 +14,9 @@ use zeroize::Zeroizing;
 
 use super::password::SALT_BYTES;
 use super::{Algorithm, Directory, PasswordError, PasswordHash, Refusal, Rights, TlsSupport};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::{Backoff, Records, SECURITY_RECORD, SharedRecords, StoreBase};
-use crate::telemetry::task;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::task;
 
 /// The key of the record. There is only one record, so that each change is atomic.
 const RECORD: &[u8] = SECURITY_RECORD;

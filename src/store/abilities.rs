@@ -15,7 +15,7 @@ use crate::domain::cell::Cell;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The abilities of a store.
 #[derive(Clone, Copy, Default)]

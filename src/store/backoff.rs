@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// How long a change is tried after its first conflict.
 const TIME_MAX: Duration = Duration::from_secs(30);

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::StoreFuture;
-use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::feed::{Feeds, Position};
 use crate::domain::key::BucketName;
-use crate::receipt::StoreError;
+use crate::support::budget::SMALL_BYTES_MAX;
+use crate::support::receipt::StoreError;
 
 pub(crate) trait ChangeLog: Sync {
     /// From now on, each write to these buckets has an entry, which is durable if the write is.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::receipt::{Cause, StoreError};
+use crate::support::receipt::{Cause, StoreError};
 
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
 

@@ -11,7 +11,7 @@ use super::partition::PartitionState;
 use super::records::{self, MAP_COPY};
 use crate::domain::atomix::Partition;
 use crate::domain::dot::Time;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 const COPIES_MAX: usize = 32;
 const DAMAGED: StoreError = StoreError::Damaged { what: "record of the maps' copies" };

@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use super::{StoreBase, StoreFuture};
 use crate::domain::atomix::{Digest, MapEntry, MapKey, Numbers, Partition, Partitions};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 pub(crate) use super::partition::PartitionEntry;
 pub use super::partition::PartitionState;
 
 #[doc(hidden)]
-pub use crate::compat::store_maps::*;
+pub use super::old_names::maps::*;
 #[doc(hidden)]
 pub use crate::domain::atomix::{Change, KeyPage, PageLimits};
 

@@ -26,8 +26,8 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::object;
 use crate::domain::replica::Replica;
 use crate::domain::selection::Selection;
-use crate::receipt::{Receipt, StoreError};
-use crate::telemetry::measure::{DurableCounts, Measure};
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::measure::{DurableCounts, Measure};
 
 /// The store. Its content is lost when the process ends.
 #[derive(Debug)]

@@ -60,6 +60,7 @@ mod grant;
 pub(crate) mod map_copies;
 pub mod maps;
 pub mod memory;
+mod old_names;
 pub(crate) mod pacing;
 mod partition;
 pub(crate) mod records;
@@ -73,7 +74,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::budget::Allowance;
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -85,10 +85,11 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{object, object_size};
-use crate::receipt::Receipt;
 use crate::store::partition::{PartitionEntry, PartitionState};
 use crate::store::write_budget::WriteBudget;
-use crate::telemetry::measure::Measure;
+use crate::support::budget::Allowance;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::measure::Measure;
 
 pub(crate) use self::abilities::{Abilities, Ages, BulkLoad, Disk, Recovery, ResolveRace, SharedRecords};
 pub(crate) use self::backoff::Backoff;
@@ -96,9 +97,9 @@ pub(crate) use self::fence::Fence;
 pub use self::grant::Grant;
 
 #[doc(hidden)]
-pub use crate::compat::store::*;
+pub use self::old_names::root::*;
 #[doc(hidden)]
-pub use crate::{receipt::StoreError, telemetry::measure::DurableCounts};
+pub use crate::support::{receipt::StoreError, telemetry::measure::DurableCounts};
 
 /// The name of the record with users and permissions.
 pub(crate) const SECURITY_RECORD: &[u8] = records::SECURITY.as_bytes();

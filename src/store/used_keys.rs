@@ -6,7 +6,7 @@ use super::{Demand, Resolve, StoreFuture};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::selection::Selection;
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeyLimits {

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::error::Elapsed;
 use tokio::time::{self, Duration, Instant};
 
-use crate::telemetry::tally;
+use crate::support::telemetry::tally;
 
 /// Writes are stalled if a writer had to wait, and for this long nobody has got a permit and nothing has come free.
 const STALLED_AFTER: Duration = Duration::from_secs(5);

@@ -85,7 +85,7 @@ fn generated_types_enter_in_one_place_of_each_front_end() {
     let library = library();
     let including = library.values().filter(|module| module.tokens.windows(2).any(|pair| pair == ["include", "!"]));
     let expected =
-        ["src/dump/generated.rs", "src/group/etcd/generated.rs", "src/grpc/generated.rs", "src/message/generated.rs"]
+        ["src/backup/dump/generated.rs", "src/group/etcd/generated.rs", "src/api/grpc/generated.rs", "src/api/pbc/message/generated.rs"]
             .map(PathBuf::from);
     assert_eq!(including.map(|module| module.file.clone()).collect::<Vec<_>>(), expected);
 }
@@ -101,7 +101,7 @@ fn tasks_are_started_in_one_place() {
     };
     let starting = library.values().filter(|module| module.mentions.iter().any(is_start) && module.room() != "cli");
     let files: Vec<_> = starting.map(|module| module.file.clone()).collect();
-    assert_eq!(files, [PathBuf::from("src/telemetry/task.rs")]);
+    assert_eq!(files, [PathBuf::from("src/support/telemetry/task.rs")]);
 }
 
 /// Only the program prints errors without looking at them.

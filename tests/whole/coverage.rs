@@ -61,7 +61,7 @@ fn grpc_methods() -> Vec<String> {
 
 /// The library does not export these names, and the metrics have only those that were asked for.
 fn riak_routes() -> Vec<String> {
-    let (_, names) = include_str!("../../src/http/riak/route.rs").split_once("const NAMES").unwrap();
+    let (_, names) = include_str!("../../src/api/http/riak/route.rs").split_once("const NAMES").unwrap();
     names.split_once("];").unwrap().0.split('"').skip(1).step_by(2).map(|name| format!("route {name}")).collect()
 }
 

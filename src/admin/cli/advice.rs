@@ -1,6 +1,6 @@
 //! Adds to Riak's error texts what the user of a command can do.
 
-use crate::client::ClientError;
+use crate::api::pbc::client::ClientError;
 use crate::domain::printable;
 
 /// Parts of error texts, each with its advice.

@@ -10,7 +10,7 @@ use super::call::call;
 use super::outcome::FAILED;
 use super::target::read_text;
 use super::{CliError, Outcome};
-use crate::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, PropsProblem, Request};
+use crate::admin::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, PropsProblem, Request};
 use crate::domain::printable::line;
 
 #[derive(Debug, Clone, Subcommand)]

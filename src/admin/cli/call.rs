@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::de::DeserializeOwned;
 
 use super::CliError;
-use crate::control::{self, CallReply, Request};
+use crate::admin::control::{self, CallReply, Request};
 
 pub(super) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &Request) -> Result<T, CliError> {
     result(control::ask(data_dir, request).await?)

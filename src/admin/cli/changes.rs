@@ -18,11 +18,11 @@ use super::http_client::{Break, HttpClient, PAUSE, whole};
 use super::output::{escaped, warn, write};
 use super::target::BucketArgs;
 use super::{CliError, Outcome};
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::json::raw::Raw;
+use crate::api::json::url_name::segment;
 use crate::domain::feed::Token;
-use crate::json::raw::Raw;
-use crate::json::url_name::segment;
-use crate::text_file;
+use crate::support::text_file;
 
 /// The exit code when the token is refused, so that a script can begin anew.
 const GONE: u8 = 3;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::{CliError, Outcome};
-use crate::config::convert_riak_conf;
-use crate::text_file;
+use crate::admin::config::convert_riak_conf;
+use crate::support::text_file;
 
 /// The arguments of `ombak config convert`.
 #[derive(Debug, Args)]

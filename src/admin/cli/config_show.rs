@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::config_convert::ConvertArgs;
 use super::{CliError, Outcome};
-use crate::config::{Effective, Settings};
+use crate::admin::config::{Effective, Settings};
 
 /// Look at the configuration
 #[derive(Debug, Subcommand)]

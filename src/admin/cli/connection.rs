@@ -7,10 +7,10 @@ use clap::Args;
 use zeroize::Zeroizing;
 
 use super::CliError;
-use crate::client::{Client, ClientError, Entry, Login};
-use crate::config::{Config, MapOpLayout, OFF, Settings};
-use crate::text_file;
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::admin::config::{Config, MapOpLayout, OFF, Settings};
+use crate::api::pbc::client::{Client, ClientError, Entry, Login};
+use crate::support::text_file;
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// The server that a command talks to.
 #[derive(Debug, Clone, Default, PartialEq, Args)]

@@ -5,8 +5,8 @@ use clap::Args;
 
 use super::target::{Target, parse_context};
 use super::{CliError, Outcome};
-use crate::client::RpbDelReq;
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::pbc::client::RpbDelReq;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -2,11 +2,11 @@
 
 use super::advice::explained;
 use super::outcome::FAILED;
-use crate::client::ClientError;
-use crate::control::{ControlError, ControlReply};
+use crate::admin::control::{ControlError, ControlReply};
+use crate::api::json::error::OperationError;
+use crate::api::pbc::client::ClientError;
 use crate::domain::printable;
-use crate::json::error::OperationError;
-use crate::tls::TlsError;
+use crate::support::tls::TlsError;
 
 /// The errors of commands.
 #[derive(Debug, thiserror::Error)]

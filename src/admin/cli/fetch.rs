@@ -4,12 +4,12 @@ use clap::Args;
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome};
-use crate::client::{DataTypeReply, DtFetchReq};
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::json::Dialect;
+use crate::api::json::indent::indented;
+use crate::api::json::value::JsonValue;
+use crate::api::pbc::client::{DataTypeReply, DtFetchReq};
 use crate::domain::datatype::value::Kind;
-use crate::json::Dialect;
-use crate::json::indent::indented;
-use crate::json::value::JsonValue;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -10,12 +10,12 @@ use serde_json::{Value as Json, json};
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome, output};
-use crate::client::{RpbContent, RpbGetReq, RpbLink, RpbPair};
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::json::content;
+use crate::api::json::value::{base64, bytes};
+use crate::api::pbc::client::{RpbContent, RpbGetReq, RpbLink, RpbPair};
 use crate::domain::content::{Content, Link};
 use crate::domain::printable;
-use crate::json::content;
-use crate::json::value::{base64, bytes};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -133,7 +133,7 @@ fn sibling(sibling: &RpbContent, values: Values) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::RpbLink;
+    use crate::api::pbc::client::RpbLink;
 
     #[test]
     fn objects_print_what_they_have() {

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::call::call;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::control::{ClusterStatus, GroupStatus, Request};
+use crate::admin::control::{ClusterStatus, GroupStatus, Request};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {

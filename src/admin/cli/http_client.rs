@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::CliError;
 use super::connection::Server;
-use crate::tls::Protocols;
+use crate::support::tls::Protocols;
 
 /// A server that is silent for so long counts as lost.
 const PATIENCE: Duration = Duration::from_secs(30);

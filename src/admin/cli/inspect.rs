@@ -10,14 +10,14 @@ use serde_json::{Value as Json, json};
 
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
-use crate::control::{
+use crate::admin::control::{
     self, ControlReply, Inspected, InspectedDot, InspectedField, InspectedPart, InspectedState, Inspection, Question,
     Request, WireBytes,
 };
+use crate::api::json::value::{JsonValue, base64, bytes};
+use crate::api::json::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::value::{Kind, Part, ValueSink};
-use crate::json::value::{JsonValue, base64, bytes};
-use crate::json::{Dialect, field};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -12,9 +12,9 @@ use super::connection::ServerArgs;
 use super::output::ListPrinter;
 use super::target::{BucketArgs, parse_timeout};
 use super::{CliError, Outcome};
-use crate::client::{IndexQuery, Listing};
-use crate::config::Config;
-use crate::json::value::bytes;
+use crate::admin::config::Config;
+use crate::api::json::value::bytes;
+use crate::api::pbc::client::{IndexQuery, Listing};
 
 #[derive(Debug, Args)]
 struct ListArgs {

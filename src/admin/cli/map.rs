@@ -17,16 +17,16 @@ use super::output::{ListPrinter, warn};
 use super::primaries::Primaries;
 use super::target::read_value;
 use super::{CliError, Outcome};
-use crate::config::Config;
-use crate::control::{
+use crate::admin::config::Config;
+use crate::admin::control::{
     self, ControlReply, MapChange, MapKeyPage, MapPlace, MapValue, Request, StandbyLogin, StandbyPhase,
     StandbyProgress, StandbyRequest, WireBytes, key_of, value_of,
 };
+use crate::api::grpc::MapClient;
+use crate::api::json::value::bytes;
 use crate::domain::atomix::{MapKey, Partition, Versioned};
 use crate::domain::printable;
-use crate::grpc::MapClient;
-use crate::json::value::bytes;
-use crate::tls::TlsClientFiles;
+use crate::support::tls::TlsClientFiles;
 
 /// How long `backup --once` tries to reach a standby after a failure.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);

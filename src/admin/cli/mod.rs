@@ -52,5 +52,4 @@ pub(crate) use self::riak_names::has_riak_name;
 pub use self::riak_names::translate_arguments;
 pub use self::serve::ServeArgs;
 pub(crate) use self::target::{parse_bucket, parse_quorum, parse_timeout};
-pub use crate::compat::cli::*;
-pub use crate::json::error::OperationError;
+pub use crate::api::json::error::OperationError;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::output::{warn, write};
 use super::{CliError, Outcome, parse_bucket};
-use crate::control::{ControlError, MonitorReply, RequestFilter, RequestLine, request_monitor};
+use crate::admin::control::{ControlError, MonitorReply, RequestFilter, RequestLine, request_monitor};
 use crate::domain::printable;
 
 #[derive(Debug, Args)]

@@ -13,9 +13,9 @@ use super::outcome::FAILED;
 use super::output::warn;
 use super::target::parse_timeout;
 use super::{CliError, Outcome};
-use crate::client::ClientError;
-use crate::config::Config;
-use crate::control::{self, ControlError, NodeState, Request};
+use crate::admin::config::Config;
+use crate::admin::control::{self, ControlError, NodeState, Request};
+use crate::api::pbc::client::ClientError;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind, Write};
 use serde_json::Value as Json;
 
 use super::CliError;
+use crate::api::json::value::bytes;
 use crate::domain::printable;
-use crate::json::value::bytes;
 
 /// The text in one line, with escapes for control characters and for bytes that are not UTF-8. JSON keeps its meaning.
 pub fn escaped(text: &[u8]) -> String {

@@ -8,12 +8,12 @@ use tokio::time::sleep;
 
 use super::CliError;
 use super::connection::SecurityArgs;
-use crate::config::Config;
-use crate::control::{self, CallReply, Location, MapPlace, Request, place_of};
+use crate::admin::config::Config;
+use crate::admin::control::{self, CallReply, Location, MapPlace, Request, place_of};
+use crate::api::grpc::{ClientError, FeedLogin, MapClient};
 use crate::domain::atomix::{MapKey, Partition, Partitions};
 use crate::domain::printable;
-use crate::grpc::{ClientError, FeedLogin, MapClient};
-use crate::tls::TlsClient;
+use crate::support::tls::TlsClient;
 
 /// How often a command that waits for a primary asks whether it has a successor.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

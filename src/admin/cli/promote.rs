@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::call::call;
 use super::{CliError, Outcome};
-use crate::control::{Promoted, Request};
+use crate::admin::control::{Promoted, Request};
 
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {

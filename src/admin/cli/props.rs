@@ -8,7 +8,7 @@ use clap::Subcommand;
 use super::call::call;
 use super::target::{BucketArgs, read_text};
 use super::{CliError, Outcome};
-use crate::control::{Request, WireBytes};
+use crate::admin::control::{Request, WireBytes};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\

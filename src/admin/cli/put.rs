@@ -9,10 +9,10 @@ use super::get::{Values, object};
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
 use super::{CliError, Outcome};
-use crate::client::{Request, RpbContent, RpbLink, RpbPair, RpbPutReq};
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::pbc::client::{Request, RpbContent, RpbLink, RpbPair, RpbPutReq};
+use crate::api::pbc::message::generated::RpbGetBucketTypeReq;
 use crate::domain::key::DEFAULT_TYPE;
-use crate::message::generated::RpbGetBucketTypeReq;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

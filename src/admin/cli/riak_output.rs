@@ -7,7 +7,7 @@ use super::bucket_type::{self, BucketTypeCommand};
 use super::call::call;
 use super::status::{self, StatusArgs};
 use super::{CliError, Outcome};
-use crate::control::{NodeState, Request};
+use crate::admin::control::{NodeState, Request};
 
 pub(crate) async fn status(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
     let own = status::run(args, data_dir).await?;

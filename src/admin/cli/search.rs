@@ -14,11 +14,11 @@ use super::http_client::{Break, HttpClient, lost, whole};
 use super::output::escaped;
 use super::target::parse_bucket;
 use super::{CliError, Outcome};
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::json::url_name::segment;
 use crate::domain::key::BucketName;
 use crate::domain::search::{attached_text, bucket_term};
-use crate::json::url_name::segment;
-use crate::text_file;
+use crate::support::text_file;
 
 /// No answer of Ombak is so large.
 const ANSWER_BYTES_MAX: usize = 128 * 1024 * 1024;

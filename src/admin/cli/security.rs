@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use super::connection::read_password;
 use super::outcome::FAILED;
 use super::{CliError, Outcome};
-use crate::control::{self, ControlReply, Request, SecurityWords};
+use crate::admin::control::{self, ControlReply, Request, SecurityWords};
 
 #[derive(Debug, Clone, Subcommand)]
 #[command(after_help = "\

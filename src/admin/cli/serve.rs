@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::config::Flags;
+use crate::admin::config::Flags;
 
 /// Flags of `serve`. They take precedence over the environment and the file.
 #[derive(Debug, Args)]

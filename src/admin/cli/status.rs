@@ -8,7 +8,7 @@ use serde_json::json;
 use super::call::call;
 use super::outcome::STORE_FAILED;
 use super::{CliError, Outcome};
-use crate::control::{self, ControlReply, Notice, Request};
+use crate::admin::control::{self, ControlReply, Notice, Request};
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]

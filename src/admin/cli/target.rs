@@ -12,10 +12,10 @@ use clap::Args;
 
 use super::CliError;
 use super::connection::ServerArgs;
-use crate::client::Client;
-use crate::config::{Config, parse_duration};
+use crate::admin::config::{Config, parse_duration};
+use crate::api::pbc::client::Client;
 use crate::domain::key::BucketName;
-use crate::text_file;
+use crate::support::text_file;
 
 /// The server and the object of a data command.
 #[derive(Debug, Args)]

@@ -10,10 +10,10 @@ use super::fetch::print;
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
-use crate::client::{Client, DtFetchReq, DtUpdateReq};
-use crate::config::{Config, MapOpLayout};
+use crate::admin::config::{Config, MapOpLayout};
+use crate::api::json::operation::Parser;
+use crate::api::pbc::client::{Client, DtFetchReq, DtUpdateReq};
 use crate::domain::datatype::{DataType, Operation};
-use crate::json::operation::Parser;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

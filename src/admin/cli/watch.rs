@@ -11,8 +11,8 @@ use super::http_client::{Break, HttpClient, PAUSE, in_time, lost, problem};
 use super::output::{escaped, warn, write};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
-use crate::config::Config;
-use crate::json::url_name::segment;
+use crate::admin::config::Config;
+use crate::api::json::url_name::segment;
 
 /// No event of Ombak is so large.
 const EVENT_BYTES_MAX: usize = 1024 * 1024;

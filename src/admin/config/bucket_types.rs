@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value as Json, json};
 
 use super::units::{parse_duration_in, parse_switch};
-use crate::text_file;
+use crate::support::text_file;
 
 /// The properties that are on or off.
 const SWITCHES: [&str; 9] = [

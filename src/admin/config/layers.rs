@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::error::{ConfigError, Origin};
 use super::hints;
 use super::keys::{Config, ExtraConfig, SECTION};
-use crate::text_file;
+use crate::support::text_file;
 
 /// The configuration file that is read from the current directory if no other one is named.
 pub const FILE_NAME_DEFAULT: &str = "ombak.toml";

@@ -19,21 +19,21 @@ use super::message::{ControlReply, MapKeyPage, NodeState};
 use super::request::Request;
 use super::security::{administer, refusal_without_search};
 use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, riak, standby};
+use crate::api::riak::{property_json, props_reasons, stats};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
-use crate::door::Door;
 use crate::engine::{EngineError, InspectError, TypeError};
-use crate::erlang::print;
 use crate::group::Group;
-use crate::receipt::Receipt;
-use crate::riak::{property_json, props_reasons, stats};
-use crate::telemetry::measure::{DurableCounts, Measure, Value};
-use crate::telemetry::monitor::Sighting;
-use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
-use crate::telemetry::requests::{Meter, Outcome, RequestKinds};
-use crate::telemetry::task::{caught, panics};
-use crate::telemetry::work::counted;
-use crate::telemetry::{exposition, metrics};
+use crate::support::door::Door;
+use crate::support::erlang::print;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::measure::{DurableCounts, Measure, Value};
+use crate::support::telemetry::monitor::Sighting;
+use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
+use crate::support::telemetry::requests::{Meter, Outcome, RequestKinds};
+use crate::support::telemetry::task::{caught, panics};
+use crate::support::telemetry::work::counted;
+use crate::support::telemetry::{exposition, metrics};
 
 /// The names of the requests in metrics.
 static KINDS: LazyLock<RequestKinds> =

@@ -4,12 +4,12 @@ use super::admin::bucket_types::change_of;
 use super::admin::types::bucket_type::BucketTypeState;
 use super::admin::{Admin, AdminError};
 use super::message::ControlReply;
+use crate::api::riak::props_reasons;
 use crate::domain::datatype::DataType;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::props::{BucketProps, Property, PropsChange};
 use crate::engine::{CreateError, DeclaredType, TypeError};
-use crate::erlang::print;
-use crate::riak::props_reasons;
+use crate::support::erlang::print;
 
 const UNDEFINED: ControlReply = ControlReply::BucketTypeStatus { state: BucketTypeState::Undefined, props: Vec::new() };
 

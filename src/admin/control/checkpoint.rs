@@ -12,8 +12,8 @@ use super::connection::{Connection, Served};
 use super::error::ControlError;
 use super::request::Request;
 use super::socket::write_reply;
-use crate::receipt::StoreError;
-use crate::telemetry::task::spawn_blocking;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task::spawn_blocking;
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "snake_case")]

@@ -7,9 +7,9 @@ use tokio::io::{AsyncBufReadExt, BufReader, Interest};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
 use super::admin::Admin;
-use crate::archive::Roles;
+use crate::api::riak::stats::Node;
+use crate::backup::archive::Roles;
 use crate::group::Group;
-use crate::riak::stats::Node;
 
 /// The server that requests are about.
 pub(super) struct Served {

@@ -13,9 +13,9 @@ use super::connection::{Connection, Served};
 use super::error::ControlError;
 use super::request::Request;
 use super::socket::write_unhurried;
-use crate::budget::{Allowance, Reservation};
-use crate::dump::{Backup, Chunk, Progress, VERSION};
-use crate::spill::{Spill, Waiting};
+use crate::backup::dump::{Backup, Chunk, Progress, VERSION};
+use crate::support::budget::{Allowance, Reservation};
+use crate::support::spill::{Spill, Waiting};
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "snake_case")]
@@ -57,7 +57,7 @@ pub(super) async fn serve(format: u32, without_security: bool, served: &Served, 
         Ok(snapshot) => Backup::start(snapshot, without_security, memory, Spill::in_dir(&served.data_dir)),
         Err(error) => return fail(writer, error.to_string()).await,
     };
-    tracing::info!(without_security, "a backup begins");
+    tracing::info!(target: "ombak::control::dump_stream", without_security, "a backup begins");
     loop {
         let Chunk { records, progress, memory: _memory } = match backup.next().await {
             Ok(chunk) => chunk,
@@ -74,6 +74,6 @@ pub(super) async fn serve(format: u32, without_security: bool, served: &Served, 
 }
 
 async fn fail(writer: &mut OwnedWriteHalf, reason: String) -> io::Result<()> {
-    tracing::warn!(reason, "a backup failed");
+    tracing::warn!(target: "ombak::control::dump_stream", reason, "a backup failed");
     write_unhurried(writer, &BackupReply::Failed { reason }).await
 }

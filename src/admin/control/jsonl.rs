@@ -15,9 +15,9 @@ use super::error::ControlError;
 use super::message::decode;
 use super::request::Request;
 use super::socket::{read_on, write_reply, write_unhurried};
+use crate::backup::transfer::jsonl::{Importer, LINE_START, LineSink, export};
 use crate::domain::key::BucketName;
-use crate::spill::Spill;
-use crate::transfer::jsonl::{Importer, LINE_START, LineSink, export};
+use crate::support::spill::Spill;
 
 /// Lines are read so many bytes at a time. Every reply is shorter.
 const PIECE_BYTES: usize = 1024 * 1024;

@@ -52,12 +52,11 @@ pub(crate) use self::riak::RemoteImport;
 pub use self::security::administer_all;
 pub(crate) use self::security::administer_script;
 pub use self::server::ControlServer;
-pub(crate) use crate::archive::Promoted;
-pub use crate::compat::control::*;
+pub use crate::api::riak::PropsProblem;
+pub(crate) use crate::backup::archive::Promoted;
 pub(crate) use crate::group::{ClusterStatus, Location, Status as GroupStatus};
-pub use crate::riak::PropsProblem;
-pub(crate) use crate::telemetry::health::Notice;
-pub(crate) use crate::telemetry::monitor::{RequestFilter, RequestLine};
+pub(crate) use crate::support::telemetry::health::Notice;
+pub(crate) use crate::support::telemetry::monitor::{RequestFilter, RequestLine};
 
 #[doc(hidden)]
 pub use self::{message::LINE_SIZE_BYTES_MAX, socket::SOCKET_NAME};

@@ -12,7 +12,7 @@ use super::error::ControlError;
 use super::message::encode;
 use super::request::Request;
 use super::socket::write_reply;
-use crate::telemetry::monitor::{MONITORS_MAX, Monitor, RequestFilter, RequestLine, Waiting};
+use crate::support::telemetry::monitor::{MONITORS_MAX, Monitor, RequestFilter, RequestLine, Waiting};
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "snake_case")]

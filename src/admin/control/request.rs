@@ -7,8 +7,8 @@ use super::admin::types::inspection::Inspection;
 use super::admin::types::map::{MapChange, MapPlace, StandbyRequest};
 use super::admin::types::wire_bytes::WireBytes;
 use super::message::security::SecurityWords;
-use crate::telemetry::monitor::RequestFilter;
-use crate::transfer::riak::Plan;
+use crate::backup::transfer::riak::Plan;
+use crate::support::telemetry::monitor::RequestFilter;
 
 /// Declares each request once, with its name on the socket and in metrics.
 macro_rules! requests {

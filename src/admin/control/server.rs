@@ -16,11 +16,11 @@ use super::connection::{Connection, Served, while_there};
 use super::error::ControlError;
 use super::message::{CallReply, ControlReply, decode};
 use super::socket::{IDLE_TIMEOUT, Line, SOCKET_NAME, bind, connect, exists, read_request, write_reply};
-use crate::archive::Roles;
-use crate::door::{Accept, Accepted, Accepting, Caller, Door, accept};
+use crate::api::riak::stats::Node;
+use crate::backup::archive::Roles;
 use crate::engine::atomix::MapError;
 use crate::group::Group;
-use crate::riak::stats::Node;
+use crate::support::door::{Accept, Accepted, Accepting, Caller, Door, accept};
 
 /// The server of the control socket, which is bound already.
 #[derive(Debug)]
@@ -102,14 +102,14 @@ impl ControlServer {
             let (served, shutdown) = (served.clone(), shutdown.clone());
             async move {
                 if let Err(error) = converse(stream, &served, &shutdown).await {
-                    tracing::debug!(%error, "control connection ended");
+                    tracing::debug!(target: "ombak::control::server", %error, "control connection ended");
                 }
                 drop(permit);
             }
         };
         accept(self.socket, accepting, stopping, serve).await;
         if let Err(error) = std::fs::remove_file(&self.path) {
-            tracing::debug!(%error, "cannot remove the control socket");
+            tracing::debug!(target: "ombak::control::server", %error, "cannot remove the control socket");
         }
     }
 }

@@ -7,11 +7,11 @@ use serde_json::{Value as Json, json};
 
 use super::directory::failed;
 use super::{DAMAGED, terminal};
-use crate::archive::{ArchiveError, History, Survey, choose_history, verify};
-use crate::cli::{CliError, Outcome};
-use crate::config::{Settings, parse_history};
-use crate::server::archive::storage;
-use crate::server::restore::block_bytes_max;
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::{Settings, parse_history};
+use crate::admin::server::archive::storage;
+use crate::admin::server::restore::block_bytes_max;
+use crate::backup::archive::{ArchiveError, History, Survey, choose_history, verify};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ArchiveCommand {

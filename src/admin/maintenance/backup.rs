@@ -11,16 +11,16 @@ use tokio::time::{Instant, sleep_until};
 use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::output::{Output, interrupted};
 use super::{checkpoint, terminal};
-use crate::budget::Allowance;
-use crate::cli::{CliError, Outcome};
-use crate::config::{Config, StoreKind, parse_size};
-use crate::control::{ControlError, RemoteBackup};
-use crate::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
-use crate::server::cassandra::connect_to_complete;
-use crate::spill::Spill;
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::{Config, StoreKind, parse_size};
+use crate::admin::control::{ControlError, RemoteBackup};
+use crate::admin::server::cassandra::connect_to_complete;
+use crate::backup::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
 use crate::store::Store;
 use crate::store::embedded::offline;
-use crate::telemetry::task::spawn_blocking;
+use crate::support::budget::Allowance;
+use crate::support::spill::Spill;
+use crate::support::telemetry::task::spawn_blocking;
 
 /// The arguments of `ombak backup`.
 #[derive(Debug, Args)]

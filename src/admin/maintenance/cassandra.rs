@@ -2,10 +2,10 @@
 
 use std::error::Error;
 
-use crate::cli::{CassandraCommand, DatabaseArg, Outcome, SlotLine, print_check, print_slots};
-use crate::config::Settings;
-use crate::server::cassandra::{Tables, apply_schema};
-use crate::server::{self, Release};
+use crate::admin::cli::{CassandraCommand, DatabaseArg, Outcome, SlotLine, print_check, print_slots};
+use crate::admin::config::Settings;
+use crate::admin::server::cassandra::{Tables, apply_schema};
+use crate::admin::server::{self, Release};
 
 pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Result<Outcome, Box<dyn Error>> {
     let config = &settings.config;

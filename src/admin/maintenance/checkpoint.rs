@@ -6,9 +6,9 @@ use indicatif::HumanBytes;
 
 use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::terminal;
-use crate::cli::{CliError, Outcome};
-use crate::config::{Config, StoreKind};
-use crate::control::{self, ControlError, PinReply};
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::{Config, StoreKind};
+use crate::admin::control::{self, ControlError, PinReply};
 use crate::store::embedded::checkpoint::{self, CheckpointError, Source};
 use crate::store::embedded::{EmbeddedOptions, offline};
 

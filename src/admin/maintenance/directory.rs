@@ -3,11 +3,11 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::cli::CliError;
-use crate::config::{Config, StoreKind};
+use crate::admin::cli::CliError;
+use crate::admin::config::{Config, StoreKind};
+use crate::admin::server::options::offline_store_options;
+use crate::admin::server::restore;
 use crate::group::doubt_of_stopped;
-use crate::server::options::offline_store_options;
-use crate::server::restore;
 use crate::store::Snapshot;
 use crate::store::embedded::{EmbeddedOptions, OpenError, offline};
 use crate::store::records::{self, MAP_GROUP};

@@ -10,14 +10,14 @@ use indicatif::ProgressBar;
 use super::directory::{check_stopped, failed};
 use super::output::{Output, interrupted, is_stdout};
 use super::terminal::{self, objects_text};
-use crate::cli::{CliError, Outcome, parse_bucket};
-use crate::config::Settings;
-use crate::control::{self, ControlError};
+use crate::admin::cli::{CliError, Outcome, parse_bucket};
+use crate::admin::config::Settings;
+use crate::admin::control::{self, ControlError};
+use crate::admin::server::with_engine;
+use crate::backup::transfer::jsonl::{LineSink, export};
 use crate::domain::key::BucketName;
 use crate::domain::printable;
-use crate::server::with_engine;
-use crate::spill::Spill;
-use crate::transfer::jsonl::{LineSink, export};
+use crate::support::spill::Spill;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 

@@ -9,14 +9,14 @@ use clap::Subcommand;
 use super::directory::{check_stopped, failed};
 use super::import_riak::RiakArgs;
 use super::terminal::{self, objects_text};
-use crate::cli::{CliError, Outcome};
-use crate::config::Settings;
-use crate::control::{self, ControlError};
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::Settings;
+use crate::admin::control::{self, ControlError};
+use crate::admin::server::with_engine;
+use crate::backup::transfer::jsonl::{Importer, WITHDRAWN, imported_before};
 use crate::domain::printable;
-use crate::server::with_engine;
-use crate::spill::Spill;
-use crate::text_file::Lines;
-use crate::transfer::jsonl::{Importer, WITHDRAWN, imported_before};
+use crate::support::spill::Spill;
+use crate::support::text_file::Lines;
 
 /// The source of an import.
 #[derive(Debug, Subcommand)]

@@ -15,16 +15,16 @@ use indicatif::ProgressBar;
 
 use super::directory::{check_stopped, failed};
 use super::terminal;
-use crate::cli::{self, CliError, Outcome, SecurityArgs, parse_quorum, parse_timeout};
-use crate::config::Settings;
-use crate::control::{ControlError, RemoteImport};
-use crate::domain::key::ObjectName;
-use crate::server::options::engine_options;
-use crate::server::with_engine;
-use crate::text_file::Lines;
-use crate::transfer::riak::{
+use crate::admin::cli::{self, CliError, Outcome, SecurityArgs, parse_quorum, parse_timeout};
+use crate::admin::config::Settings;
+use crate::admin::control::{ControlError, RemoteImport};
+use crate::admin::server::options::engine_options;
+use crate::admin::server::with_engine;
+use crate::backup::transfer::riak::{
     self, Access, Event, KEY_LINE_BYTES_MAX, LISTINGS_DEFAULT, LISTINGS_MAX, Mode, Plan, Spool, Target, Tls, parse_line,
 };
+use crate::domain::key::ObjectName;
+use crate::support::text_file::Lines;
 
 /// The exit code of an import that has listed problems.
 const INCOMPLETE: u8 = 3;

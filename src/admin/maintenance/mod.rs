@@ -19,11 +19,11 @@ use indicatif::HumanBytes;
 
 use self::directory::{NOT_EMBEDDED, check_owner, check_stopped, embedded_options, failed, not_opened};
 use self::terminal::Terminal;
-use crate::cli::{CliError, Outcome};
-use crate::config::Config;
-use crate::control::{self, CompactReply, ControlError, Request};
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::Config;
+use crate::admin::control::{self, CompactReply, ControlError, Request};
+use crate::admin::server::options::map_options;
 use crate::security::locked_record;
-use crate::server::options::map_options;
 use crate::store::Store;
 use crate::store::embedded::EmbeddedStore;
 use crate::store::embedded::offline::{self, RepairOptions, Repaired};
@@ -34,7 +34,6 @@ pub use self::export::ExportArgs;
 pub use self::import::ImportCommand;
 pub use self::import_riak::RiakArgs;
 pub use self::restore::RestoreArgs;
-pub use crate::compat::maintenance::*;
 
 /// The exit code of `check` for a directory that is not sound.
 const DAMAGED: u8 = 3;

@@ -9,13 +9,13 @@ use clap::{ArgGroup, Args};
 
 use super::directory::{check_owner, failed};
 use super::terminal;
-use crate::archive::{Moment, Plan, choose_history};
-use crate::cli::{CliError, Outcome};
-use crate::config::{Config, Settings, StoreKind, parse_history, parse_partitions};
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::{Config, Settings, StoreKind, parse_history, parse_partitions};
+use crate::admin::server::archive::storage;
+use crate::admin::server::restore::{MapChoice, Restore, Restored, ahead_of_clock, block_bytes_max};
+use crate::backup::archive::{Moment, Plan, choose_history};
+use crate::backup::dump;
 use crate::domain::atomix::PartitionSet;
-use crate::dump;
-use crate::server::archive::storage;
-use crate::server::restore::{MapChoice, Restore, Restored, ahead_of_clock, block_bytes_max};
 
 /// The arguments of `ombak restore`.
 #[derive(Debug, Args)]

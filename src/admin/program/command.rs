@@ -8,15 +8,15 @@ use futures_util::future::LocalBoxFuture;
 use tokio::runtime::Builder;
 
 use super::serve::{BeforeServing, serve};
-use crate::cli::completions::CompletionsArgs;
-use crate::cli::pbc::PbcCommand;
-use crate::cli::{
+use crate::admin::cli::completions::CompletionsArgs;
+use crate::admin::cli::pbc::PbcCommand;
+use crate::admin::cli::{
     self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help,
     inspect, list, map, monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
 };
-use crate::config::{Flags, Settings, Sources};
-use crate::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
-use crate::server::check_config;
+use crate::admin::config::{Flags, Settings, Sources};
+use crate::admin::maintenance::{self, BackupArgs, ExportArgs, ImportCommand, RestoreArgs};
+use crate::admin::server::check_config;
 
 #[derive(Debug, Parser)]
 #[command(name = "ombak", version, about = help::ABOUT, after_help = help::EXAMPLES, max_term_width = 100)]

@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::cli::escaped;
-use crate::config::{Config, LogFormat};
+use crate::admin::cli::escaped;
+use crate::admin::config::{Config, LogFormat};
 use tracing::Metadata;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -60,7 +60,7 @@ fn is_written(event: &Metadata<'_>) -> bool {
 
 /// The export of spans. There is none unless `otlp_endpoint` is set.
 #[cfg(feature = "otlp")]
-pub(super) struct Traces(Option<crate::otlp::Sending>);
+pub(super) struct Traces(Option<crate::support::otlp::Sending>);
 
 #[cfg(feature = "otlp")]
 impl Traces {
@@ -69,7 +69,7 @@ impl Traces {
             return Ok(Self(None));
         }
         let authorities = &config.tls_ca_file;
-        let (spans, sending) = crate::otlp::start(crate::otlp::OtlpOptions {
+        let (spans, sending) = crate::support::otlp::start(crate::support::otlp::OtlpOptions {
             endpoint: config.otlp_endpoint.clone(),
             authorities: (!authorities.as_os_str().is_empty()).then(|| authorities.clone()),
             sample_one_in: config.otlp_sample_one_in,

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 use clap::FromArgMatches;
 
 use self::command::Arguments;
-use crate::cli::{self, CliError};
+use crate::admin::cli::{self, CliError};
 
 pub use self::command::definition;
 

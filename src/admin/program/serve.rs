@@ -3,8 +3,8 @@
 use std::error::Error;
 
 use super::logging;
-use crate::config::Settings;
-use crate::server;
+use crate::admin::config::Settings;
+use crate::admin::server;
 
 /// Is told the memory of the store in bytes, before the server starts.
 pub(super) type BeforeServing = fn(u64);

@@ -14,19 +14,19 @@ use super::error::StartError;
 use super::guard::named;
 use super::restore::{CASSANDRA_WRITES_MAX, MapChoice, Restore, settling_time};
 use super::stores::OpenStore;
-use crate::archive::{
+use crate::admin::config::{ArchiveUrl, Config, Settings, StoreKind, parse_history};
+use crate::backup::archive::{
     ArchiveError, Follower, History, Plan, Replay, Roles, S3Options, Shipper, ShipperOptions, Storage, choose_history,
 };
-use crate::config::{ArchiveUrl, Config, Settings, StoreKind, parse_history};
-use crate::dump::Target;
+use crate::backup::dump::Target;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
-use crate::receipt::Cause;
 use crate::security::Security;
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::offline::Staging;
 use crate::store::embedded::{Idleness, own_files};
-use crate::telemetry::task;
+use crate::support::receipt::Cause;
+use crate::support::telemetry::task;
 
 /// How long a start waits for its first look at the archive, before it serves.
 const FIRST_LOOK_TIME: Duration = Duration::from_secs(3);
@@ -128,7 +128,11 @@ impl Archives {
                 Ok(plan) => break plan,
                 Err(error @ (ArchiveError::Storage(_) | ArchiveError::Empty(_))) if Instant::now() < deadline => {
                     if !std::mem::replace(&mut has_waited, true) {
-                        tracing::warn!(%error, "the standby waits up to a minute for its archive");
+                        tracing::warn!(
+                            target: "ombak::server::archive",
+                            %error,
+                            "the standby waits up to a minute for its archive"
+                        );
                     }
                     sleep(interval(settings).min(Duration::from_secs(1))).await;
                 }
@@ -136,7 +140,11 @@ impl Archives {
             }
         };
         let (history, time) = (plan.history().name(), plan.end_time());
-        tracing::info!(history, until = %time, base_bytes = plan.dump_bytes(), "a new standby begins with a restore of its archive");
+        tracing::info!(
+            target: "ombak::server::archive",
+            history, until = %time, base_bytes = plan.dump_bytes(),
+            "a new standby begins with a restore of its archive"
+        );
         let (of_base, of_log) = (ProgressBar::hidden(), ProgressBar::hidden());
         let (dump, advance) = (Box::new(of_base.wrap_read(plan.dump())), |writes| of_log.set_position(writes));
         let restore = Restore { dump, plan: Some((&plan, &advance)), maps: map_choice(settings), is_standby: true };
@@ -145,7 +153,7 @@ impl Archives {
             never = log_progress(&plan, &of_base, &of_log) => match never {},
         };
         if let Some(names) = restored.left_out {
-            tracing::warn!(names, "Atomix maps are left out");
+            tracing::warn!(target: "ombak::server::archive", names, "Atomix maps are left out");
         }
         Ok(())
     }
@@ -204,7 +212,10 @@ impl Running {
         if let Some(shipper) = &self.roles.shipper
             && timeout(LAST_WRITES_TIME, shipper.finish()).await.is_err()
         {
-            tracing::warn!("the archive may lack the last writes until the next start");
+            tracing::warn!(
+                target: "ombak::server::archive",
+                "the archive may lack the last writes until the next start"
+            );
         }
         // Otherwise they would see the store or the runtime end, and report that as a failure.
         for task in self.tasks {
@@ -219,7 +230,11 @@ async fn log_progress(plan: &Plan, of_base: &ProgressBar, of_log: &ProgressBar) 
         sleep(PROGRESS_INTERVAL).await;
         let base_bytes_left = plan.dump_bytes().saturating_sub(of_base.position());
         let writes_left = plan.writes().saturating_sub(of_log.position());
-        tracing::info!(base_bytes_left, writes_left, "the standby restores its archive");
+        tracing::info!(
+            target: "ombak::server::archive",
+            base_bytes_left, writes_left,
+            "the standby restores its archive"
+        );
     }
 }
 

@@ -9,18 +9,18 @@ use super::error::ServerError;
 use super::guard::named;
 use super::machine::random;
 use super::options::cassandra_options;
-use crate::config::{
+use crate::admin::config::{
     ConditionScope, Config, Effective, Origin, Settings, StoreKind, WritingDatacenters, keyspace_by_n_val,
 };
-use crate::receipt::StoreError;
 use crate::store::cassandra::schema::{Release, Schema};
 use crate::store::cassandra::session::{CassandraSession, ClusterOptions, Datacenters};
 use crate::store::cassandra::setup::{self, SetupError};
 use crate::store::cassandra::slots::{self, PLACE_FOLLOWS, SlotState};
 use crate::store::cassandra::{Behaviour, CassandraOptions, CassandraStore, Checked, SystemClock};
 use crate::store::{StoreBase, records};
-use crate::text_file;
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::support::receipt::StoreError;
+use crate::support::text_file;
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// Connects to the cluster. Creates its tables first if the configuration says so. `serves` tells a server from a
 /// command.

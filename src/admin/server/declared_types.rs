@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use tokio::sync::SetOnce;
 
 use super::error::{ServerError, StartError};
-use crate::config::{Config, Declaration, Settings, declarations};
-use crate::control::{creation_refusal, declared_type};
+use crate::admin::config::{Config, Declaration, Settings, declarations};
+use crate::admin::control::{creation_refusal, declared_type};
 use crate::engine::{Buckets, CreateError, DeclaredType};
 use crate::store::Fence;
 
@@ -54,7 +54,11 @@ impl DeclaredTypes {
     ) -> Infallible {
         const FAILED: &str = "the bucket types of the configuration cannot be created, and the next start fails";
         fence.opened().await;
-        let failure = self.create(buckets, config).await.err().inspect(|error| tracing::error!(%error, "{FAILED}"));
+        let failure = self
+            .create(buckets, config)
+            .await
+            .err()
+            .inspect(|error| tracing::error!(target: "ombak::server::declared_types", %error, "{FAILED}"));
         drop(made.set(failure.map(|error| format!("{FAILED}: {error}"))));
         std::future::pending().await
     }

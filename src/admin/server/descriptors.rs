@@ -4,8 +4,8 @@ use std::io;
 
 use super::error::ServerError;
 use super::sockets::Sockets;
-use crate::config::{Config, StoreKind};
-use crate::control::ControlServer;
+use crate::admin::config::{Config, StoreKind};
+use crate::admin::control::ControlServer;
 use crate::store::embedded::{OpenError, open_files_max};
 
 /// The greatest number of connections to the listener for health and metrics.
@@ -57,6 +57,7 @@ impl ConnectionLimits {
         let limits = wanted.within(free).ok_or_else(|| refused(io::Error::other(too_few.clone())))?;
         if limits != wanted {
             tracing::warn!(
+                target: "ombak::server::descriptors",
                 connections_max = limits.riak,
                 grpc_connections_max = limits.grpc,
                 "{too_few}: fewer connections are served at once, and further ones wait"

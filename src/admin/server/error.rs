@@ -5,14 +5,14 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use crate::control::ControlError;
+use crate::admin::control::ControlError;
 use crate::engine::EngineError;
 use crate::engine::atomix::MapError;
-use crate::receipt::StoreError;
 use crate::security::SecurityError;
 use crate::store::cassandra::setup::SetupError;
 use crate::store::embedded::OpenError;
-use crate::tls::TlsError;
+use crate::support::receipt::StoreError;
+use crate::support::tls::TlsError;
 
 /// A [`ServerError`], or a reason that it has no variant for. Programs may match all variants of that.
 #[derive(Debug, Error)]

@@ -17,23 +17,23 @@ use super::options::{grpc_options, http_options, service_options, session_option
 use super::report::Parts;
 use super::sockets::Sockets;
 use super::standbys::{Feeds, Standbys};
-use crate::archive::Roles;
-use crate::config::Settings;
-use crate::control::{Admin, ControlServer, MapAdmin};
-use crate::door::{Accepting, BoundSocket, Budget, Listener};
+use crate::admin::config::Settings;
+use crate::admin::control::{Admin, ControlServer, MapAdmin};
+use crate::api::grpc::{GrpcOptions, GrpcServer};
+use crate::api::http::{CONSOLE_PATH, HttpServer, HttpService};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::session::{self, SessionOptions};
+use crate::api::riak::stats::Node;
+use crate::backup::archive::Roles;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
-use crate::grpc::{GrpcOptions, GrpcServer};
-use crate::http::{CONSOLE_PATH, HttpServer, HttpService};
-use crate::riak::stats::Node;
 use crate::search::Search;
-use crate::service::Service;
-use crate::session::{self, SessionOptions};
-use crate::telemetry::health::Health;
-use crate::telemetry::report::Report;
-use crate::telemetry::tally;
-use crate::telemetry::task::Tasks;
+use crate::support::door::{Accepting, BoundSocket, Budget, Listener};
+use crate::support::telemetry::health::Health;
+use crate::support::telemetry::report::Report;
+use crate::support::telemetry::tally;
+use crate::support::telemetry::task::Tasks;
 
 /// All front ends, with bound addresses.
 pub(super) struct FrontEnds {

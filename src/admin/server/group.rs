@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use super::error::StartError;
 use super::guard::named;
-use crate::config::{Settings, parse_partitions};
+use crate::admin::config::{Settings, parse_partitions};
+use crate::api::grpc;
 use crate::domain::atomix::PartitionSet;
 use crate::engine::atomix::Maps;
 use crate::group::{self, EtcdOptions, Group, GroupOptions, Rules, Running, Share};
 use crate::security::Logins;
-use crate::tls::{TlsClient, TlsClientFiles};
-use crate::{grpc, text_file};
+use crate::support::text_file;
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// Reads the files for etcd. A server without a group has none.
 pub(super) fn etcd_options(settings: &Settings) -> Result<Option<EtcdOptions>, StartError> {

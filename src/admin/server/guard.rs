@@ -11,16 +11,16 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::error::ServerError;
-use crate::config::{Config, Effective, Origin, PasswordHash, Settings, StoreKind};
-use crate::control::administer_script;
+use crate::admin::config::{Config, Effective, Origin, PasswordHash, Settings, StoreKind};
+use crate::admin::control::administer_script;
+use crate::api::http::MetricsToken;
 use crate::domain::dot::ActorId;
-use crate::door::ProxyProtocol;
-use crate::http::MetricsToken;
 use crate::security::{Algorithm, LoginLimits, Logins, Network, Security, TlsSupport, TrustedProxies};
 use crate::store::StoreBase;
 use crate::store::memory::MemoryStore;
-use crate::text_file;
-use crate::tls::{Entrance, TlsFiles, TlsServer};
+use crate::support::door::ProxyProtocol;
+use crate::support::text_file;
+use crate::support::tls::{Entrance, TlsFiles, TlsServer};
 
 /// The interval between checks whether the files for TLS have changed.
 const FILES_INTERVAL: Duration = Duration::from_secs(10);
@@ -99,7 +99,7 @@ impl Guard {
             false => run_security_file(config, &security, commands).await?.1,
         };
         for warning in warnings.into_iter().chain(expiry_warning(tls.as_ref())) {
-            tracing::warn!("{warning}");
+            tracing::warn!(target: "ombak::server::guard", "{warning}");
         }
         let limits = LoginLimits {
             checks_max: match config.password_checks_max {
@@ -125,13 +125,18 @@ impl Guard {
                 () = tokio::time::sleep(FILES_INTERVAL), if tls.is_some() => false,
             };
             let Some(tls) = &tls else {
-                tracing::info!("SIGHUP changes nothing: there is no certificate to read again");
+                tracing::info!(
+                    target: "ombak::server::guard",
+                    "SIGHUP changes nothing: there is no certificate to read again"
+                );
                 continue;
             };
             if is_asked || tls.is_outdated() {
                 match tls.reload() {
-                    Ok(()) => tracing::info!("the certificates were read again"),
-                    Err(error) => tracing::error!(%error, "the certificates stay as they were"),
+                    Ok(()) => tracing::info!(target: "ombak::server::guard", "the certificates were read again"),
+                    Err(error) => {
+                        tracing::error!(target: "ombak::server::guard", %error, "the certificates stay as they were")
+                    }
                 }
             }
         }
@@ -142,6 +147,7 @@ impl Guard {
         let is_undecided = effective.origin("tls_required") == Origin::Default;
         if self.entrance.tls.is_some() && is_undecided && !self.logins.are_asked_for() {
             tracing::warn!(
+                target: "ombak::server::guard",
                 "gRPC takes plain text as well as TLS: `tls_required = true` refuses plain text on all listeners, and \
                  `tls_required = false` ends this warning"
             );
@@ -153,6 +159,7 @@ impl Guard {
         let is_guarded = self.entrance.tls.is_some() && self.logins.are_asked_for();
         if let Some(address) = addresses.find(|address| !address.ip().is_loopback() && !is_guarded) {
             tracing::warn!(
+                target: "ombak::server::guard",
                 %address,
                 "other machines can reach this server, and there is no TLS or no login: with a certificate in \
                  tls_certificate_file, `ombak security add-user` and `ombak security enable` change that"
@@ -165,7 +172,11 @@ impl Guard {
 pub(super) fn hide_memory() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable) {
-        tracing::warn!(%error, "the memory of this process cannot be hidden from others of its user");
+        tracing::warn!(
+            target: "ombak::server::guard",
+            %error,
+            "the memory of this process cannot be hidden from others of its user"
+        );
     }
 }
 
@@ -175,7 +186,10 @@ pub(super) fn check_data_dir(path: &Path) {
     let _ = DirBuilder::new().recursive(true).mode(0o700).create(path);
     if path.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.mode() & 0o007 != 0) {
         let path = path.display();
-        tracing::warn!("others may look into the data directory: `chmod o-rwx {path}` keeps them out");
+        tracing::warn!(
+            target: "ombak::server::guard",
+            "others may look into the data directory: `chmod o-rwx {path}` keeps them out"
+        );
     }
 }
 

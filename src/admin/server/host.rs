@@ -35,7 +35,7 @@ impl Host {
         if let Self::Process { .. } = self
             && let Err(error) = notify(state)
         {
-            tracing::warn!(%error, "cannot write to NOTIFY_SOCKET");
+            tracing::warn!(target: "ombak::server::host", %error, "cannot write to NOTIFY_SOCKET");
         }
     }
 

@@ -38,7 +38,7 @@ use self::guard::Guard;
 use self::host::Host;
 use self::options::{engine_options, map_options};
 use self::preflight::Preflight;
-use crate::config::{Config, Effective, Settings};
+use crate::admin::config::{Config, Effective, Settings};
 use crate::engine::atomix::Maps;
 use crate::engine::{Engine, EngineOptions, SearchSettings};
 use crate::search::{Search, SearchOptions};
@@ -102,7 +102,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let mut warnings = Vec::from_iter(effective.deprecation_warning());
     let types = DeclaredTypes::read(effective, &mut warnings)?;
     for warning in warnings {
-        tracing::warn!("{warning}");
+        tracing::warn!(target: "ombak::server", "{warning}");
     }
     let (etcd, archives) = (group::etcd_options(effective)?, Archives::of(effective)?);
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
@@ -154,17 +154,21 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
         }
         if config.shutdown_delay_ms > 0 && ended.is_ok() {
             // Load balancers need this time to notice, and their clients are served until then.
-            tracing::info!(delay_ms = config.shutdown_delay_ms, "about to stop: the server is no longer ready");
+            tracing::info!(
+                target: "ombak::server",
+                delay_ms = config.shutdown_delay_ms,
+                "about to stop: the server is no longer ready"
+            );
             tokio::select! {
                 () = sleep(Duration::from_millis(config.shutdown_delay_ms.into())) => {}
                 () = host.stop() => {}
             }
         }
-        tracing::info!("stopping: no new requests are taken; a second signal stops at once");
+        tracing::info!(target: "ombak::server", "stopping: no new requests are taken; a second signal stops at once");
         stopping.cancel();
         tokio::select! {
             () = serving.end() => {}
-            () = host.stop() => tracing::warn!("stopped at once"),
+            () = host.stop() => tracing::warn!(target: "ombak::server", "stopped at once"),
         }
         ended
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::error::ServerError;
 use super::options::{budget, engine_options, expiry_options, key_limits};
 use super::stores::OpenStore;
-use crate::config::Settings;
+use crate::admin::config::Settings;
 use crate::engine::{DeleteMode, Engine, EngineOptions, ExpiryOptions};
 use crate::store::embedded::Idleness;
 

@@ -7,8 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::machine::memory_bytes;
-use crate::budget::{MemoryBudget, affordable_bytes};
-use crate::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings};
+use crate::admin::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings};
+use crate::api::grpc::GrpcOptions;
+use crate::api::http::HttpOptions;
+use crate::api::pbc::message::map_op::MapOpLayoutOption;
+use crate::api::pbc::service::ServiceOptions;
+use crate::api::pbc::session::SessionOptions;
+use crate::api::riak::{IndexQueries, Listings};
 use crate::domain::atomix::Partitions;
 use crate::domain::datatype::limits::UpdateLimits;
 use crate::domain::dot::ActorId;
@@ -17,16 +22,11 @@ use crate::domain::props::{Hook, ModFun, Property, PropsChange};
 use crate::domain::quorum::Quorum;
 use crate::engine::atomix::MapOptions;
 use crate::engine::{self, EngineOptions, ExpiryOptions, WatchOptions};
-use crate::grpc::GrpcOptions;
-use crate::http::HttpOptions;
 use crate::mapreduce::{JavaScript, JavaScriptLimits, MapReduceOptions};
-use crate::message::map_op::MapOpLayoutOption;
-use crate::riak::{IndexQueries, Listings};
-use crate::service::ServiceOptions;
-use crate::session::SessionOptions;
 use crate::store::cassandra::CassandraOptions;
 use crate::store::embedded::{self, EmbeddedOptions, Idleness, MemoryShares};
 use crate::store::used_keys::KeyLimits;
+use crate::support::budget::{MemoryBudget, affordable_bytes};
 
 const OFFLINE_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 

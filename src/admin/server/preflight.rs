@@ -12,12 +12,12 @@ use super::group::etcd_options;
 use super::guard::{GuardFiles, named};
 use super::options::engine_options;
 use super::sockets::Sockets;
-use crate::config::{Config, Settings, StoreKind};
-use crate::control::ControlServer;
+use crate::admin::config::{Config, Settings, StoreKind};
+use crate::admin::control::ControlServer;
 use crate::domain::printable;
 use crate::domain::props::PropsError;
 use crate::store::embedded::OpenError;
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// What a server holds before it opens its store.
 pub(super) struct Preflight {
@@ -35,7 +35,9 @@ impl Preflight {
         if ControlServer::is_served(data_dir).await? && config.store == StoreKind::Embedded {
             return Err(OpenError::Locked { dir: data_dir.clone() }.into());
         }
-        check_default_props(config)?.iter().for_each(|warning| tracing::warn!("{warning}"));
+        check_default_props(config)?
+            .iter()
+            .for_each(|warning| tracing::warn!(target: "ombak::server::preflight", "{warning}"));
         let files = GuardFiles::read(config).await?;
         let sockets = Sockets::bind(effective).await?;
         let limits = ConnectionLimits::new(config, &sockets)?;

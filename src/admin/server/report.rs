@@ -4,20 +4,20 @@ use std::path::Path;
 
 use super::descriptors::ConnectionLimits;
 use super::standbys::Feeds;
-use crate::archive::Roles;
-use crate::config::Config;
-use crate::door::{Budget, Door};
-use crate::dump::last_backup_seconds;
+use crate::admin::config::Config;
+use crate::backup::archive::Roles;
+use crate::backup::dump::last_backup_seconds;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::group::Group;
-use crate::receipt::Cause;
 use crate::search::Search;
-use crate::telemetry::health::{Health, Look};
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
-use crate::telemetry::report::Report;
-use crate::tls::TlsServer;
+use crate::support::door::{Budget, Door};
+use crate::support::receipt::Cause;
+use crate::support::telemetry::health::{Health, Look};
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
+use crate::support::telemetry::report::Report;
+use crate::support::tls::TlsServer;
 
 /// The parts of the server that have metrics.
 pub(super) struct Parts {

@@ -9,17 +9,17 @@ use tokio::time::sleep;
 
 use super::cassandra::{connect, create_missing, slots};
 use super::options::{cassandra_options, map_options, offline_store_options};
-use crate::archive::{Following, MapTarget, Moment, Plan, Replay};
-use crate::config::{Config, Settings, StoreKind};
+use crate::admin::config::{Config, Settings, StoreKind};
+use crate::backup::archive::{Following, MapTarget, Moment, Plan, Replay};
+use crate::backup::dump::{self, Reader, Summary, Target};
 use crate::domain::atomix::{PartitionSet, Partitions};
-use crate::dump::{self, Reader, Summary, Target};
 use crate::engine::Loader;
-use crate::receipt::Receipt;
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::offline::Staging;
 use crate::store::embedded::{OpenError, without_space_needed};
 use crate::store::{Store, records};
-use crate::telemetry::task::spawn_blocking;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task::spawn_blocking;
 
 /// A block has one value of any size, and less than this of other records.
 const BLOCK_MARGIN_BYTES: usize = 16 * 1024 * 1024;

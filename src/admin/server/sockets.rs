@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::error::ServerError;
 use super::guard::proxy_protocol;
-use crate::config::{OFF, Origin, Settings, StoreKind};
-use crate::door::{BoundSocket, Door};
+use crate::admin::config::{OFF, Origin, Settings, StoreKind};
+use crate::support::door::{BoundSocket, Door};
 
 /// The sockets of all front ends. They do not listen yet. One that is off is `None`.
 pub(super) struct Sockets {
@@ -44,7 +44,9 @@ impl Sockets {
         for (key, address, door, socket) in others.into_iter().filter(|(_, address, ..)| *address != OFF) {
             match bind(effective, door, key, address).await {
                 Ok(bound) => *socket = Some(bound),
-                Err(error) if is_default(key) => tracing::warn!("{error}; the server starts without this listener"),
+                Err(error) if is_default(key) => {
+                    tracing::warn!(target: "ombak::server::sockets", "{error}; the server starts without this listener")
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -104,7 +106,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
-    use crate::config::{Config, Effective};
+    use crate::admin::config::{Config, Effective};
 
     const FREE: &str = "127.0.0.1:0";
 

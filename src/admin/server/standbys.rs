@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::control::{StandbyFeeder, StandbyPhase, StandbyProgress, StandbyRequest};
+use crate::admin::control::{StandbyFeeder, StandbyPhase, StandbyProgress, StandbyRequest};
+use crate::api::grpc::{self, FeedLogin, FeedOptions, FeedPhase, FeedProgress};
 use crate::engine::atomix::Maps;
-use crate::grpc::{self, FeedLogin, FeedOptions, FeedPhase, FeedProgress};
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
-use crate::tls::{TlsClient, TlsClientFiles, TlsError};
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
+use crate::support::tls::{TlsClient, TlsClientFiles, TlsError};
 
 /// The progress of all standbys since the start, by their addresses. Clones share it.
 #[derive(Clone, Default)]

@@ -7,15 +7,15 @@ use super::cassandra::open_cassandra;
 use super::error::ServerError;
 use super::machine::random;
 use super::options::{map_options, store_options};
-use crate::archive::{Following, is_replaced};
-use crate::config::{Config, Settings, StoreKind};
+use crate::admin::config::{Config, Settings, StoreKind};
+use crate::backup::archive::{Following, is_replaced};
 use crate::domain::dot::ActorId;
-use crate::fault;
-use crate::receipt::Cause;
 use crate::store::cassandra::CassandraStore;
 use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
 use crate::store::maps::MapStore;
 use crate::store::{Fence, Store, StoreBase};
+use crate::support::fault;
+use crate::support::receipt::Cause;
 
 /// An open store.
 pub(super) struct OpenStore {
@@ -90,7 +90,11 @@ impl OpenStore {
             Kind::Embedded(store) => store.close(),
             Kind::Cassandra(store) => {
                 if let Err(error) = store.leave().await {
-                    tracing::warn!(%error, "the next server must wait until the lease of this one ends");
+                    tracing::warn!(
+                        target: "ombak::server::stores",
+                        %error,
+                        "the next server must wait until the lease of this one ends"
+                    );
                 }
             }
         }

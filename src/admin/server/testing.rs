@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::host::Host;
 use super::{runtime, serve_for};
-use crate::config::{Flags, Settings};
+use crate::admin::config::{Flags, Settings};
 
 /// A server for the tests of your program. It runs on threads of its own, so a test may be async or not. It takes no
 /// signals, prints nothing, and logs through `tracing`. Dropping the handle stops it.
@@ -120,7 +120,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::error!(%error, "the test server had failed");
+            tracing::error!(target: "ombak::server::testing", %error, "the test server had failed");
         }
     }
 }

@@ -7,15 +7,15 @@ use thiserror::Error;
 use tokio::time::timeout;
 use tonic::{Response, Status};
 
-use super::feed::{Connector, FeedLogin, FeedOptions, Standby};
 use super::generated::atomix::pb::map::map_service_client::MapServiceClient;
 use super::generated::atomix::pb::map::{GetRequest, PutRequest, RemoveRequest, Value};
 use super::generated::ombak::standby::ListDigestsRequest;
 use super::generated::ombak::standby::standby_service_client::StandbyServiceClient;
 use super::header;
-use super::standby::from_wire;
+use super::standby::feed::{Connector, FeedLogin, FeedOptions, Standby};
+use super::standby::service::from_wire;
 use crate::domain::atomix::{MapKey, Partition, Versioned};
-use crate::tls::TlsClient;
+use crate::support::tls::TlsClient;
 
 /// A member that hangs ends no request by itself.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use super::login_timeout::{LoginState, LoginTimeout};
-use crate::door::{Accepted, Accepting, Caller, ConnectionPermit, Door, Listener, accept};
 use crate::security::Logins;
-use crate::telemetry::task;
-use crate::tls::{self, Entrance, MaybeTls, Protocols};
+use crate::support::door::{Accepted, Accepting, Caller, ConnectionPermit, Door, Listener, accept};
+use crate::support::telemetry::task;
+use crate::support::tls::{self, Entrance, MaybeTls, Protocols};
 
 /// Accepts connections until `stopping` is cancelled.
 pub(super) fn connections(

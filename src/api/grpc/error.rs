@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 use super::header;
 use crate::domain::atomix::Refusal;
 use crate::engine::atomix::MapError;
-use crate::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// Waits until the result of an operation may be sent: until everything that it depends on is durable. This holds for
 /// errors too.
@@ -95,7 +95,7 @@ pub(super) fn in_one_line(error: &dyn std::error::Error) -> String {
 mod tests {
     use super::*;
     use crate::domain::atomix::OptimisticLockFailure;
-    use crate::receipt::FailureKind;
+    use crate::support::receipt::FailureKind;
 
     #[test]
     fn every_failure_has_the_status_of_the_specification() {

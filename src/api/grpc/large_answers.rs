@@ -17,8 +17,8 @@ use tonic::body::Body;
 use tonic::codegen::http::Response;
 use tonic::{Extensions, Status};
 
-use crate::budget::{Reservation, SMALL_BYTES_MAX};
-use crate::telemetry::task;
+use crate::support::budget::{Reservation, SMALL_BYTES_MAX};
+use crate::support::telemetry::task;
 
 /// The memory of an answer, among its extensions.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ mod tests {
     use http_body_util::Full;
 
     use super::*;
-    use crate::budget::MemoryBudget;
+    use crate::support::budget::MemoryBudget;
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_is_not_read_gives_its_memory_back_and_ends_with_an_error() {

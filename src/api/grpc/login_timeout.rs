@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::door::Caller;
+use crate::support::door::Caller;
 
 /// The length of the preface of HTTP/2.
 const PREFACE_BYTES: usize = 24;
@@ -91,7 +91,7 @@ mod tests {
     use std::task::Waker;
 
     use super::*;
-    use crate::door::Door;
+    use crate::support::door::Door;
 
     const TIMEOUT: Duration = Duration::from_secs(30);
 

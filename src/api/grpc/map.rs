@@ -20,11 +20,11 @@ use super::options::GrpcOptions;
 use super::replication::Backup;
 use super::streams::Streams;
 use super::{header, large_answers, monitored};
-use crate::budget::{Allowance, NoMemory, Pool};
 use crate::domain::atomix::{Condition, MapKey, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
-use crate::receipt::{Cause, Receipt, StoreError};
 use crate::security::{Access, Permission};
+use crate::support::budget::{Allowance, NoMemory, Pool};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 
 pub(super) struct MapServer {
     pub(super) maps: Maps,

@@ -8,7 +8,6 @@ mod codec;
 mod connection;
 mod deadline;
 mod error;
-mod feed;
 pub mod generated;
 mod group;
 mod header;
@@ -29,7 +28,7 @@ mod streams;
 mod trace;
 
 pub(crate) use self::client::{ClientError, MapClient};
-pub use self::feed::{FeedError, FeedLogin, FeedOptions, FeedPhase, FeedProgress, Tell, feed};
 pub(crate) use self::group::dial;
 pub use self::options::GrpcOptions;
 pub use self::server::GrpcServer;
+pub use self::standby::feed::{FeedError, FeedLogin, FeedOptions, FeedPhase, FeedProgress, Tell, feed};

@@ -7,7 +7,7 @@ use tonic::Request;
 use super::generated::atomix::pb::headers::RequestHeader;
 use super::generated::atomix::pb::map::Value;
 use super::header;
-use crate::telemetry::monitor::{Sighting, cut};
+use crate::support::telemetry::monitor::{Sighting, cut};
 
 const VALUE_BYTES_MAX: usize = 100;
 

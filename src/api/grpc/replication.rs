@@ -17,8 +17,8 @@ use super::options::GrpcOptions;
 use super::streams::{self, Streams};
 use crate::domain::atomix::{MapEntry, MapKey, MapName, Partition};
 use crate::engine::atomix::{Entries, Maps};
-use crate::receipt::Receipt;
 use crate::security::{Access, Permission};
+use crate::support::receipt::Receipt;
 
 /// The size in bytes at which a group of requests takes no further one.
 const TOGETHER_SIZE_BYTES_MAX: usize = 1024 * 1024;
@@ -193,8 +193,8 @@ async fn answer(answers: &Answers, response: BackupResponse) -> Result<(), Statu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grpc::generated::atomix::pb::headers::RequestHeader;
-    use crate::grpc::generated::atomix::primitive::PrimitiveId;
+    use crate::api::grpc::generated::atomix::pb::headers::RequestHeader;
+    use crate::api::grpc::generated::atomix::primitive::PrimitiveId;
 
     #[test]
     fn a_small_request_with_long_names_fills_a_group() {

@@ -37,17 +37,17 @@ use super::member::{Member, Members};
 use super::message_limit::LimitedMapService;
 use super::options::GrpcOptions;
 use super::partition::PartitionServer;
-use super::standby::StandbyServer;
+use super::standby::service::StandbyServer;
 use super::streams::Streams;
 use super::trace::Traced;
-use crate::budget::{MemoryBudget, Pool};
-use crate::door::{Accepting, Listener};
 use crate::engine::atomix::Maps;
 use crate::group::Group;
 use crate::security::Logins;
-use crate::telemetry::health::Health;
-use crate::telemetry::request::RequestLog;
-use crate::tls::Entrance;
+use crate::support::budget::{MemoryBudget, Pool};
+use crate::support::door::{Accepting, Listener};
+use crate::support::telemetry::health::Health;
+use crate::support::telemetry::request::RequestLog;
+use crate::support::tls::Entrance;
 
 /// The service names that the health service knows. The empty name is the whole server.
 const HEALTH_SERVICES: [&str; 4] = ["", MAP_SERVICE, PARTITION_SERVICE, CLUSTER_SERVICE];
@@ -139,7 +139,7 @@ impl GrpcServer {
             StandbyServiceServer::new(StandbyServer { maps: maps.clone() }).max_decoding_message_size(size_max);
         let (Ok(reflection), Ok(reflection_alpha)) = (reflection().build_v1(), reflection().build_v1alpha()) else {
             // The descriptors are a part of the program, and a test reads them.
-            tracing::error!("the descriptors of the gRPC services cannot be read");
+            tracing::error!(target: "ombak::grpc::server", "the descriptors of the gRPC services cannot be read");
             return;
         };
         let mut reported = [None; HEALTH_SERVICES.len()];
@@ -192,10 +192,13 @@ impl GrpcServer {
         tokio::select! {
             result = served => {
                 if let Err(error) = result {
-                    tracing::error!(%error, "the gRPC listener ended");
+                    tracing::error!(target: "ombak::grpc::server", %error, "the gRPC listener ended");
                 }
             }
-            () = drained => tracing::warn!("gRPC connections did not end in time and are cut"),
+            () = drained => tracing::warn!(
+                target: "ombak::grpc::server",
+                "gRPC connections did not end in time and are cut"
+            ),
             () = following => {}
         }
     }

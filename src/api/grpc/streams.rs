@@ -7,8 +7,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::telemetry::tally::{self, Task};
-use crate::telemetry::task;
+use crate::support::telemetry::tally::{self, Task};
+use crate::support::telemetry::task;
 
 /// The sender for the answers of a stream.
 pub(super) type Answers<T> = mpsc::Sender<Result<T, Status>>;

@@ -12,13 +12,13 @@ use tonic::codegen::http::{Request, Response};
 use super::connection::Peer;
 use super::login::LoggedUser;
 use super::monitored::Monitored;
-use crate::door::{Caller, Door};
 use crate::security::TrustedProxies;
-use crate::telemetry::monitor;
-use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
-use crate::telemetry::requests::{Meter, Outcome, RequestKinds};
-use crate::telemetry::task::caught;
-use crate::telemetry::work::counted;
+use crate::support::door::{Caller, Door};
+use crate::support::telemetry::monitor;
+use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, TraceContext};
+use crate::support::telemetry::requests::{Meter, Outcome, RequestKinds};
+use crate::support::telemetry::task::caught;
+use crate::support::telemetry::work::counted;
 
 /// The names of the requests in metrics.
 static KINDS: LazyLock<RequestKinds> = LazyLock::new(|| RequestKinds::new(Door::Grpc.name(), REQUESTS));
@@ -113,7 +113,7 @@ mod tests {
     use prost_types::FileDescriptorSet;
 
     use super::*;
-    use crate::grpc::generated::FILE_DESCRIPTORS;
+    use crate::api::grpc::generated::FILE_DESCRIPTORS;
 
     #[test]
     fn every_request_of_our_services_has_its_name_in_metrics() {

@@ -15,15 +15,15 @@ use super::guarantees::IDEMPOTENCY_KEY;
 use super::request::Head;
 use super::response::{Response, drop_body};
 use super::work::AtWork;
-use crate::budget::Reservation;
-use crate::door::Caller;
 use crate::engine::Engine;
-use crate::receipt::Receipt;
-use crate::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
-use crate::telemetry::request::{RequestInfo, RequestLog, RequestTrace, Sequel, TraceContext, log_refusal};
-use crate::telemetry::requests::{Meter, Outcome};
-use crate::telemetry::task::caught;
-use crate::telemetry::work::counted;
+use crate::support::budget::Reservation;
+use crate::support::door::Caller;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::monitor::{self, NAME_BYTES_MAX, Sighting};
+use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace, Sequel, TraceContext, log_refusal};
+use crate::support::telemetry::requests::{Meter, Outcome};
+use crate::support::telemetry::task::caught;
+use crate::support::telemetry::work::counted;
 
 /// Answers a request.
 pub(super) async fn answer<A: Api>(

@@ -9,10 +9,10 @@ use super::response::Response;
 use super::spelling::Spellings;
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, EngineError};
-use crate::receipt::{Receipt, StoreError};
-use crate::telemetry::request::Severity;
-use crate::telemetry::requests::RequestKind;
-use crate::telemetry::task::Panicked;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::request::Severity;
+use crate::support::telemetry::requests::RequestKind;
+use crate::support::telemetry::task::Panicked;
 
 /// An API over HTTP.
 pub(super) trait Api {

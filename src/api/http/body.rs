@@ -12,9 +12,9 @@ use flate2::write::GzEncoder;
 use hyper::body::{Frame, SizeHint};
 
 use super::work::AtWork;
-use crate::budget::Reservation;
-use crate::telemetry::request::Sequel;
-use crate::telemetry::task::caught;
+use crate::support::budget::Reservation;
+use crate::support::telemetry::request::Sequel;
+use crate::support::telemetry::task::caught;
 
 /// The greatest number of bytes to compress before other tasks get a turn.
 const COMPRESSED_AT_ONCE: usize = 64 * 1024;

@@ -21,9 +21,9 @@ use super::request::STREAMS_MAX;
 use super::response::{HEADERS_MAX, Response};
 use super::wire::{Patience, Wire};
 use super::work::{AtWork, InWork};
-use crate::door::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};
 use crate::security::Logins;
-use crate::telemetry::task;
+use crate::support::door::{Budget, Caller, SMALL_BYTES_MAX, SharedSocket};
+use crate::support::telemetry::task;
 
 /// The number of unread bytes of bodies that an HTTP/2 connection may send.
 const WINDOW_BYTES: u32 = SMALL_BYTES_MAX as u32;
@@ -125,7 +125,7 @@ impl Server {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, peer = %caller, "an HTTP connection ended");
+            tracing::debug!(target: "ombak::http::connection", %error, peer = %caller, "an HTTP connection ended");
         }
     }
 }

@@ -15,10 +15,10 @@ use super::connection::Server;
 use super::error::HttpError;
 use super::request::Head;
 use super::work::AtWork;
-use crate::budget::Reservation;
-use crate::door::Share;
-use crate::telemetry::monitor;
-use crate::telemetry::request::Severity;
+use crate::support::budget::Reservation;
+use crate::support::door::Share;
+use crate::support::telemetry::monitor;
+use crate::support::telemetry::request::Severity;
 
 const EXCERPT_BYTES_MAX: usize = 1_000;
 

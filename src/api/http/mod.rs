@@ -41,13 +41,13 @@ use self::connection::Server;
 use self::console::Console;
 use self::riak::RiakApi;
 use self::v1::{Shared, V1, V1_PATH};
-use crate::door::{Accepted, Accepting, Budget, Listener, accept};
+use crate::api::riak::ServiceOptions;
 use crate::engine::{Engine, WatchOptions};
-use crate::riak::ServiceOptions;
 use crate::search::Search;
 use crate::security::Logins;
-use crate::telemetry::report::Report;
-use crate::tls::{self, Entrance, Protocols};
+use crate::support::door::{Accepted, Accepting, Budget, Listener, accept};
+use crate::support::telemetry::report::Report;
+use crate::support::tls::{self, Entrance, Protocols};
 
 pub use self::connection::Client;
 pub(crate) use self::console::CONSOLE_PATH;

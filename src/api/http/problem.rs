@@ -9,6 +9,9 @@ use super::api::ApiError;
 use super::error::HttpError;
 use super::login::{CHALLENGE, NoLogin};
 use super::response::{self, Response, set};
+use crate::api::json::error::{Fault, OperationError};
+use crate::api::json::shape::Mismatch;
+use crate::api::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
 use crate::domain::datatype::UpdateError;
 use crate::domain::idempotency::KeyError;
 use crate::domain::index::IndexFailure;
@@ -17,14 +20,11 @@ use crate::domain::object::ObjectError;
 use crate::domain::part::PartError;
 use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, FeedError, InspectError, WatchError};
-use crate::json::error::{Fault, OperationError};
-use crate::json::shape::Mismatch;
-use crate::receipt::{Cause, StoreError};
-use crate::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
 use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
-use crate::telemetry::request::Severity;
-use crate::telemetry::task::Panicked;
+use crate::support::receipt::{Cause, StoreError};
+use crate::support::telemetry::request::Severity;
+use crate::support::telemetry::task::Panicked;
 
 pub(super) const PROBLEM: &str = "application/problem+json";
 

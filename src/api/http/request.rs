@@ -8,8 +8,8 @@ use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, Uri, Version};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
-use crate::door::{Caller, SMALL_BYTES_MAX};
 use crate::security::Access;
+use crate::support::door::{Caller, SMALL_BYTES_MAX};
 
 /// The greatest number of simultaneous requests on an HTTP/2 connection.
 pub(super) const STREAMS_MAX: u32 = 100;
@@ -130,10 +130,13 @@ mod tests {
     use super::*;
 
     impl Head {
-        pub(in crate::http) fn of(method: &str, target: &str, headers: &[(&str, &str)]) -> Self {
+        pub(in crate::api::http) fn of(method: &str, target: &str, headers: &[(&str, &str)]) -> Self {
             let request = hyper::Request::builder().method(method).uri(target);
             let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-            Self::new(request.body(()).unwrap().into_parts().0, Caller { door: crate::door::Door::Http, peer: None })
+            Self::new(
+                request.body(()).unwrap().into_parts().0,
+                Caller { door: crate::support::door::Door::Http, peer: None },
+            )
         }
     }
 

@@ -8,8 +8,8 @@ use subtle::ConstantTimeEq;
 
 use super::request::Head;
 use crate::security::strip_scheme;
-use crate::telemetry::task::spawn_blocking;
-use crate::text_file;
+use crate::support::telemetry::task::spawn_blocking;
+use crate::support::text_file;
 
 /// The least length of a token. Nobody can guess a random token of this length.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -40,7 +40,11 @@ impl MetricsToken {
                 false
             }
             Ok(Err(error)) => {
-                tracing::error!(%error, path = %self.0.display(), "nobody can be let in by metrics_token_file");
+                tracing::error!(
+                    target: "ombak::http::token",
+                    %error, path = %self.0.display(),
+                    "nobody can be let in by metrics_token_file"
+                );
                 false
             }
             Err(_) => false,

@@ -13,7 +13,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::framing::{Framing, SPOILER};
 use super::oversize::explained;
 use super::work::InWork;
-use crate::door::{Door, SharedSocket};
+use crate::support::door::{Door, SharedSocket};
 
 /// The time limits for a client.
 #[derive(Clone, Copy, Debug)]
@@ -331,7 +331,7 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
-    use crate::http::work::AtWork;
+    use crate::api::http::work::AtWork;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -10,7 +10,7 @@ use super::raw::Raw;
 use super::shape::{self, Mismatch};
 use super::text::{SPARE_BYTES, push_bytes, push_list};
 use crate::domain::content::{Content, Link};
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 const MEDIA_TYPE: &str = "application/json";
 const NAMES: &str =

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::erlang::print;
+use crate::support::erlang::print;
 
 /// An operation is malformed. `place` is the path to the error, as names and positions.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

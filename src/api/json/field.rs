@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use super::Dialect;
 use super::error::{Fault, OperationError};
 use crate::domain::cell::{FieldKind, FieldName};
-use crate::erlang::print;
+use crate::support::erlang::print;
 
 const SUFFIXES: [(FieldKind, &[u8]); 5] = [
     (FieldKind::Counter, b"_counter"),

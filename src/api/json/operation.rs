@@ -12,9 +12,9 @@ use super::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
-use crate::erlang::Term;
-use crate::erlang::json::{self, Object, excerpt, has_more_commas};
-use crate::erlang::print::{self, QUOTED_BYTES_MAX};
+use crate::support::erlang::Term;
+use crate::support::erlang::json::{self, Object, excerpt, has_more_commas};
+use crate::support::erlang::print::{self, QUOTED_BYTES_MAX};
 
 type Result<T, E = OperationError> = std::result::Result<T, E>;
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::operation::Parser;
 use super::raw::Raw;
-use crate::erlang::json::{self, Object};
-use crate::erlang::{Term, print};
+use crate::support::erlang::json::{self, Object};
+use crate::support::erlang::{Term, print};
 
 /// JSON of the wrong shape. `place` is the path to it, as names and positions.
 #[derive(Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use base64::write::EncoderWriter;
 
 use super::Dialect;
-use crate::erlang::json::{escape, escaped_bytes};
+use crate::support::erlang::json::{escape, escaped_bytes};
 
 /// Beyond so many bytes of JSON, a text whose escapes would make it much longer is written in base64.
 const COMPACT_FROM_BYTES: usize = 1024 * 1024;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::generated::{RpbContent, RpbPair};
 use crate::domain::content::{Content, Link};
-use crate::message::generated::{RpbContent, RpbPair};
 
 /// The content and the index entries in a message, without its vtag and its modification time.
 pub(crate) fn from_message(message: RpbContent) -> (Content, Vec<(Bytes, Option<Bytes>)>) {

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 
 use crate::domain::index::{INTEGER_DIGITS_MAX, IndexRange, Integer, Posting, Term};
-use crate::erlang::external::{Reader, Token, encode_tokens};
+use crate::support::erlang::external::{Reader, Token, encode_tokens};
 
 /// The continuation after this posting: a term and a key, or only the key.
 pub fn encode(last: &Posting) -> Bytes {

@@ -7,7 +7,7 @@ use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{DataTypeBucket, Engine, EngineError, Fetched, Guarantees, ReadOptions, Update, WriteOptions};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// Finds the bucket of a request. It must keep siblings, but a counter of the default type can be read without them.
 pub(crate) fn bucket(engine: &Engine, name: &BucketName) -> Result<DataTypeBucket, EngineError> {

@@ -2,7 +2,7 @@
 
 use crate::domain::index::IndexFailure;
 use crate::domain::pattern::PatternError;
-use crate::erlang::print::{binary, string};
+use crate::support::erlang::print::{binary, string};
 
 /// The number of invalid index entries that an error lists.
 pub(crate) const FAILURES_SHOWN_MAX: usize = 100;

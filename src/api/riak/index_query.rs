@@ -9,7 +9,7 @@ use crate::domain::index::{IndexRange, Posting, TermKind};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
 use crate::engine::{Engine, EngineError, IndexQuery, Postings};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// The number of postings that are read and sent together.
 const PAGE_MAX: usize = 512;

@@ -3,12 +3,12 @@
 
 use super::index_failure::index_failure;
 use super::store_error::stream_error;
-use crate::erlang::Term;
-use crate::erlang::json::{self, ParseError, RenderError};
-use crate::erlang::print::{atom, binary, term};
 use crate::mapreduce::{
     Caller, Failure, Fault, FilterError, InputsError, JobError, PhaseRefusal, QueryError, SendingError,
 };
+use crate::support::erlang::Term;
+use crate::support::erlang::json::{self, ParseError, RenderError};
+use crate::support::erlang::print::{atom, binary, term};
 
 /// The number of bytes that a text shows of a term on which a phase has failed.
 const SHOWN_BYTES_MAX: usize = 500;
@@ -240,8 +240,8 @@ fn ended(fault: &Fault) -> Term {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::erlang::external::TermLimits;
     use crate::mapreduce::{Job, PhaseName};
+    use crate::support::erlang::external::TermLimits;
 
     #[track_caller]
     fn check(error: JobError, text: &str) {

@@ -8,10 +8,10 @@ use super::job_access::read_guard;
 use super::search::error_text;
 use crate::engine::Engine;
 use crate::mapreduce::{self, Busy, Charge, Job, JobError, MapReduceOptions, Matches, SearchInput, Sent};
-use crate::receipt::Receipt;
+use crate::search::solr::{QueryError, request};
 use crate::search::{Keys, Search, SearchError};
 use crate::security::Access;
-use crate::solr::{QueryError, request};
+use crate::support::receipt::Receipt;
 
 #[derive(Debug, Error)]
 pub(crate) enum NotStarted {

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::switch::{IndexQueries, Listings, Off, Switch};
+use crate::api::pbc::message::map_op::MapOpLayoutOption;
 use crate::mapreduce::MapReduceOptions;
-use crate::message::map_op::MapOpLayoutOption;
 
 /// The options for requests of Riak clients, in both protocols.
 #[derive(Clone, Debug)]

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::domain::props::{BucketProps, Hook, ModFun, Property, PropertyError, PropsChange, PropsError, Reason};
-use crate::erlang::Term;
-use crate::erlang::json::{self, Object};
+use crate::support::erlang::Term;
+use crate::support::erlang::json::{self, Object};
 
 /// The largest number of JSON values in such a text, names included.
 const TERMS_MAX: usize = 100_000;

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::generated::rpb_bucket_props::RpbReplMode;
+use crate::api::pbc::message::generated::{RpbBucketProps, RpbCommitHook, RpbModFun};
+use crate::api::pbc::message::later::{LaterProps, Props};
 use crate::domain::props::{
     AAE_TREE_EXCLUDE, BucketProps, Hook, ModFun, Property, PropsChange, ReplicationMode, SyncOnWrite,
 };
 use crate::domain::quorum::Quorum;
-use crate::erlang::Term;
-use crate::message::generated::rpb_bucket_props::RpbReplMode;
-use crate::message::generated::{RpbBucketProps, RpbCommitHook, RpbModFun};
-use crate::message::later::{LaterProps, Props};
+use crate::support::erlang::Term;
 
 /// A missing or unknown part of a message with properties.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

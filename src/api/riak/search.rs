@@ -1,9 +1,9 @@
 //! The permissions and error texts of Riak Search.
 
 use crate::domain::search::attached_text;
-use crate::erlang::print::{binary, text};
 use crate::search::SearchError;
 use crate::security::Place;
+use crate::support::erlang::print::{binary, text};
 
 /// Where `search.admin` is needed.
 pub(crate) const INDEXES: Place<'static> = Place::Type(b"index");

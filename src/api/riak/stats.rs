@@ -4,13 +4,13 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 
 use super::ServiceOptions;
-use crate::erlang::print;
-use crate::telemetry::histogram::Distribution;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::operation::Operation;
-use crate::telemetry::process::Machine;
-use crate::telemetry::tally::{self, Event, Tally, Task};
-use crate::telemetry::{measure, metrics, traffic};
+use crate::support::erlang::print;
+use crate::support::telemetry::histogram::Distribution;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::operation::Operation;
+use crate::support::telemetry::process::Machine;
+use crate::support::telemetry::tally::{self, Event, Tally, Task};
+use crate::support::telemetry::{measure, metrics, traffic};
 
 const GETS: &[Operation] =
     &[Operation::Get, Operation::GetCounter, Operation::GetSet, Operation::GetMap, Operation::GetHll];

@@ -1,7 +1,7 @@
 //! Riak's words for the failures of a store.
 
 use crate::engine::EngineError;
-use crate::receipt::{Cause, StoreError};
+use crate::support::receipt::{Cause, StoreError};
 
 /// The text of a failure. If Riak has none for it, this is the store's own.
 pub(crate) fn store_error(error: &StoreError) -> String {

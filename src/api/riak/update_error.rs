@@ -2,7 +2,7 @@
 
 use crate::domain::cell::FieldKind;
 use crate::domain::datatype::UpdateError;
-use crate::erlang::print::binary;
+use crate::support::erlang::print::binary;
 
 /// The reason, printed as an Erlang term.
 pub fn update_error(error: &UpdateError) -> String {

@@ -5,6 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ServiceOptions;
+use crate::api::pbc::message::generated::DtFetchResp;
+use crate::api::pbc::message::generated::dt_fetch_resp::DataType as TypeNumber;
+use crate::api::pbc::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::value::{EncodedReply, EncodedValue, ValueEncoder, ValueReply, ValueTooLarge};
 use crate::domain::cell::FieldKind;
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
@@ -12,10 +16,6 @@ use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, EngineError, ObjectView};
-use crate::message::generated::DtFetchResp;
-use crate::message::generated::dt_fetch_resp::DataType as TypeNumber;
-use crate::message::generated::map_field::MapFieldType;
-use crate::message::value::{EncodedReply, EncodedValue, ValueEncoder, ValueReply, ValueTooLarge};
 
 /// The number that stands for a data type in replies.
 pub fn type_number(data_type: DataType) -> i32 {

@@ -17,8 +17,8 @@ use super::history::History;
 use super::names::Point;
 use super::segment::FORMAT;
 use super::storage::blocking;
-use crate::dump::{Backup, BlockWriter, Chunk};
-use crate::telemetry::task;
+use crate::backup::dump::{Backup, BlockWriter, Chunk};
+use crate::support::telemetry::task;
 
 /// The size of each part but the last.
 const PART_BYTES: usize = 8 * 1024 * 1024;

@@ -1,7 +1,7 @@
 //! Why work on an archive fails.
 
-use crate::dump::DumpError;
-use crate::receipt::StoreError;
+use crate::backup::dump::DumpError;
+use crate::support::receipt::StoreError;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ArchiveError {

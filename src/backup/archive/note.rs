@@ -25,7 +25,11 @@ impl Note {
             match &renewed {
                 Ok(Some(rival)) => return Some(*rival),
                 Err(error) if !has_failed => {
-                    tracing::warn!(%error, "the archive may lack the note of this promotion, which is tried again");
+                    tracing::warn!(
+                        target: "ombak::archive::note",
+                        %error,
+                        "the archive may lack the note of this promotion, which is tried again"
+                    );
                 }
                 _ => {}
             }

@@ -16,15 +16,15 @@ use super::names::Point;
 use super::plan::Plan;
 use super::segment::{SegmentReader, Write, download};
 use super::time::Moment;
+use crate::backup::dump::Target;
 use crate::domain::atomix::{Numbers, Partition, PartitionSet, Partitions};
 use crate::domain::delta::Delta;
 use crate::domain::key::ObjectName;
-use crate::dump::Target;
 use crate::engine::Loader;
-use crate::receipt::Receipt;
 use crate::store::embedded::LogEntry;
 use crate::store::maps::{MapDelta, MapStore};
 use crate::store::records;
+use crate::support::receipt::Receipt;
 
 /// Writes are decoded until they have this size, and then made.
 const BATCH_BYTES: usize = 256 * 1024;

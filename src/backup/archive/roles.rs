@@ -8,8 +8,8 @@ use tokio::sync::SetOnce;
 use super::error::ArchiveError;
 use super::shipper::Shipper;
 use super::standby::{Promoted, Standby};
-use crate::telemetry::health::Notice;
-use crate::telemetry::measure::Measure;
+use crate::support::telemetry::health::Notice;
+use crate::support::telemetry::measure::Measure;
 
 #[derive(Clone, Default)]
 pub(crate) struct Roles {

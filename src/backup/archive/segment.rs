@@ -16,9 +16,9 @@ use super::history::History;
 use super::lineage::Lineage;
 use super::names::{NO_RUN, Point, Segment};
 use super::time::Moment;
-use crate::receipt::StoreError;
 use crate::store::embedded::{BacklogFile, Commit, LogEntry};
-use crate::telemetry::task;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task;
 
 /// The version of the archive's format.
 pub(super) const FORMAT: u32 = 1;

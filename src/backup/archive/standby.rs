@@ -20,15 +20,15 @@ use super::replay::{MapTarget, Replay};
 use super::segment::download;
 use super::successors::Successors;
 use super::time::Moment;
-use crate::dump::note_copy;
+use crate::backup::dump::note_copy;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
-use crate::receipt::{Receipt, StoreError};
 use crate::security::Security;
 use crate::store::{Fence, records};
-use crate::telemetry::health::Notice;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::health::Notice;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 /// How often a standby looks for what only the bases and the promotion tell.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
@@ -166,8 +166,16 @@ impl Standby {
     fn note(&self, round: Result<(), &ArchiveError>) {
         let failure = round.err().map(ToString::to_string);
         match (std::mem::replace(&mut self.state().failure, failure.clone()), failure) {
-            (None, Some(error)) => tracing::error!(error, "the standby cannot follow its archive, and tries again"),
-            (Some(_), None) => tracing::info!("the standby follows its archive again"),
+            (None, Some(error)) => {
+                tracing::error!(
+                    target: "ombak::archive::standby",
+                    error,
+                    "the standby cannot follow its archive, and tries again"
+                )
+            }
+            (Some(_), None) => {
+                tracing::info!(target: "ombak::archive::standby", "the standby follows its archive again")
+            }
             _ => {}
         }
         self.has_looked.send_replace(true);
@@ -251,7 +259,7 @@ impl Work {
         drop(self);
         if let Some(Promotion { time, .. }) = note.keep(interval).await {
             let problem = format!("another standby has begun a promotion at {time}: make sure that it takes no writes");
-            tracing::error!("{problem}");
+            tracing::error!(target: "ombak::archive::standby", "{problem}");
             standby.state().failure = Some(problem);
         }
     }
@@ -384,7 +392,11 @@ impl Work {
         self.standby.note_promotion();
         self.follower.fence.open();
         let time = self.follower.following.at.time;
-        tracing::info!(last_write = %time, doubt, "this standby is promoted, and takes writes");
+        tracing::info!(
+            target: "ombak::archive::standby",
+            last_write = %time, doubt,
+            "this standby is promoted, and takes writes"
+        );
         let had = if doubt.is_some() {
             format!("those up to {time}")
         } else {

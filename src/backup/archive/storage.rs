@@ -10,7 +10,7 @@ use super::directory;
 use super::error::ArchiveError;
 use super::s3::{S3, S3Options};
 use crate::domain::printable;
-use crate::telemetry::task::spawn_blocking;
+use crate::support::telemetry::task::spawn_blocking;
 
 /// A server's error may have a whole page.
 const REASON_CHARS_MAX: usize = 600;

@@ -15,8 +15,8 @@ use super::names::{Point, Segment};
 use super::segment::download;
 use super::storage::blocking;
 use super::time::Moment;
+use crate::backup::dump;
 use crate::domain::printable;
-use crate::dump;
 
 /// What the names of a history's pieces say, and its manifests.
 pub(crate) struct Survey {

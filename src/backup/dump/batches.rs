@@ -11,8 +11,8 @@ use super::summary::Summary;
 use crate::domain::cell::Cell;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
 use crate::store::maps::PartitionEntry;
+use crate::support::receipt::StoreError;
 
 /// Only a batch of one item is larger. One write to Cassandra may have four times as much.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;

@@ -8,7 +8,7 @@ use zstd::bulk::{Compressor, Decompressor};
 use zstd::stream::Encoder;
 
 use super::error::DumpError;
-use crate::spill::Waiting;
+use crate::support::spill::Waiting;
 
 /// The version of the format.
 pub(crate) const VERSION: u32 = 1;

@@ -1,7 +1,7 @@
 //! Why a backup or a restore fails.
 
 use crate::domain::key::{ObjectName, quoted};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// Why a backup or a restore fails.
 #[derive(Debug, thiserror::Error)]

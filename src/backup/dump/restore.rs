@@ -15,10 +15,10 @@ use crate::domain::atomix::{Partition, PartitionSet};
 use crate::domain::cell::Cell;
 use crate::domain::key::{DEFAULT_TYPE, ObjectName};
 use crate::engine::{Loader, is_initial_record};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::map_copies::MapCopies;
 use crate::store::maps::{MapDelta, MapStore, PartitionEntry, PartitionState};
 use crate::store::{BulkLoad, Snapshot, Store, records};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// An open store that takes objects from elsewhere.
 pub(crate) struct Target {

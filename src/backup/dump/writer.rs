@@ -12,14 +12,14 @@ use super::convert::{encode_cell, encode_map_entry, encode_partition, encode_pat
 use super::error::{DumpError, shown_object};
 use super::generated::record::Kind;
 use super::generated::{self as pb, RECORD_KEY};
-use crate::budget::{Allowance, Reservation};
 use crate::domain::cell::{Cell, Path};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::next_page;
-use crate::receipt::StoreError;
-use crate::spill::{Spill, Waiting};
 use crate::store::{OpenObject, Snapshot, records};
-use crate::telemetry::task::spawn_blocking;
+use crate::support::budget::{Allowance, Reservation};
+use crate::support::receipt::StoreError;
+use crate::support::spill::{Spill, Waiting};
+use crate::support::telemetry::task::spawn_blocking;
 
 /// A chunk ends with the record that reaches this size.
 const CHUNK_BYTES: usize = 512 * 1024;

@@ -16,7 +16,7 @@ pub use update::UpdateError;
 pub use value::{FieldValue, Value};
 
 #[doc(hidden)]
-pub use crate::compat::domain_datatype::*;
+pub use super::old_names::datatype::*;
 
 /// The data type of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

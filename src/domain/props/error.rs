@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::erlang::print;
+use crate::support::erlang::print;
 
 /// Why a property's new value is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use super::{BucketProps, CHANGES_RETENTION_MS, EXPIRE_AFTER_MS, HLL_PRECISION_DE
 use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
-use crate::erlang::print;
+use crate::support::erlang::print;
 
 /// The greatest size of a new value of a property, in bytes. The properties of all buckets stay in memory.
 const PROPERTY_BYTES_MAX: usize = 256 * 1024;

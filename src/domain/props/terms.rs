@@ -6,8 +6,8 @@ use bytes::Bytes;
 use super::rules::unsupported_precision;
 use super::{AAE_TREE_EXCLUDE, Hook, ModFun, Property, PropertyError, Reason, ReplicationMode, SyncOnWrite};
 use crate::domain::quorum::Quorum;
-use crate::erlang::json::{self, Object};
-use crate::erlang::{Term, print};
+use crate::support::erlang::json::{self, Object};
+use crate::support::erlang::{Term, print};
 
 impl Property {
     /// The property with this name, and a value that was read from JSON. If it cannot have the value, it is

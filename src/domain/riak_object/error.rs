@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use crate::erlang::external::DecodeError;
+use crate::support::erlang::external::DecodeError;
 
 /// The reason of [`StateError::TooLarge`] in a small process.
 pub(crate) const NO_MEMORY: &str =

@@ -11,7 +11,7 @@ use super::terms::{Terms, malformed};
 use crate::domain::cell::{CounterShare, FieldKind, FieldName, RegisterValue};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::erlang::external::Token;
+use crate::support::erlang::external::Token;
 
 /// The number of Riak's actors in one object. One more number is kept free.
 pub(crate) const ACTORS_MAX: usize = 4094;

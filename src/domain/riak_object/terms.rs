@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes};
 use flate2::bufread::ZlibDecoder;
 
 use super::error::{Budget, StateError};
-use crate::erlang::external::{Reader, Token};
+use crate::support::erlang::external::{Reader, Token};
 
 const VERSION: u8 = 131;
 /// The tag of a compressed term. Its inflated length and a zlib stream follow.

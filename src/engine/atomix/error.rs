@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 use crate::domain::atomix::OptimisticLockFailure;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// Why an operation on a map failed. Nothing of it was applied, unless the store failed while it was writing.
 #[derive(Debug, Error)]

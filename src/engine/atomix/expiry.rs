@@ -8,11 +8,11 @@ use tokio::time::sleep;
 use super::error::MapError;
 use super::partitions::Inner;
 use crate::domain::atomix::Partition;
-use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::Tombstone;
 use crate::store::pacing::RemovalPacer;
 use crate::store::write_budget::WriteBudget;
-use crate::telemetry::task;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::task;
 
 /// The number of removed keys that one commit forgets. Other changes of the partition wait for it.
 const FORGOTTEN_AT_ONCE_MAX: usize = 256;

@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use super::partitions::Mutation;
 use super::{MapError, Maps};
 use crate::domain::atomix::{Change, Condition, Digest, KeyPage, MapEntry, MapKey, Numbers, PageLimits, Partition};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::records::{self, MAP_STANDBYS};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The progress of a standby, as the primary remembers it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

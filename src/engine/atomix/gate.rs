@@ -8,8 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::error::MapError;
 use crate::domain::atomix::{Partition, Refusal, Standing, Verdict};
-use crate::receipt::StoreError;
-use crate::telemetry::clock;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::clock;
 
 /// The bytes of writes that wait for the backups. Further writes wait before they begin.
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;

@@ -23,10 +23,10 @@ use tokio::sync::watch;
 use self::partitions::{Inner, Mutated, Mutation, brought_bytes};
 use super::clock::wall_clock;
 use crate::domain::atomix::{Condition, MapEntry, MapKey, MapName, Partition, Partitions, Versioned};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::MapStore;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::{metrics, task, work};
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::{metrics, task, work};
 
 pub use self::error::MapError;
 pub use self::feed::StandbyMark;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::domain::atomix::{Numbers, Partition};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::MapStore;
 use crate::store::records::MAP_PARTITIONS;
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The number of reserved numbers. A start after a crash skips at most this many.
 const RESERVED_AHEAD: u64 = 1 << 16;

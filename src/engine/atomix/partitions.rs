@@ -15,10 +15,10 @@ use super::options::MapOptions;
 use super::partition_state::{Ledger, Marks};
 use super::retention::RetentionClock;
 use crate::domain::atomix::{Condition, Digest, MapEntry, MapKey, Numbers, Partition};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::map_copies::MapCopies;
 use crate::store::maps::{MapDelta, MapStore};
 use crate::store::write_budget::WritePermit;
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The entries in one request of a stream.
 pub type Entries = Vec<(MapKey, MapEntry)>;

@@ -4,9 +4,9 @@ use super::error::MapError;
 use super::gate::{Gate, REFUSED};
 use super::partitions::{Held, Inner, Mutated, Mutation};
 use crate::domain::atomix::{Condition, MapEntry, MapKey, Partition};
-use crate::fault;
-use crate::receipt::Receipt;
-use crate::receipt::StoreError::{Closed, Failed, ReadOnly};
+use crate::support::fault;
+use crate::support::receipt::Receipt;
+use crate::support::receipt::StoreError::{Closed, Failed, ReadOnly};
 
 impl Gate {
     /// Reads an entry as the primary.

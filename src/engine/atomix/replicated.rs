@@ -13,9 +13,9 @@ use super::{MapError, Maps};
 use crate::domain::atomix::{
     ChangePage, KeyState, Numbers, PageLimits, Partition, PartitionSet, Partitions, Refusal, Role, Standing,
 };
-use crate::fault;
-use crate::receipt::{FailureKind, Receipt, StoreError};
 use crate::store::records::{self, MAP_GROUP, MAP_LEFT_OUT};
+use crate::support::fault;
+use crate::support::receipt::{FailureKind, Receipt, StoreError};
 
 const PAGE: PageLimits = PageLimits { entries_max: 1024, size_bytes_max: 1024 * 1024 };
 

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::MapStore;
 use crate::store::records::MAP_RETENTION as RECORD;
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 
 use super::partitions::Inner;
 use crate::domain::atomix::{Numbers, Partition};
-use crate::receipt::Receipt;
-use crate::telemetry::task;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task;
 
 /// The interval at which a task looks whether a full disk has taken a change.
 const FULL_DISK_INTERVAL: Duration = Duration::from_millis(200);

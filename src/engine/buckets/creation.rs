@@ -12,7 +12,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::key::{BucketName, DEFAULT_TYPE, LEDGER_TYPE};
 use crate::domain::props::{BucketProps, PropertyError, PropsChange, PropsError, Reason};
 use crate::engine::error::EngineError;
-use crate::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// A type that must exist, and be active. Its name and properties are valid.
 #[derive(Debug)]

@@ -20,9 +20,9 @@ use super::error::EngineError;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, CHANGES_RETENTION_MS, PropertyError, PropsChange, PropsError, Reason};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::{Backoff, Store};
-use crate::telemetry::task;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::task;
 
 pub(crate) use self::creation::DeclaredType;
 pub use self::records::BucketType;

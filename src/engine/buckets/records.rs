@@ -16,8 +16,8 @@ use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
 use crate::domain::search::{IndexRecord, SchemaRecord};
 use crate::engine::error::EngineError;
-use crate::receipt::StoreError;
 use crate::store::{Records, Store, records};
+use crate::support::receipt::StoreError;
 
 /// The version of the records. A release that changes their meaning raises it, and can read all earlier versions. The
 /// first records had no version. They count as version 0, and lack some properties.

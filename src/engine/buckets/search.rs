@@ -12,7 +12,7 @@ use super::records::{CatalogChange, Change, Known, SearchSettings};
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, PropertyError, PropsError, Reason};
 use crate::domain::search::{Attachment, Catalog, IndexRecord};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 impl Buckets {
     pub(crate) fn set_search(&self, settings: SearchSettings) {

@@ -23,9 +23,9 @@ use crate::domain::feed::Token;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::{Property, PropsChange};
 use crate::engine::{Engine, EngineError, EngineOptions, ExpiryOptions, Update, WriteOptions};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::cassandra::database::{Consistency, Database, DatabaseError, Part, Query, Slice, Slot, Table};
 use crate::store::cassandra::{CassandraOptions, CassandraStore, Clock};
+use crate::support::receipt::{Receipt, StoreError};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);

@@ -7,23 +7,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::Inner;
 use crate::domain::expiry;
 use crate::domain::index::Posting;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::{Receipt, StoreError};
+use crate::engine::Inner;
 use crate::store::Demand;
+use crate::support::receipt::{Receipt, StoreError};
 
 /// So many objects are read side by side to find their ages. Over a network, one at a time would be slow.
-pub(super) const AGES_TOGETHER: usize = 32;
+pub(in crate::engine) const AGES_TOGETHER: usize = 32;
 
 /// Whether the objects in the last page of a query were alive, by their keys. One object may fill many pages.
 #[derive(Default)]
-pub(super) struct Alive(HashMap<Bytes, bool>);
+pub(in crate::engine) struct Alive(HashMap<Bytes, bool>);
 
 impl Inner {
     /// The time of an object's last write. `None` if there is no object.
-    pub(super) async fn last_write(
+    pub(in crate::engine) async fn last_write(
         &self,
         name: &ObjectName,
         demand: Demand,
@@ -40,7 +40,7 @@ impl Inner {
     }
 
     /// Whether an object exists, and is no older than `age_max`.
-    pub(super) async fn is_younger(
+    pub(in crate::engine) async fn is_younger(
         &self,
         name: &ObjectName,
         age_max: Duration,
@@ -51,7 +51,7 @@ impl Inner {
     }
 
     /// Leaves out the results of a listing or a query whose objects have expired.
-    pub(super) async fn unexpired_results<T: Sync>(
+    pub(in crate::engine) async fn unexpired_results<T: Sync>(
         &self,
         bucket: &BucketName,
         (mut results, key_of): (Vec<T>, fn(&T) -> &Bytes),
@@ -73,7 +73,7 @@ impl Inner {
     }
 
     /// Does the same for postings. An object is not asked for its age if the time of its posting shows that it is alive.
-    pub(super) async fn unexpired_postings(
+    pub(in crate::engine) async fn unexpired_postings(
         &self,
         bucket: &BucketName,
         (postings, times): (Vec<Posting>, Vec<Option<Duration>>),
@@ -127,7 +127,7 @@ impl Inner {
     }
 
     /// Leaves out the buckets of a type whose objects have all expired.
-    pub(super) async fn unexpired_buckets(
+    pub(in crate::engine) async fn unexpired_buckets(
         &self,
         bucket_type: &Bytes,
         buckets: Vec<Bytes>,

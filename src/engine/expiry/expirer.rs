@@ -12,12 +12,12 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ages::AGES_TOGETHER;
-use super::{DeleteMode, EngineError, Inner};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
-use crate::receipt::{FailureKind, Receipt, StoreError};
+use crate::engine::{DeleteMode, EngineError, Inner};
 use crate::store::pacing::RemovalPacer;
-use crate::telemetry::task;
+use crate::support::receipt::{FailureKind, Receipt, StoreError};
+use crate::support::telemetry::task;
 
 /// An object stays this long after it has expired. Another server may have begun to renew it in its last moment, and
 /// this is more than the longest write deadline and clock skew together.
@@ -89,7 +89,7 @@ impl Schedule {
 }
 
 /// Starts the task. It ends when the result is dropped.
-pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
+pub(in crate::engine) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
     let lanes = [Lane::NoFeed, Lane::ShortLived, Lane::LongLived]
         .map(|lane| run(Arc::downgrade(inner), inner.buckets.changes(), lane));
     AbortOnDropHandle::new(task::spawn("the removal of expired objects", async { drop(join_all(lanes).await) }))
@@ -117,7 +117,7 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
             search.all().await;
             searched_for = began.elapsed();
             if let Some(error) = search.failure.filter(|error| !is_final(error)) {
-                tracing::warn!(%error, "some expired objects could not be removed");
+                tracing::warn!(target: "ombak::engine::expirer", %error, "some expired objects could not be removed");
             }
         }
         drop(inner);

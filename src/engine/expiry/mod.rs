@@ -1,5 +1,8 @@
 //! Makes expired objects count as absent. Readers pass over them, and a writer removes them before it looks.
 
+pub(super) mod ages;
+pub(super) mod expirer;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,8 +14,8 @@ use crate::domain::expiry;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::Receipt;
 use crate::store::{Demand, Seen};
+use crate::support::receipt::Receipt;
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]

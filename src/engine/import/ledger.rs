@@ -3,7 +3,6 @@
 
 use bytes::Bytes;
 
-use super::{Engine, EngineError, Inner};
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::content::Content;
 use crate::domain::delta::Delta;
@@ -13,9 +12,10 @@ use crate::domain::imported::{Generation, Last, Record, generation_of, put_bytes
 use crate::domain::key::{BucketName, LEDGER_TYPE, ObjectName};
 use crate::domain::quorum::Level;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
+use crate::engine::{Engine, EngineError, Inner};
 use crate::store::Demand;
 use crate::store::used_keys::Attempt;
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The subject of an entry.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ impl Inner {
     }
 
     /// An entry, and when it was written.
-    pub(super) async fn entry(
+    pub(in crate::engine) async fn entry(
         &self,
         topic: Topic<'_>,
         receipt: &mut Receipt,
@@ -64,7 +64,11 @@ impl Inner {
         Ok(seen.cells.siblings().map(|(dot, content)| (dot.time, content.value.clone())).max())
     }
 
-    pub(super) async fn record(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<Option<Record>, EngineError> {
+    pub(in crate::engine) async fn record(
+        &self,
+        name: &ObjectName,
+        receipt: &mut Receipt,
+    ) -> Result<Option<Record>, EngineError> {
         let entry = self.entry(Topic::Object(name), receipt).await?;
         let unknown = EngineError::LaterRelease { what: "records of imports" };
         entry.map(|(_, bytes)| Record::decode(bytes).ok_or(unknown)).transpose()
@@ -73,7 +77,7 @@ impl Inner {
     /// Does the same as [`update`](Self::update) for a write that may replace a copy from Riak, and notes that it has.
     /// Otherwise a later import could take the removal for an expiry, or know nothing of it if a crash has come between the
     /// copy and its record.
-    pub(super) async fn overwrite(
+    pub(in crate::engine) async fn overwrite(
         &self,
         name: &ObjectName,
         demand: Demand,
@@ -112,14 +116,14 @@ impl Inner {
         };
         // The future is large, and few requests need it.
         Box::pin(noted).await.map_err(|error| {
-            tracing::warn!(%error, "the ledger of imports cannot be used");
+            tracing::warn!(target: "ombak::engine::ledger", %error, "the ledger of imports cannot be used");
             // The client's write was made, so the error must not deny that.
             EngineError::Timeout
         })
     }
 
     /// Writes or removes an entry. The caller holds a permit for it, or for its object.
-    pub(super) async fn write_entry(
+    pub(in crate::engine) async fn write_entry(
         &self,
         topic: Topic<'_>,
         value: Option<Bytes>,

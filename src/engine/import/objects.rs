@@ -3,9 +3,7 @@
 use std::mem;
 use std::time::Duration;
 
-use super::large::LARGE_BYTES_MIN;
 use super::ledger::Topic;
-use super::{Engine, EngineError, EngineOptions, check_lengths};
 use crate::domain::cell::Cell;
 use crate::domain::content::Content;
 use crate::domain::delta::Delta;
@@ -18,7 +16,9 @@ use crate::domain::props::BucketProps;
 use crate::domain::riak_object::RiakObject;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{index, object, object_size};
-use crate::receipt::Receipt;
+use crate::engine::large::LARGE_BYTES_MIN;
+use crate::engine::{Engine, EngineError, EngineOptions, check_lengths};
+use crate::support::receipt::Receipt;
 
 impl EngineOptions {
     /// Checks an object against the limits, and puts its index entries in order. Hooks do not matter: Riak has run them.

@@ -5,26 +5,26 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::ledger::Topic;
-use super::{EngineError, Inner};
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::imported::Held;
 use crate::domain::key::ObjectName;
 use crate::domain::riak_clock;
-use crate::receipt::Receipt;
+use crate::engine::{EngineError, Inner};
+use crate::support::receipt::Receipt;
 
 /// An import counts as following for so long after it has last said so.
 pub(crate) const FOLLOWING_LEASE: Duration = Duration::from_secs(60);
 
 /// What a request uses a clock for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Use {
+pub(in crate::engine) enum Use {
     Vclock,
     DataType,
 }
 
 impl Inner {
     /// Replaces a clock of Riak by the context that covers the same of an imported object. Other bytes stay.
-    pub(super) async fn adopt(
+    pub(in crate::engine) async fn adopt(
         &self,
         name: &ObjectName,
         held: &mut Option<Bytes>,

@@ -3,6 +3,9 @@
 //! Each watched object has one task, its *feed*. A write only wakes the feed, which reads the object, waits until that
 //! is durable, and replaces the state that all its watchers share. So nothing queues up, and nobody waits for a watcher.
 
+pub(super) mod state;
+pub(super) mod watched;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +14,13 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::sleep;
 
-use super::watched::{Mailbox, Told, WatchError};
-use super::watched_state::{Stamp, State};
+use self::state::{Stamp, State};
+use self::watched::{Mailbox, Told, WatchError};
 use super::{Engine, EngineError};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
-use crate::receipt::Receipt;
-use crate::telemetry::task;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task;
 
 /// The least time between two reads of an object that changes. The changes in between are joined.
 const PACE: Duration = Duration::from_millis(50);

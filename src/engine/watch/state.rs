@@ -1,6 +1,5 @@
 //! What a watcher learns of an object: all of a small one, and of a large one only that it has changed.
 
-use super::{Engine, EngineError, ObjectView};
 use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Full, Part, ValueBuilder, ValueSink};
@@ -8,8 +7,9 @@ use crate::domain::datatype::{DataType, Value};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::receipt::{Cause, Receipt};
+use crate::engine::{Engine, EngineError, ObjectView};
 use crate::store::Seen;
+use crate::support::receipt::{Cause, Receipt};
 
 /// The most bytes of names, values and metadata in a small object.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
@@ -26,7 +26,7 @@ pub(crate) enum State {
 
 /// Changes with every write, and with the properties that decide what a client sees. Where several servers write, it changes again when the write is known to be complete.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub(in crate::engine) struct Stamp {
     context: CausalContext,
     dots: Vec<Dot>,
     has_data_type: bool,
@@ -37,7 +37,11 @@ pub(super) struct Stamp {
 
 impl Engine {
     /// This reads neither the data type, nor large values in a database.
-    pub(super) async fn stamp(&self, name: &ObjectName, receipt: &mut Receipt) -> Result<Stamp, EngineError> {
+    pub(in crate::engine) async fn stamp(
+        &self,
+        name: &ObjectName,
+        receipt: &mut Receipt,
+    ) -> Result<Stamp, EngineError> {
         let props = self.plain_props(&name.bucket)?;
         let state = self.inner.store.inspect(name, self.inner.majority_of(&props), receipt).await?;
         let Seen { cells, context } = self.inner.unexpired(&props, state.values);
@@ -52,7 +56,7 @@ impl Engine {
     }
 
     /// The state of an object that has just had this stamp. Of a large one, little is read.
-    pub(super) async fn state(
+    pub(in crate::engine) async fn state(
         &self,
         name: &ObjectName,
         stamp: &Stamp,

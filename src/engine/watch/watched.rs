@@ -8,8 +8,8 @@ use bytes::Bytes;
 use thiserror::Error;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::error::EngineError;
 use crate::domain::key::ObjectName;
+use crate::engine::error::EngineError;
 
 /// Why a watch does not begin, or ends.
 #[derive(Clone, Debug, Error)]
@@ -23,13 +23,13 @@ pub(crate) enum WatchError {
 }
 
 /// The encoded state of an object.
-pub(super) type Told = Result<Bytes, WatchError>;
+pub(in crate::engine) type Told = Result<Bytes, WatchError>;
 
 /// A new watcher. It gets a state that is read after it came.
 type Join = oneshot::Sender<watch::Receiver<Told>>;
 
 #[derive(Default)]
-pub(super) struct Watched {
+pub(in crate::engine) struct Watched {
     feeds: RwLock<HashMap<ObjectName, Arc<Mailbox>>>,
     /// The number of feeds, for writers.
     count: AtomicUsize,
@@ -37,19 +37,19 @@ pub(super) struct Watched {
 
 /// What others tell a feed.
 #[derive(Default)]
-pub(super) struct Mailbox {
+pub(in crate::engine) struct Mailbox {
     is_written: AtomicBool,
     joining: Mutex<Vec<Join>>,
-    pub(super) wake: Notify,
+    pub(in crate::engine) wake: Notify,
 }
 
 impl Mailbox {
-    pub(super) fn joining(&self) -> MutexGuard<'_, Vec<Join>> {
+    pub(in crate::engine) fn joining(&self) -> MutexGuard<'_, Vec<Join>> {
         self.joining.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the object was written since the last call. A read after this sees these writes.
-    pub(super) fn take_written(&self) -> bool {
+    pub(in crate::engine) fn take_written(&self) -> bool {
         self.is_written.swap(false, Ordering::AcqRel)
     }
 }
@@ -57,7 +57,7 @@ impl Mailbox {
 impl Watched {
     /// Tells of a write that everybody sees now.
     #[inline]
-    pub(super) fn note_write(&self, name: &ObjectName) {
+    pub(in crate::engine) fn note_write(&self, name: &ObjectName) {
         // With the fence in `join`: either the writer sees a new feed, or the feed sees the write.
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::Relaxed) > 0 {
@@ -78,7 +78,7 @@ impl Watched {
     }
 
     /// Adds a watcher. If the object has no feed yet, the caller must start one on the result.
-    pub(super) fn join(&self, name: &ObjectName, join: Join) -> Option<Arc<Mailbox>> {
+    pub(in crate::engine) fn join(&self, name: &ObjectName, join: Join) -> Option<Arc<Mailbox>> {
         let mut feeds = self.feeds();
         if let Some(mailbox) = feeds.get(name) {
             let mut joining = mailbox.joining();
@@ -98,7 +98,12 @@ impl Watched {
     }
 
     /// Ends a feed if `may_end`. No watcher joins it meanwhile.
-    pub(super) fn end_if(&self, name: &ObjectName, mailbox: &Arc<Mailbox>, may_end: impl FnOnce() -> bool) -> bool {
+    pub(in crate::engine) fn end_if(
+        &self,
+        name: &ObjectName,
+        mailbox: &Arc<Mailbox>,
+        may_end: impl FnOnce() -> bool,
+    ) -> bool {
         let mut feeds = self.feeds();
         let ends = may_end();
         if ends && feeds.get(name).is_some_and(|known| Arc::ptr_eq(known, mailbox)) {

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::generated::AuthenticateRequest;
 use super::generated::auth_client::AuthClient;
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// etcd closes connections that ping more often than every five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(10);

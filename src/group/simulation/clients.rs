@@ -8,7 +8,7 @@ use super::maps::Maps;
 use super::store::{KEYS, home};
 use super::world::Sim;
 use crate::domain::atomix::{MapEntry, Verdict};
-use crate::fault;
+use crate::support::fault;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {

@@ -7,8 +7,8 @@ use super::world::Sim;
 use crate::domain::atomix::{
     Change, ChangePage, KeyState, MapEntry, MapKey, MapName, Numbers, PageLimits, Partition, Partitions, Role,
 };
-use crate::fault;
 use crate::group::link::{LinkError, Replica};
+use crate::support::fault;
 
 /// Small, so that pages are often cut.
 const PAGE: PageLimits = PageLimits { entries_max: 2, size_bytes_max: usize::MAX };

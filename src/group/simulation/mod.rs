@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::world::{Counts, Sim};
-use crate::fault;
+use crate::support::fault;
 
 const FAULTS_END: Duration = Duration::from_secs(25);
 /// After the faults, the group has so long to become whole.

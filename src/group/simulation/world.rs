@@ -11,9 +11,9 @@ use super::executor::Executor;
 use super::history::History;
 use super::store::Store;
 use crate::domain::atomix::Standing;
-use crate::fault;
 use crate::group::machine::Machine;
 use crate::group::membership::Membership;
+use crate::support::fault;
 
 /// How often each case has occurred.
 pub(super) type Counts = BTreeMap<&'static str, u64>;

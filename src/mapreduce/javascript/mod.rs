@@ -17,8 +17,8 @@ use tokio::sync::Semaphore;
 use self::interpreter::{Batch, Outcome};
 use self::worker::Workers;
 use super::error::{Fault, JobError};
-use crate::erlang::{self, Term, json};
-use crate::telemetry::task::spawn_blocking;
+use crate::support::erlang::{self, Term, json};
+use crate::support::telemetry::task::spawn_blocking;
 
 pub(super) use self::object::{marker, marker_as_object, object};
 pub use self::worker::host_javascript_workers;
@@ -213,7 +213,7 @@ pub(super) fn fault(reason: &str) -> Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::erlang::print;
+    use crate::support::erlang::print;
 
     const LIMITS: JavaScriptLimits = JavaScriptLimits {
         batch_timeout: Duration::from_secs(60),

@@ -11,8 +11,8 @@ use crate::domain::context::ObjectIdentity;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::engine::ObjectView;
-use crate::erlang::{Term, json};
 use crate::mapreduce::input::{MapInput, as_list};
+use crate::support::erlang::{Term, json};
 
 /// An object as Riak passes it to functions: `{"bucket_type"?, "bucket", "key", "vclock", "values": [{"metadata",
 /// "data"}]}`.

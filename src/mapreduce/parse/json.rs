@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use crate::domain::key::{BucketName, ObjectName};
-use crate::erlang::Term;
-use crate::erlang::external::TermLimits;
-use crate::erlang::json::{self, Object};
 use crate::mapreduce::error::{InputsError, JobError, QueryError};
 use crate::mapreduce::input::key_term;
 use crate::mapreduce::job::{
     Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script, TIMEOUT_DEFAULT,
 };
 use crate::mapreduce::search_input::{SearchInput, is_search};
+use crate::support::erlang::Term;
+use crate::support::erlang::external::TermLimits;
+use crate::support::erlang::json::{self, Object};
 
 pub(super) fn parse(request: &[u8], limits: TermLimits) -> Result<Job, JobError> {
     let job = json::parse_counting_all(request, limits.terms_max)?;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::error::{JobError, QueryError};
 use super::job::{Encoding, Inputs, Job};
 use super::search_input::{SearchInput, is_search};
-use crate::erlang::external::TermLimits;
+use crate::support::erlang::external::TermLimits;
 
 impl Job {
     /// Parses a job. This does not check whether its functions exist.

@@ -5,14 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::domain::key::{BucketName, ObjectName};
-use crate::erlang::external::{TermLimits, decode};
-use crate::erlang::{Term, property};
 use crate::mapreduce::error::{InputsError, JobError, QueryError};
 use crate::mapreduce::input::bucket_name;
 use crate::mapreduce::job::{
     Encoding, Function, IndexInput, Inputs, Job, LinkMatch, Phase, PhaseKind, Script, TIMEOUT_DEFAULT,
 };
 use crate::mapreduce::search_input::SearchInput;
+use crate::support::erlang::external::{TermLimits, decode};
+use crate::support::erlang::{Term, property};
 
 pub(super) fn parse(request: &Bytes, limits: TermLimits) -> Result<Job, JobError> {
     let Term::List(properties) = decode(request, limits)? else { return Err(JobError::NotAPropertyList) };
@@ -130,7 +130,7 @@ fn parse_function(function: &Term) -> Function {
 mod tests {
     use super::*;
     use crate::domain::index::IndexRange;
-    use crate::erlang::external::{DecodeError, encode_list};
+    use crate::support::erlang::external::{DecodeError, encode_list};
 
     const LIMITS: TermLimits = TermLimits { depth_max: 64, terms_max: 1000 };
 

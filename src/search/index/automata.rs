@@ -12,7 +12,7 @@ use tantivy_fst::Automaton;
 
 use super::error::IndexError;
 use super::meter::Meter;
-use crate::solr::QueryError;
+use crate::search::solr::QueryError;
 
 /// For each stage of compiling a pattern.
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;

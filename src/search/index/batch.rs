@@ -6,7 +6,7 @@ use tantivy::TantivyDocument;
 
 use super::layout;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::solr::Documents;
+use crate::search::solr::Documents;
 
 /// The memory of a change, besides its name and its documents.
 const CHANGE_BYTES: usize = 256;

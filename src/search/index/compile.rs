@@ -13,7 +13,7 @@ use super::files::{Segment, View};
 use super::leaf::{Finder, Leaf};
 use super::meter::Meter;
 use super::{layout, terms};
-use crate::solr::query::{Condition, Occur, Query, Target};
+use crate::search::solr::query::{Condition, Occur, Query, Target};
 
 /// The buffers of a union.
 const CLAUSES_BYTES: usize = 20 * 1024;

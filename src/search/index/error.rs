@@ -6,7 +6,7 @@ use tantivy::TantivyError;
 use tantivy::directory::error::{LockError, OpenDirectoryError, OpenReadError, OpenWriteError};
 use thiserror::Error;
 
-use crate::solr::QueryError;
+use crate::search::solr::QueryError;
 
 #[derive(Debug, Error)]
 pub(crate) enum IndexError {

@@ -13,11 +13,11 @@ use super::error::IndexError;
 use super::files::View;
 use super::meter::Meter;
 use super::{layout, terms};
-use crate::solr::answer::{FacetCounts, ValueCounts};
-use crate::solr::query::{Condition, Parser, Query, Target};
-use crate::solr::request::{Facets, FieldFacet};
-use crate::solr::value::Scalar;
-use crate::solr::{QueryError, Schema};
+use crate::search::solr::answer::{FacetCounts, ValueCounts};
+use crate::search::solr::query::{Condition, Parser, Query, Target};
+use crate::search::solr::request::{Facets, FieldFacet};
+use crate::search::solr::value::Scalar;
+use crate::search::solr::{QueryError, Schema};
 
 /// The memory of a value in the heap, besides its text.
 const VALUE_BYTES: usize = 64;

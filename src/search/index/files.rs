@@ -10,7 +10,7 @@ use super::directory::{Folder, Writes};
 use super::error::IndexError;
 use super::integrity::{self, Stamps};
 use super::layout;
-use crate::solr::Schema;
+use crate::search::solr::Schema;
 
 /// Clones share the index. It has no threads, unless it has a writer.
 #[derive(Clone)]

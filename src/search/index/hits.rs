@@ -10,9 +10,9 @@ use super::files::View;
 use super::layout;
 use super::meter::Meter;
 use super::ranking::Match;
-use crate::solr::answer::Hit;
-use crate::solr::packed::{self, Fields};
-use crate::solr::request::FieldList;
+use crate::search::solr::answer::Hit;
+use crate::search::solr::packed::{self, Fields};
+use crate::search::solr::request::FieldList;
 
 /// While it is read, a document is there as a block, as a value, and in tantivy's form.
 const READ_COPIES: usize = 3;

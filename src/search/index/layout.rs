@@ -8,9 +8,9 @@ use tantivy::tokenizer::{Token, TokenStream, Tokenizer};
 use tantivy::{IndexSettings, TantivyDocument};
 
 use crate::domain::key::{BucketName, ObjectName};
-use crate::solr::document::Document;
-use crate::solr::packed::{Fields, Items};
-use crate::solr::query::Target;
+use crate::search::solr::document::Document;
+use crate::search::solr::packed::{Fields, Items};
+use crate::search::solr::query::Target;
 
 /// The name of the tokenizer, and so a part of tantivy's schema. Raise its number when this layout or the terms of any
 /// value change: an index with another schema is built again.

@@ -21,7 +21,7 @@ use super::files::View;
 use super::meter::{Loan, Meter};
 use super::terms::{self, Terms};
 use super::{layout, phrase};
-use crate::solr::query::{Slot, Target};
+use crate::search::solr::query::{Slot, Target};
 
 /// Reading a term's postings costs about as much as looking up so many documents in the column.
 const DOCS_PER_TERM: u64 = 16;

@@ -8,7 +8,7 @@ use tantivy::{DocId, DocSet, InvertedIndexReader, TERMINATED};
 use super::error::IndexError;
 use super::layout;
 use super::meter::{Loan, Meter};
-use crate::solr::query::Slot;
+use crate::search::solr::query::Slot;
 
 struct Word {
     /// One for each term that may be here.

@@ -16,7 +16,7 @@ use super::columns::Columns;
 use super::error::IndexError;
 use super::meter::{Loan, Meter};
 use super::{layout, terms};
-use crate::solr::sort::{By, Missing, SortKey};
+use crate::search::solr::sort::{By, Missing, SortKey};
 
 /// Neighbouring terms are much cheaper to look up together.
 const LOOKUP_ROWS_MAX: usize = 256;

@@ -12,10 +12,10 @@ use super::meter::{Limits, Meter};
 use super::ranking::{Best, Ranking};
 use super::{hits, layout};
 use crate::domain::key::ObjectName;
-use crate::solr::answer::Hit;
-use crate::solr::query::Parser;
-use crate::solr::sort::{self, By};
-use crate::solr::{Answer, Request};
+use crate::search::solr::answer::Hit;
+use crate::search::solr::query::Parser;
+use crate::search::solr::sort::{self, By};
+use crate::search::solr::{Answer, Request};
 
 impl Index {
     pub(crate) fn search(&self, request: &Request, limits: Limits) -> Result<Answer, IndexError> {

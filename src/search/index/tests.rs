@@ -14,7 +14,7 @@ use super::*;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::solr::{Documents, Request, Schema, default_schema, request};
+use crate::search::solr::{Documents, Request, Schema, default_schema, request};
 
 const AMPLE: Limits = Limits { memory_bytes: 1 << 26, time: Duration::MAX };
 

@@ -20,9 +20,9 @@ use super::sections::CHANGES;
 use crate::domain::dot::Time;
 use crate::domain::feed::{BucketId, Feeds, InFeeds, Position, bucket_id, take_bucket};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::StoreFuture;
 use crate::store::change_log::{ChangeLog, Entries};
+use crate::support::receipt::StoreError;
 
 /// A server that has not seen for so long which feeds are on makes entries for all its writes.
 const TRUSTED_FOR: Duration = Duration::from_secs(3);

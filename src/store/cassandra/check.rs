@@ -17,7 +17,7 @@ use super::rows;
 use super::writes::Writer;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// How many objects or index entries are checked at the same time.
 pub(super) const TOGETHER: usize = 64;

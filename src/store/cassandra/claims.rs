@@ -13,8 +13,8 @@ use tokio::time::sleep;
 use super::clock::Clock;
 use super::database::Database;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
-use crate::telemetry::task;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task;
 
 /// A server relies on its claim for this time. The database deletes the claim ten seconds later.
 const RELIED_ON: Duration = Duration::from_secs(20);

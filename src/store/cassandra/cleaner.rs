@@ -13,7 +13,7 @@ use super::names::Names;
 use super::reads::Reader;
 use crate::domain::key::ObjectName;
 use crate::store::pacing::{self, Pacer};
-use crate::telemetry::task;
+use crate::support::telemetry::task;
 
 /// The length of the queue, and of a name in it, in bytes. Together they take at most 64 MiB.
 const WAITING_MAX: usize = 65_536;

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use crate::domain::dot::Time;
-use crate::telemetry::clock;
+use crate::support::telemetry::clock;
 
 /// The clocks of a server. Tests have their own.
 pub trait Clock: Send + Sync + 'static {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::database::{ClockReading, Database, DatabaseError};
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 /// How often the nodes are asked in a row, while none of their answers tells the time exactly.
 const ATTEMPTS_MAX: usize = 5;

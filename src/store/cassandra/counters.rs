@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 /// Counts since the start of the server.
 #[derive(Debug, Default)]

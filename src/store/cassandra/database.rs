@@ -15,7 +15,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::domain::dot::{ActorId, Time};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The result of a request to the database.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, DatabaseError>> + Send + 'a>>;

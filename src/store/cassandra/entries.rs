@@ -24,8 +24,8 @@ use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::FloorTarget;
 use crate::domain::index::{IndexEntry, IndexRange, Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::encoding::parts::{put_term, take_term};
+use crate::support::receipt::StoreError;
 
 /// Index entries with the actor and the time of their values.
 pub(super) type Dated = BTreeMap<(IndexEntry, ActorId), Time>;

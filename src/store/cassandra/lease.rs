@@ -14,10 +14,10 @@ use super::database::{Database, DatabaseError, Slot};
 use super::precautions::{Precaution, Precautions};
 use super::write_order::Flights;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::receipt::StoreError;
 use crate::store::Grant;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 /// In the last part of a lease, a server begins no writes. This is the divisor of the lease's length.
 const LAST_PART: u32 = 15;

@@ -6,9 +6,9 @@
 //!
 //! - [`database`]: the interface to the database, which tests simulate
 //! - [`session`], [`statements`]: the database over the network, and its CQL statements
-//! - `connection`, `slow_nodes`, `transactions`: the driver's options, its choice of nodes, and lightweight transactions
-//! - `driver_errors`, `attempts`: what an error of the driver says about a request
-//! - [`schema`], [`setup`], `settings`, `admin_statements`: the tables, and the checks when a server starts
+//! - `driver`: the driver's options, its choice of nodes, its errors, and lightweight transactions
+//! - `attempts`: what an error of the driver says about a request
+//! - [`schema`], [`setup`], `settings`: the tables, and the checks when a server starts
 //! - `rows`, `sections`, `long_names`: the encoding of cells and names in rows
 //! - `read_context`, `progress`: which context a reader gets
 //! - `write_order`, `lease`: the order of a server's writes, and its right to write as an actor
@@ -16,13 +16,13 @@
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `change_log`, `change_rows`: change feeds
+//! - `idempotency`: idempotency keys
 //! - `record_checks`: when a change of bucket types or users holds at all servers
-//! - `unfinished`, `recovery`, `sweep`: the removal of what a crashed server has left in lists of keys and indexes
+//! - `recovery`: the removal of what a crashed server has left in lists of keys and indexes
 //! - `replaced_chunks`: when the chunks of a large value are deleted
 //! - `milestones`: reads of objects with very many deletions, or large cells
 //! - `check`, [`slots`]: commands for operators
 
-mod admin_statements;
 #[doc(hidden)]
 pub mod attempts;
 mod change_log;
@@ -33,14 +33,11 @@ mod cleaner;
 mod clock;
 mod clock_check;
 mod complete_writes;
-mod connection;
 mod counters;
 pub mod database;
-mod doubts;
-mod driver_errors;
+mod driver;
 mod entries;
-mod key_rows;
-mod key_table;
+mod idempotency;
 mod lease;
 mod levels;
 mod long_names;
@@ -64,14 +61,8 @@ pub mod session;
 mod settings;
 pub mod setup;
 pub mod slots;
-mod slow_nodes;
 mod snapshot;
-mod spurious_wakeups;
 pub mod statements;
-mod sweep;
-mod transactions;
-mod unfinished;
-mod used_keys;
 mod write_order;
 mod writes;
 
@@ -88,7 +79,7 @@ use self::claims::{Claim, Claims};
 use self::complete_writes::Known;
 use self::database::Database;
 use self::entries::postings;
-use self::key_table::{KeyTable, Reservation};
+use self::idempotency::key_table::{KeyTable, Reservation};
 use self::lease::{LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
 use self::progress::Progress;
@@ -108,14 +99,14 @@ use crate::domain::dot::Time;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::{Receipt, StoreError};
 use crate::store::{
     Abilities, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store,
     StoreBase, StoreFuture,
 };
-use crate::telemetry::measure::{DurableCounts, Measure};
-use crate::telemetry::task;
-use crate::telemetry::work::in_remote_store;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::measure::{DurableCounts, Measure};
+use crate::support::telemetry::task;
+use crate::support::telemetry::work::in_remote_store;
 
 pub use self::check::Checked;
 pub use self::clock::{Clock, SystemClock};

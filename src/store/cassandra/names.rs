@@ -24,7 +24,7 @@ use super::requests::{Effort, Merged, Stream};
 use crate::domain::dot::{Dot, Time};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 // Columns.
 const WHOLE: usize = 0;

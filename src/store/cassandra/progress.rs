@@ -18,7 +18,7 @@ use super::requests::{Effort, Requests, Stream};
 use super::rows;
 use super::sections::PROGRESS;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The least time between two publications. One serves all writes that have ended meanwhile.
 const PUBLISHING_PAUSE: Duration = Duration::from_millis(3);

@@ -21,7 +21,7 @@ use super::rows::{Head, ObjectRow};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The time limits that all servers share.
 #[derive(Clone, Copy, Debug)]

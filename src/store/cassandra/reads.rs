@@ -17,15 +17,15 @@ use super::requests::{Effort, Merged, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
 use super::write_order::Flights;
-use crate::budget::Allowance;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::StoreError;
 use crate::store::{CellPages, StoreFuture};
+use crate::support::budget::Allowance;
+use crate::support::receipt::StoreError;
 
 /// The greatest number of reads until an object is at rest.
 const LOOKS_MAX: usize = 3;

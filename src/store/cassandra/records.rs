@@ -14,8 +14,8 @@ use super::database::{Database, DatabaseError};
 use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::record_checks::Checks;
 use super::requests::repeated;
-use crate::receipt::StoreError;
 use crate::store::{Records, SharedRecords, StoreFuture};
+use crate::support::receipt::StoreError;
 
 /// When a server has not reached the database for this time, its records may be out of date.
 const KNOWN_FOR: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 
 use super::database::Mutation;
 use super::reads::Reader;
-use crate::telemetry::task;
+use crate::support::telemetry::task;
 
 /// A reader that needs longer begins again with the new value.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);

@@ -14,8 +14,8 @@ use super::database::{Consistency, Database, DatabaseError, Mutation, Page, Part
 use super::milestones;
 use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
 use crate::domain::dot::Time;
-use crate::receipt::{Cause, QuorumName, StoreError};
-use crate::telemetry::work;
+use crate::support::receipt::{Cause, QuorumName, StoreError};
+use crate::support::telemetry::work;
 
 /// The greatest number of attempts for a request.
 const ATTEMPTS_MAX: usize = 3;

@@ -31,10 +31,10 @@ use crate::domain::delta::Delta;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::encoding::content_record;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::store::encoding::place::{put_element, put_path, take_element, take_path};
+use crate::support::receipt::StoreError;
 
 /// The place of a head. It stands for the presence of the root, and each actor has one.
 const HEAD: &[u8] = &[0];

@@ -23,22 +23,22 @@ use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::{Consistency as Level, Statement as Unprepared};
 use scylla::value::CqlTimestamp;
 
-use super::connection::Connection;
 use super::database::{
     Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
     Query, Row, Slot, Table,
 };
-use super::driver_errors::{Witness, strange, told};
+use super::driver::connection::Connection;
+use super::driver::errors::{Witness, strange, told};
+use super::driver::slow_nodes::only;
+use super::driver::spurious_wakeups::without_yields;
+use super::driver::transactions::{self, Decisions, is_applied};
 use super::long_names::{NAME_BYTES_KEPT, cut};
-use super::slow_nodes::only;
-use super::spurious_wakeups::without_yields;
 use super::statements::{Statement, Value};
-use super::transactions::{self, Decisions, is_applied};
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::DEFAULT_TYPE;
-use crate::telemetry::task;
+use crate::support::telemetry::task;
 
-pub use super::connection::{ClusterOptions, Datacenters, SessionError, connect};
+pub use super::driver::connection::{ClusterOptions, Datacenters, SessionError, connect};
 
 /// Gives a statement the options of a read or a write of rows. The driver's kinds of statements share no trait.
 macro_rules! set_options {

@@ -6,10 +6,10 @@
 use scylla::client::session::Session;
 use scylla::statement::Statement;
 
-use super::admin_statements::{ask, rows};
-use super::connection::{ClusterOptions, Datacenters, SessionError};
 use super::database::DatabaseError;
-use super::transactions::levels;
+use super::driver::admin_statements::{ask, rows};
+use super::driver::connection::{ClusterOptions, Datacenters, SessionError};
+use super::driver::transactions::levels;
 
 /// Whether a keyspace has the table.
 pub(super) async fn exist(session: &Session, keyspace: &str) -> Result<bool, SessionError> {

@@ -7,10 +7,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use scylla::client::session::Session;
 use thiserror::Error;
 
-use super::admin_statements::{self, LeaseRow, ask, idempotent, rows};
-use super::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect};
 use super::database::DatabaseError;
-use super::driver_errors::{strange, told};
+use super::driver::admin_statements::{self, LeaseRow, ask, idempotent, rows};
+use super::driver::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect};
+use super::driver::errors::{strange, told};
 use super::lease::RETIRED;
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
 use super::session::CassandraSession;

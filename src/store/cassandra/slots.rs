@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::admin_statements::{self, LeaseRow};
 use super::database::{Database, Slot};
+use super::driver::admin_statements::{self, LeaseRow};
 use super::lease::RETIRED;
 use super::session::{ClusterOptions, connect};
 use super::setup::{self, SetupError, microseconds_since_1970};

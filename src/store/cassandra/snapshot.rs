@@ -6,18 +6,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::key_table::KeyTable;
+use super::idempotency::key_table::KeyTable;
 use super::names::Names;
 use super::reads::{Look, Reader, is_living};
 use super::records::RecordKeeper;
 use super::requests::{Effort, READ_TIME, Stream};
-use crate::budget::Allowance;
 use crate::domain::cell::{Cell, Path, Payload};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::{OpenObject, Snapshot, StoreFuture};
+use crate::support::budget::Allowance;
+use crate::support::receipt::StoreError;
 
 /// How many keys or buckets are read at a time.
 const TOGETHER: usize = 1_000;

@@ -15,10 +15,10 @@ use super::tree::view::Range;
 use super::{row_key, row_value};
 use crate::domain::feed::{BucketId, Feeds, Position, bucket_id};
 use crate::domain::key::BucketName;
-use crate::receipt::{Receipt, StoreError};
 use crate::store::StoreFuture;
 use crate::store::change_log::{ChangeLog, Entries};
 use crate::store::pacing::{Pacer, SLACK_IF_AWAITED};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// The chunks that one step of a trim reads, and the memory for the deletion of one.
 const TRIMMED_TOGETHER: usize = 256;

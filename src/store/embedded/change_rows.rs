@@ -15,8 +15,8 @@ use super::row_value;
 use super::tree::changes::Changes;
 use crate::domain::feed::{BucketId, bucket_id, encode_bucket, take_bucket, take_name};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The positions in a chunk differ only in their last byte.
 const WINDOW: u64 = 256;

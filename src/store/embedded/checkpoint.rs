@@ -18,7 +18,7 @@ use super::tree::layers::TreeView;
 use super::tree::links::{Linked, has_same_list, link_tables};
 use super::tree::table_files::TableFiles;
 use super::{identity, log, own_files, unsecured};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// An unfinished checkpoint has this after its name.
 const PARTIAL_SUFFIX: &str = ".ombak-partial";

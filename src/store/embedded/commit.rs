@@ -36,13 +36,13 @@ use super::tree::memtable::{Memtable, SequenceNumber};
 use super::tree::{MemoryUse, Tree};
 use super::{prepare, row_key};
 use crate::domain::feed::Feeds;
-use crate::receipt::watermark::{LogPosition, Watermark, Watermarks};
-use crate::receipt::{FailureKind, StoreError};
 use crate::store::pacing::{self, SLACK_IF_AWAITED};
 use crate::store::write_budget::WriteBudget;
-use crate::telemetry::histogram::Histogram;
-use crate::telemetry::measure::{DurableCounts, Measure};
-use crate::telemetry::metrics;
+use crate::support::receipt::watermark::{LogPosition, Watermark, Watermarks};
+use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::telemetry::histogram::Histogram;
+use crate::support::telemetry::measure::{DurableCounts, Measure};
+use crate::support::telemetry::metrics;
 
 /// A memtable with this many marks of deleted rows is flushed, because scans have to step over them. Some thousands
 /// cost a scan a millisecond or two.

@@ -12,8 +12,8 @@ use super::group_commit::{Gathered, Writers};
 use super::idleness::Idleness;
 use super::log::{FrameBuilder, KEPT_BUFFER_BYTES_MAX, Log};
 use super::options::Durability;
-use crate::receipt::watermark::LogPosition;
-use crate::receipt::{FailureKind, StoreError};
+use crate::support::receipt::watermark::LogPosition;
+use crate::support::receipt::{FailureKind, StoreError};
 
 /// The longest wait for more entries before a frame is written.
 const GATHERING_MAX: Duration = Duration::from_millis(1);

@@ -11,8 +11,8 @@ use super::log::LogError;
 use super::log::disk::Disk;
 use super::tree::file_fault::FileFault;
 use super::tree::table_list::FILES_DIR;
-use crate::receipt::StoreError;
 use crate::store::LAST_BACKUP_FILE;
+use crate::support::receipt::StoreError;
 
 /// The format of this release. Formats of later releases are refused.
 const FORMAT: &str = "ombak 4\n";

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 use rustix::process::{Resource, geteuid, getrlimit};
 
-use crate::receipt::{FailureKind, StoreError};
 use crate::store::Disk;
+use crate::support::receipt::{FailureKind, StoreError};
 
 /// The interval at which work that lacks room looks at the disk.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);

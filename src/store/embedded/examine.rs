@@ -14,8 +14,8 @@ use super::tree::view::{Range, View};
 use super::{maps, row_key};
 use crate::domain::atomix::Partitions;
 use crate::domain::dot::ActorId;
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// What a start goes on from.
 pub(super) struct Examined {

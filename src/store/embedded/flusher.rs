@@ -14,9 +14,9 @@ use super::disk_space::Work;
 use super::metadata;
 use super::objects::sweep::{Step, StepOutcome, Sweeper};
 use super::tree::memtable::{Memtable, SequenceNumber};
-use crate::receipt::watermark::LogPosition;
-use crate::receipt::{FailureKind, StoreError};
 use crate::store::pacing::{HOLD_INTERVAL, RemovalPacer};
+use crate::support::receipt::watermark::LogPosition;
+use crate::support::receipt::{FailureKind, StoreError};
 
 /// The pause after a sweep could not end because of other writes.
 const PUT_OFF: Duration = Duration::from_millis(1);

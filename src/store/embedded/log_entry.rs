@@ -20,11 +20,11 @@ use crate::domain::feed::{BucketId, InFeeds};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::store::encoding::place::{kind_byte, kind_of};
 use crate::store::maps::MapDelta;
 use crate::store::records;
+use crate::support::receipt::StoreError;
 
 /// A write.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::tree::Tree;
 use super::tree::changes::Changes;
 use super::tree::view::View;
-use crate::receipt::{Cause, StoreError};
+use crate::support::receipt::{Cause, StoreError};
 
 /// A longer key is long.
 const KEY_BYTES_MAX: usize = 1024;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// An order to merge all tables. It takes the result.
 pub(super) type Order = oneshot::Sender<Result<(), StoreError>>;

@@ -11,7 +11,7 @@ use super::reclaim::{self, Reclaim, Reclaimer};
 use super::throttle::RUNS_MAX;
 use super::tree::merge_control::Priority;
 use super::tree::merges::is_harmless;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The interval at which the merger checks whether readers still hold replaced tables.
 const LET_GO_INTERVAL: Duration = Duration::from_secs(1);

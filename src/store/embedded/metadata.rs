@@ -11,10 +11,10 @@ use super::tree::Tree;
 use super::tree::view::{Range, View};
 use super::{maps, row_value};
 use crate::domain::dot::{ActorId, Time};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
 use crate::store::map_copies::MapCopies;
 use crate::store::records::MAP_COPY;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// This replaces the name of the log if there is no log.
 pub(super) const NO_LOG: u64 = 0;

@@ -30,10 +30,10 @@ use super::tree::tables::Tables;
 use super::{identity, migrate, threads, unsecured};
 use crate::domain::atomix::Partitions;
 use crate::domain::dot::Time;
-use crate::receipt::watermark::LogPosition;
-use crate::receipt::{FailureKind, StoreError};
 use crate::store::Fence;
-use crate::telemetry::task::ThreadPool;
+use crate::support::receipt::watermark::LogPosition;
+use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::telemetry::task::ThreadPool;
 
 /// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
 const LOG_KEPT_FILES: u64 = 32;

@@ -8,7 +8,7 @@ use super::tree::batch::Batch;
 use super::{maps, row_key, row_value};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// Adds the rows of a write to a batch. If the caller has already read the object from the batch's view, it is `found`.
 ///

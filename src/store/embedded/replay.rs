@@ -25,9 +25,9 @@ use super::tree::merges::NEW_RUNS_MERGED;
 use super::tree::view::{Range, View};
 use super::{maps, metadata, prepare, row_key, row_value};
 use crate::domain::atomix::{MapKey, Numbers};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
 use crate::store::maps::MapDelta;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The result of a replay.
 pub(super) struct Replayed {

@@ -40,11 +40,11 @@ use crate::domain::feed::BucketId;
 use crate::domain::idempotency::KeyId;
 use crate::domain::index::{Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::encoding::parts::{PART_END_BYTES, put_part, put_term, take_part, take_term};
 use crate::store::encoding::place::{
     self, BorrowedElement, borrow_element, element_bytes, path_bytes, put_element, put_path, take_path,
 };
+use crate::support::receipt::StoreError;
 
 /// The greatest length of a key, in bytes. The crate for the tables allows 65,535 bytes. But long keys make every index
 /// larger.

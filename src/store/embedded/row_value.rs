@@ -14,8 +14,8 @@ use super::tree::view::View;
 use crate::domain::cell::Cell;
 use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
-use crate::receipt::StoreError;
 use crate::store::encoding::payload::{encode_payload, payload_bytes};
+use crate::support::receipt::StoreError;
 
 /// The value follows.
 const VERSION: u8 = 1;

@@ -12,13 +12,13 @@ use super::tree::layers::{TreeRows, TreeView};
 use super::tree::table_files::ReadShare;
 use super::tree::view::Range;
 use super::{maps, metadata, row_key, row_value};
-use crate::budget::Allowance;
 use crate::domain::cell::Path;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
 use crate::store::maps::{PartitionEntry, PartitionState};
 use crate::store::{OpenObject, Snapshot, StoreFuture, values_bytes};
+use crate::support::budget::Allowance;
+use crate::support::receipt::StoreError;
 
 const USED_KEYS_TOGETHER: usize = 1024;
 

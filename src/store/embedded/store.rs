@@ -31,19 +31,19 @@ use crate::domain::dot::{ActorId, Time};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::watermark::LogPosition;
-use crate::receipt::{Receipt, StoreError};
 use crate::store::maps::{MapDelta, MapStore, PartitionState, Tombstone};
 use crate::store::write_budget::WriteBudget;
 use crate::store::{
     Abilities, Ages, Demand, Fence, Grant, ObjectState, OpenObject, Records, Resolve, SECURITY_RECORD, Seen, Snapshot,
     Store, StoreBase, StoreFuture, TombstonePage, values_bytes,
 };
-use crate::telemetry::measure::{DurableCounts, Measure};
-use crate::telemetry::metrics;
-use crate::telemetry::tally::{self, Task};
-use crate::telemetry::task::{ThreadPool, spawn_blocking};
-use crate::telemetry::work::{self, Work};
+use crate::support::receipt::watermark::LogPosition;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::measure::{DurableCounts, Measure};
+use crate::support::telemetry::metrics;
+use crate::support::telemetry::tally::{self, Task};
+use crate::support::telemetry::task::{ThreadPool, spawn_blocking};
+use crate::support::telemetry::work::{self, Work};
 
 /// A grant goes this far beyond the needed time, in microseconds. After a crash, the clock begins after the last grant.
 /// So it may be ahead of the wall clock by this much.

@@ -52,9 +52,9 @@ use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::{LiveCells, Selection};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
 use crate::store::maps::MapDelta;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 const ACTOR: ActorId = ActorId(1);
 /// Every object is spread. If a removal covers more than four rows, it leaves a floor. The sweep reads three rows in

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use super::commit::Commits;
-use crate::receipt::StoreError;
-use crate::telemetry::task;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task;
 
 /// Starts a thread that works on the commits. It ends with the result of `body`, or with `None` if `body` panics. In
 /// that case the store fails first, so that nobody waits any more. The error has the name of the thread.
@@ -42,8 +42,8 @@ mod tests {
     use super::super::{EmbeddedOptions, EmbeddedStore};
     use super::*;
     use crate::domain::dot::ActorId;
-    use crate::receipt::Receipt;
     use crate::store::StoreBase;
+    use crate::support::receipt::Receipt;
 
     async fn store(dir: &tempfile::TempDir) -> EmbeddedStore {
         let store = EmbeddedStore::open(EmbeddedOptions::new(dir.path().join("data"), ActorId(1))).unwrap();

@@ -16,12 +16,12 @@ use super::{row_key, row_value};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::domain::selection::Selection;
-use crate::receipt::watermark::LogPosition;
-use crate::receipt::{Cause, Receipt, StoreError};
 use crate::store::pacing::{Pacer, slack};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
 use crate::store::{Demand, Resolve, StoreFuture};
-use crate::telemetry::task::spawn_blocking;
+use crate::support::receipt::watermark::LogPosition;
+use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::telemetry::task::spawn_blocking;
 
 /// The rows that one step of the search for old keys reads, and the memory for their deletion.
 const PAGE_ROWS: usize = 512;

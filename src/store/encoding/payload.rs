@@ -6,7 +6,7 @@ use super::content_record;
 use crate::domain::cell::{CounterShare, Element, Payload, RegisterValue};
 use crate::domain::dot::Time;
 use crate::domain::hll::{Form, Registers};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// A register without a value is encoded as its time alone, in seven bytes. With a value, the time has eight bytes. So
 /// the length tells whether there is a value. The times of the next two thousand years fit in seven bytes.

@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::caller::{Caller, Door};
-use crate::telemetry::task::Tasks;
-use crate::telemetry::traffic::{self, OpenConnection};
+use crate::support::telemetry::task::Tasks;
+use crate::support::telemetry::traffic::{self, OpenConnection};
 
 /// The pause after a failed accept. Usually there are too many open files, and this does not change at once.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -87,7 +87,11 @@ pub async fn accept<L: Accept, F>(
                 connections.spawn("a connection", serve(Accepted { stream, caller, permit }));
             }
             Err(error) => {
-                tracing::warn!(%error, door = listener.door().name(), "cannot accept a connection");
+                tracing::warn!(
+                    target: "ombak::door::accept",
+                    %error, door = listener.door().name(),
+                    "cannot accept a connection"
+                );
                 sleep(pause).await;
                 pause = (pause * 2).min(PAUSE_MAX);
             }
@@ -96,6 +100,10 @@ pub async fn accept<L: Accept, F>(
     // From now on, the system refuses new connections.
     drop(listener);
     if timeout(drain_timeout, connections.end()).await.is_err() {
-        tracing::warn!(open = connections.len(), "connections did not end in time and are cut");
+        tracing::warn!(
+            target: "ombak::door::accept",
+            open = connections.len(),
+            "connections did not end in time and are cut"
+        );
     }
 }

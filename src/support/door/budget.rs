@@ -9,9 +9,9 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::consume_budget;
 
-use crate::budget::{self, MemoryBudget, Reservation, WaitObserver};
-use crate::telemetry::measure::Measure;
-use crate::telemetry::{metrics, task};
+use crate::support::budget::{self, MemoryBudget, Reservation, WaitObserver};
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::{metrics, task};
 
 /// Frames and replies up to this size, in bytes, are small.
 pub const SMALL_BYTES_MAX: usize = budget::SMALL_BYTES_MAX;

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use crate::telemetry::refused;
-use crate::telemetry::traffic::{self, DOORS};
+use crate::support::telemetry::refused;
+use crate::support::telemetry::traffic::{self, DOORS};
 
 /// A front end of the server. `telemetry/traffic.rs` lists the front ends in the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

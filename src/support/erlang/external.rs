@@ -513,7 +513,7 @@ fn length_u32(length: usize) -> Result<[u8; 4], EncodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::erlang::tests::terms;
+    use crate::support::erlang::tests::terms;
     use proptest::prelude::*;
 
     const LIMITS: TermLimits = TermLimits { depth_max: 32, terms_max: 10_000 };

@@ -18,7 +18,7 @@ use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::LookupSpan;
 
 use super::sending::Spans;
-use crate::telemetry::work::REQUEST;
+use crate::support::telemetry::work::REQUEST;
 
 /// Names in requests may be long. Longer texts are cut to this size, in bytes.
 const TEXT_BYTES_MAX: usize = 256;

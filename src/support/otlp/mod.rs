@@ -22,8 +22,8 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 
 use self::layer::SpanLayer;
-use crate::telemetry::work::REQUEST;
-use crate::tls::{TlsClient, TlsClientFiles, TlsError};
+use crate::support::telemetry::work::REQUEST;
+use crate::support::tls::{TlsClient, TlsClientFiles, TlsError};
 
 pub use self::sending::Sending;
 

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::telemetry::task;
+use crate::support::telemetry::task;
 
 /// The number of spans that may wait. Each takes about a kilobyte.
 const WAITING_MAX: usize = 8192;
@@ -114,7 +114,11 @@ impl Losses {
         let dropped = self.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
             let error = self.error.take();
-            tracing::warn!(dropped, error, "the collector did not take spans, and they were dropped");
+            tracing::warn!(
+                target: "ombak::otlp::sending",
+                dropped, error,
+                "the collector did not take spans, and they were dropped"
+            );
             self.told_at = Some(Instant::now());
         }
     }

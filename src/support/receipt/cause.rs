@@ -3,7 +3,7 @@
 //! Programs may match all its variants, so it gets no new ones. A cause travels as a `StoreError::Failed` whose reason
 //! has a fixed form. Only this file knows these forms.
 
-use crate::telemetry::request::Severity;
+use crate::support::telemetry::request::Severity;
 
 /// Why a request has failed, although nothing is wrong with the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

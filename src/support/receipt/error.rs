@@ -5,8 +5,8 @@ use std::io;
 use thiserror::Error;
 
 use super::cause::Cause;
-use crate::budget::NoMemory;
-use crate::telemetry::request::Severity;
+use crate::support::budget::NoMemory;
+use crate::support::telemetry::request::Severity;
 
 /// The failure of a store. After a failed write, [`is_certain`](StoreError::is_certain) tells whether the write can
 /// still exist.
@@ -170,7 +170,7 @@ impl From<NoMemory> for StoreError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::receipt::QuorumName;
+    use crate::support::receipt::QuorumName;
 
     #[test]
     fn every_cause_comes_back_and_no_failure_passes_for_one() {

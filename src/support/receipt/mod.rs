@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
 
 use self::watermark::{LogPosition, Watermarks};
-use crate::budget::Allowance;
+use crate::support::budget::Allowance;
 
 pub(crate) use self::cause::{Cause, QuorumName};
 pub use self::error::{FailureKind, StoreError};

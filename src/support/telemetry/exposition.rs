@@ -145,8 +145,8 @@ fn json_value(metric: &Metric, value: &Value) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::histogram::Histogram;
-    use crate::telemetry::metrics;
+    use crate::support::telemetry::histogram::Histogram;
+    use crate::support::telemetry::metrics;
 
     fn measures() -> [Measure; 5] {
         let siblings = Histogram::<1>::new();

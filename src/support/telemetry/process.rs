@@ -46,7 +46,7 @@ impl Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::telemetry::measure::Value;
+    use crate::support::telemetry::measure::Value;
 
     #[test]
     fn the_system_tells_what_this_process_takes() {

@@ -19,7 +19,11 @@ pub(crate) fn connection(door: &'static str, peer: Option<SocketAddr>, reason: &
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let (Some(peer), reason) = (peer, reason.to_string()) else { return };
     if let Some(suppressed) = LIMIT.admit(peer.ip(), &reason, Instant::now()) {
-        tracing::info!(door, peer = peer.to_string(), reason, suppressed, "a client was refused");
+        tracing::info!(
+            target: "ombak::telemetry::refused",
+            door, peer = peer.to_string(), reason, suppressed,
+            "a client was refused"
+        );
     }
 }
 
@@ -27,7 +31,11 @@ pub(crate) fn connection(door: &'static str, peer: Option<SocketAddr>, reason: &
 pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
-        tracing::info!(peer = peer.to_string(), reason, suppressed, "a frame makes no sense");
+        tracing::info!(
+            target: "ombak::telemetry::refused",
+            peer = peer.to_string(), reason, suppressed,
+            "a frame makes no sense"
+        );
     }
 }
 
@@ -36,6 +44,7 @@ pub(crate) fn guess(peer: Option<SocketAddr>) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     if let Some((peer, suppressed)) = peer.and_then(|peer| Some((peer, LIMIT.admit(peer.ip(), "", Instant::now())?))) {
         tracing::warn!(
+            target: "ombak::telemetry::refused",
             peer = peer.to_string(),
             suppressed,
             "the layout of a MapOp was guessed, and it removes its fields: if they are `adds`, send them to \
@@ -49,7 +58,11 @@ pub(crate) fn login(address: IpAddr, user: &str, reason: &dyn Display) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let user = shortened(user);
     if let Some(suppressed) = LIMIT.admit(address, user, Instant::now()) {
-        tracing::info!(%address, user, reason = reason.to_string(), suppressed, "a login failed");
+        tracing::info!(
+            target: "ombak::telemetry::refused",
+            %address, user, reason = reason.to_string(), suppressed,
+            "a login failed"
+        );
     }
 }
 
@@ -58,7 +71,11 @@ pub(crate) fn throttled(address: IpAddr, user: &str) {
     static LIMIT: LazyLock<RateLimit> = LazyLock::new(RateLimit::default);
     let user = shortened(user);
     if let Some(suppressed) = LIMIT.admit(address, user, Instant::now()) {
-        tracing::warn!(%address, user, suppressed, "logins are delayed: more than auth_failures_per_minute_max failed");
+        tracing::warn!(
+            target: "ombak::telemetry::refused",
+            %address, user, suppressed,
+            "logins are delayed: more than auth_failures_per_minute_max failed"
+        );
     }
 }
 

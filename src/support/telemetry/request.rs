@@ -156,6 +156,7 @@ impl RequestTrace {
             let took_ms = millis(took);
             traffic::note_slow(door);
             tracing::info!(
+                target: "ombak::telemetry::request",
                 request = &*request,
                 door,
                 peer,

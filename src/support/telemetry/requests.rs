@@ -190,7 +190,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::telemetry::measure::Value;
+    use crate::support::telemetry::measure::Value;
 
     #[test]
     fn requests_are_counted_by_door_name_and_outcome() {

@@ -212,7 +212,7 @@ async fn watched<T>(what: &'static str, work: BoxFuture<'static, T>) -> T {
 /// Logs a panic and counts it.
 pub(crate) fn note(what: &str, panic: &(dyn Any + Send)) {
     PANICS.fetch_add(1, Ordering::Relaxed);
-    tracing::error!(reason = message(panic), "{what} panicked");
+    tracing::error!(target: "ombak::telemetry::task", reason = message(panic), "{what} panicked");
 }
 
 /// The text of a panic.

@@ -171,7 +171,8 @@ mod tests {
 
     #[test]
     fn a_wrapper_holds_its_future_once() {
-        let wrapped = in_remote_store(crate::telemetry::task::caught("work", std::future::ready([0_u8; 1000])));
+        let wrapped =
+            in_remote_store(crate::support::telemetry::task::caught("work", std::future::ready([0_u8; 1000])));
         assert!(size_of_val(&wrapped) < 1100, "{}", size_of_val(&wrapped));
     }
 

@@ -48,6 +48,7 @@ pub(super) fn trust_clients(
         } else {
             let authority = without_issuer[0].subject_name();
             tracing::warn!(
+                target: "ombak::tls::authorities",
                 ?authority,
                 "the clients of an authority are refused: tls_crl_files needs its root in tls_ca_file"
             );

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::either::Either;
 
 use super::{Protocols, TlsError, TlsServer, TlsStream};
-use crate::door::{Caller, SharedSocket};
+use crate::support::door::{Caller, SharedSocket};
 
 /// The first bytes of a TLS handshake: the type of the record, its version and length, and the type ClientHello. A frame
 /// of Riak's protocol with 352 MiB can have the first five, but no payload begins with the sixth.
@@ -32,7 +32,7 @@ pub fn socket(stream: &MaybeTls) -> &SharedSocket {
 
 /// Logs why a connection got no TLS. A client that only left, as health checks do, was not refused.
 pub(crate) fn log_failed_handshake(caller: Caller, error: &io::Error) {
-    tracing::debug!(%error, peer = %caller, "a connection did not begin");
+    tracing::debug!(target: "ombak::tls::entrance", %error, peer = %caller, "a connection did not begin");
     match (error.kind(), error.get_ref().and_then(|cause| cause.downcast_ref())) {
         (_, Some(TlsError::Handshake(error))) => {
             if let Some(reason) = error.ssl_error().and_then(|stack| stack.errors().first()?.reason()) {

@@ -13,7 +13,7 @@ use openssl::x509::{X509, X509Crl};
 use zeroize::Zeroizing;
 
 use super::TlsError;
-use crate::text_file::Lines;
+use crate::support::text_file::Lines;
 
 /// The error for a file with the wrong content. It is a macro because the error takes only constant text.
 macro_rules! unfit {

@@ -21,7 +21,7 @@ use openssl::ssl;
 use thiserror::Error;
 use tokio::io::AsyncWrite;
 
-use crate::door::{SharedSocket, Stream};
+use crate::support::door::{SharedSocket, Stream};
 
 pub use self::client::{TlsClient, TlsClientFiles};
 pub(crate) use self::entrance::log_failed_handshake;

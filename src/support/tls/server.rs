@@ -20,8 +20,8 @@ use super::files::{certificates_at, files_in};
 use super::identity::Identity;
 use super::turns::Turns;
 use super::{Protocols, TlsError, TlsStream};
-use crate::door::SharedSocket;
-use crate::telemetry::traffic::Handshake;
+use crate::support::door::SharedSocket;
+use crate::support::telemetry::traffic::Handshake;
 
 /// The cipher suites for TLS 1.2. Old Riak clients have only the last ones.
 pub const TLS_1_2_SUITES: [&str; 10] = [

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 
 use super::numbers::{EachOnce, NUMBERS};
-use crate::cli::CliError;
-use crate::cli::connection::ServerArgs;
-use crate::config::{parse_duration_in, parse_size};
+use crate::admin::cli::CliError;
+use crate::admin::cli::connection::ServerArgs;
+use crate::admin::config::{parse_duration_in, parse_size};
 
 /// One update stores all members of a set that is to be fetched.
 const STORED_MEMBERS_MAX: u64 = 100_000;

@@ -7,8 +7,8 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use super::measured::{Measured, lock};
-use crate::cli::CliError;
-use crate::client::Received;
+use crate::admin::cli::CliError;
+use crate::api::pbc::client::Received;
 
 /// Appends to a temporary file in the directory until the run is over. Each append has `bytes` bytes.
 pub(super) fn append(dir: &Path, bytes: u32, measured: &Mutex<Measured>) -> Result<(), CliError> {

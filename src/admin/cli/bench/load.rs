@@ -8,7 +8,7 @@ use fastrand::Rng;
 
 use super::args::{BenchArgs, Workload};
 use super::numbers::{EachOnce, NUMBERS};
-use crate::client::{
+use crate::api::pbc::client::{
     ClientError, DtFetchReq, DtUpdateReq, Request, RpbContent, RpbGetReq, RpbPutReq, data_type_update, encode_request,
 };
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};

@@ -9,8 +9,8 @@ use serde_json::{Value as Json, json};
 use super::args::BenchArgs;
 use super::series::{Series, SeriesFile};
 use super::window::Window;
-use crate::cli::CliError;
-use crate::client::Received;
+use crate::admin::cli::CliError;
+use crate::api::pbc::client::Received;
 use crate::domain::printable;
 
 /// The largest latency that is recorded. Latencies have three significant digits.

@@ -28,8 +28,8 @@ use self::series::SeriesFile;
 use self::window::Window;
 use super::connection::Server;
 use super::{CliError, Outcome};
-use crate::client::{ClientError, Pipeline};
-use crate::config::Config;
+use crate::admin::config::Config;
+use crate::api::pbc::client::{ClientError, Pipeline};
 
 pub(crate) use self::args::BenchArgs;
 

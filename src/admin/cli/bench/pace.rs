@@ -78,7 +78,7 @@ impl Pace {
 mod tests {
     use super::super::tests::args;
     use super::*;
-    use crate::cli::bench::window::Window;
+    use crate::admin::cli::bench::window::Window;
 
     /// A run that has ended already.
     fn ended() -> Arc<Mutex<Measured>> {

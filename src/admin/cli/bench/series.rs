@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use hdrhistogram::Histogram;
 
-use crate::cli::CliError;
+use crate::admin::cli::CliError;
 
 /// The results of all past seconds, and of the current one.
 pub(super) struct Series {

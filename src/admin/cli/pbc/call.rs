@@ -2,12 +2,12 @@
 
 use super::requests::{frame_of, to_send};
 use super::{AMBIGUOUS, CallArgs};
-use crate::cli::outcome::FAILED;
-use crate::cli::output::warn;
-use crate::cli::{CliError, Outcome};
-use crate::config::{OFF, Settings};
-use crate::message::code::Code;
-use crate::message::text::AnyMessage;
+use crate::admin::cli::outcome::FAILED;
+use crate::admin::cli::output::warn;
+use crate::admin::cli::{CliError, Outcome};
+use crate::admin::config::{OFF, Settings};
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::text::AnyMessage;
 
 const READ_AS_ADDS: &str = "this update has only `removes`, which this server reads as `adds`: use --preview";
 

@@ -8,12 +8,12 @@ use bytes::BytesMut;
 use tokio_util::codec::Decoder;
 
 use super::{LayoutArgs, OutputArgs};
-use crate::cli::outcome::FAILED;
-use crate::cli::output::warn;
-use crate::cli::{CliError, Outcome};
-use crate::client::FRAME_SIZE_BYTES_MAX;
-use crate::frame::{self, FrameCodec, HEADER_BYTES};
-use crate::message::text::AnyMessage;
+use crate::admin::cli::outcome::FAILED;
+use crate::admin::cli::output::warn;
+use crate::admin::cli::{CliError, Outcome};
+use crate::api::pbc::client::FRAME_SIZE_BYTES_MAX;
+use crate::api::pbc::frame::{self, FrameCodec, HEADER_BYTES};
+use crate::api::pbc::message::text::AnyMessage;
 
 /// Prints each message when it has arrived. It goes on behind a damaged one, as long as the frames can be found.
 pub(crate) fn decode(file: Option<&Path>, layout: &LayoutArgs, output: &OutputArgs) -> Result<Outcome, CliError> {

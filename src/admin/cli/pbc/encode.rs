@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal};
 
 use super::requests::{frame_of, to_encode};
 use super::{AMBIGUOUS, MessageArgs};
-use crate::cli::output::{warn, write};
-use crate::cli::{CliError, Outcome};
+use crate::admin::cli::output::{warn, write};
+use crate::admin::cli::{CliError, Outcome};
 
 pub(crate) fn encode(args: &MessageArgs) -> Result<Outcome, CliError> {
     for message in to_encode(args)? {

@@ -12,10 +12,10 @@ use clap::{Args, Subcommand};
 use super::connection::ServerArgs;
 use super::output::write;
 use super::{CliError, Outcome};
+use crate::api::json::value::bytes;
+use crate::api::pbc::message::map_op::MapOpLayout;
+use crate::api::pbc::message::text::{AnyMessage, describe, describe_codes};
 use crate::domain::printable;
-use crate::json::value::bytes;
-use crate::message::map_op::MapOpLayout;
-use crate::message::text::{AnyMessage, describe, describe_codes};
 
 pub(crate) use self::call::call;
 pub(crate) use self::decode::decode;

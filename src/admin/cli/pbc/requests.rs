@@ -4,13 +4,13 @@ use std::io;
 use std::iter::once;
 
 use super::MessageArgs;
-use crate::cli::CliError;
-use crate::cli::target::read_text;
-use crate::client::ClientError;
+use crate::admin::cli::CliError;
+use crate::admin::cli::target::read_text;
+use crate::api::pbc::client::ClientError;
+use crate::api::pbc::frame;
+use crate::api::pbc::message::map_op::MapOpLayout;
+use crate::api::pbc::message::text::AnyMessage;
 use crate::domain::printable;
-use crate::frame;
-use crate::message::map_op::MapOpLayout;
-use crate::message::text::AnyMessage;
 
 const STDIN: &str = "-";
 

@@ -7,11 +7,11 @@ use figment::value::Value;
 
 use super::file::{INCLUDE, RiakConf};
 use super::keys::{Rule, counterpart};
-use crate::config::check::OBJECT_BYTES_MAX;
-use crate::config::keys::SECTION;
-use crate::config::layers::{Layer, LayerSource, to_dict};
-use crate::config::units::{parse_duration_in, parse_size, parse_switch};
-use crate::config::{ConfigError, OFF, Settings, Sources};
+use crate::admin::config::check::OBJECT_BYTES_MAX;
+use crate::admin::config::keys::SECTION;
+use crate::admin::config::layers::{Layer, LayerSource, to_dict};
+use crate::admin::config::units::{parse_duration_in, parse_size, parse_switch};
+use crate::admin::config::{ConfigError, OFF, Settings, Sources};
 
 /// The backends of Riak: the beginning of their keys, and their name in `storage_backend`.
 const BACKENDS: [(&str, &str); 3] = [("bitcask.", "bitcask"), ("leveldb.", "leveldb"), ("memory_backend.", "memory")];

@@ -1,10 +1,10 @@
 //! The keys of riak.conf that have a counterpart, and how their values carry over.
 
-use crate::config::keys::all_key_docs;
+use crate::admin::config::keys::all_key_docs;
 
 /// How the value of Ombak's key follows from that of Riak's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::config) enum Rule {
+pub(in crate::admin::config) enum Rule {
     /// It is the same.
     Same,
     /// It is this text, whatever Riak has.
@@ -33,7 +33,7 @@ const SYNCED: Rule = Rule::Keep("each write is synced before it is answered");
 const ATOMIC: Rule = Rule::Keep("the condition of a put is decided together with its write");
 
 /// Riak's key, Ombak's, and the rule. `NAME` stands for any last part. A test compares this with `riak-conf.md`.
-pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
+pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("nodename", "node_name", Rule::Same),
     ("platform_data_dir", "data_dir", Rule::Beside),
     ("ring_size", "ring_size", Rule::Same),
@@ -79,7 +79,7 @@ pub(in crate::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
 ];
 
 /// Ombak's key for one of riak.conf, and the rule for its value.
-pub(in crate::config) fn counterpart(key: &str) -> Option<(&'static str, Rule)> {
+pub(in crate::admin::config) fn counterpart(key: &str) -> Option<(&'static str, Rule)> {
     RIAK_KEYS.iter().find_map(|(riak, ours, rule)| {
         let ours = match riak.strip_suffix("NAME") {
             Some(start) => ours.replace("NAME", key.strip_prefix(start)?),

@@ -2,8 +2,8 @@
 
 use super::types::bucket_type::BucketTypeEntry;
 use super::{Admin, AdminError};
+use crate::api::riak::{PropsProblem, parse_props};
 use crate::domain::props::{Property, PropsChange};
-use crate::riak::{PropsProblem, parse_props};
 
 impl Admin {
     /// All types but `default`, sorted by name.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{Admin, AdminError};
+use crate::api::riak::{known_change, parse_props};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::EngineError;
-use crate::riak::{known_change, parse_props};
 
 impl Admin {
     pub(crate) fn bucket_props(&self, bucket: &BucketName) -> Result<Arc<BucketProps>, AdminError> {

@@ -12,7 +12,7 @@ use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{CausalState, MemberRange};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// The largest number of bytes of names and values in a reply. A line has room for them in base64, with the JSON around
 /// them.

@@ -7,7 +7,7 @@ use super::types::wire_bytes::WireBytes;
 use super::{Admin, AdminError, MapAdmin};
 use crate::domain::atomix::{Condition, MapKey, MapName, PageLimits, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 type Result<T> = std::result::Result<T, AdminError>;
 

@@ -14,13 +14,13 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use self::types::map::{StandbyProgress, StandbyRequest};
+use crate::api::riak::PropsProblem;
 use crate::domain::atomix::Refusal;
 use crate::engine::atomix::{MapError, Maps};
 use crate::engine::{CreateError, Engine, EngineError, InspectError, TypeError};
 use crate::group::ChangeError;
-use crate::riak::PropsProblem;
 use crate::security::Security;
-use crate::telemetry::report::Report;
+use crate::support::telemetry::report::Report;
 
 /// Carries out the requests of administrators.
 pub struct Admin {

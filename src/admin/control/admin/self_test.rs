@@ -9,7 +9,7 @@ use crate::domain::context::ObjectIdentity;
 use crate::domain::key::{BucketName, DEFAULT_TYPE, ObjectName};
 use crate::domain::object::PutCondition;
 use crate::engine::{DeleteRequest, PutRequest, ReadOptions, WriteOptions, generate_key};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// The bucket of the default type that holds the object.
 const BUCKET: &str = "__ombak_test__";

@@ -4,11 +4,11 @@ pub(super) mod security;
 
 use serde::{Deserialize, Serialize};
 
-use crate::control::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
-use crate::control::admin::types::inspection::Inspected;
-use crate::control::admin::types::map::{MapPlace, MapValue, StandbyProgress};
-use crate::control::admin::types::wire_bytes::WireBytes;
-use crate::riak::PropsProblem;
+use crate::admin::control::admin::types::bucket_type::{BucketTypeEntry, BucketTypeState};
+use crate::admin::control::admin::types::inspection::Inspected;
+use crate::admin::control::admin::types::map::{MapPlace, MapValue, StandbyProgress};
+use crate::admin::control::admin::types::wire_bytes::WireBytes;
+use crate::api::riak::PropsProblem;
 
 /// The longest request, in bytes, not counting the value of a map. A peer that sends more does not use this protocol.
 /// Replies have no limit, so that everything stored can be read.
@@ -200,12 +200,12 @@ pub(super) fn decode<T: for<'de> Deserialize<'de>>(line: &[u8]) -> Result<T, Str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::control::Request;
+    use crate::admin::control::Request;
 
     /// The commands of 0.2.0 send these, and must work with a later server.
     #[test]
     fn released_requests_keep_their_bytes() {
-        let lines = include_str!("../../../tests/vectors/control_requests.jsonl").lines();
+        let lines = include_str!("../../../../tests/vectors/control_requests.jsonl").lines();
         for line in lines {
             assert_eq!(encode(&decode::<Request>(line.as_bytes()).expect(line)).unwrap(), line.as_bytes(), "{line}");
         }

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 /// The option whose value is secret.
-pub(in crate::control) const PASSWORD: &str = "password";
+pub(in crate::admin::control) const PASSWORD: &str = "password";
 
 /// Whether the name of an option is that, or probably meant as that.
-pub(in crate::control) fn resembles_password(name: &str) -> bool {
+pub(in crate::admin::control) fn resembles_password(name: &str) -> bool {
     let name = name.to_lowercase();
     ["pass", "pw", "pwd"].contains(&&*name) || strsim::damerau_levenshtein(&name, PASSWORD) <= 2
 }
@@ -26,7 +26,7 @@ impl SecurityWords {
         Self(words)
     }
 
-    pub(in crate::control) fn iter(&self) -> impl Iterator<Item = &String> {
+    pub(in crate::admin::control) fn iter(&self) -> impl Iterator<Item = &String> {
         self.0.iter()
     }
 }

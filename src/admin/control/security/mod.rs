@@ -14,7 +14,7 @@ use crate::security::{
     Audit, Directory, Names, Network, NetworkError, Refusal, Resource, RoleChange, Security, SecurityError, Source,
     TlsSupport,
 };
-use crate::tls::TLS_1_2_SUITES;
+use crate::support::tls::TLS_1_2_SUITES;
 
 /// The option that sets the groups. It is not stored as an option.
 const GROUPS: &str = "groups";

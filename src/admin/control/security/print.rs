@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use super::table::{listed, table};
 use crate::domain::printable::line;
-use crate::erlang::print::string;
 use crate::security::{Directory, Holder, Permission, Permissions, Refusal, Resource, Role, Source, User};
-use crate::tls::TLS_1_2_SUITES;
+use crate::support::erlang::print::string;
+use crate::support::tls::TLS_1_2_SUITES;
 
 const GROUP: (&str, usize) = ("group", 10);
 const MEMBER_OF: (&str, usize) = ("member of", 15);

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::control::message::security::{PASSWORD, SecurityWords};
-use crate::text_file;
+use crate::admin::control::message::security::{PASSWORD, SecurityWords};
+use crate::support::text_file;
 
 const PASSWORD_FILE: &str = "--password-file";
 
@@ -55,7 +55,7 @@ fn command(words: Vec<String>) -> Result<SecurityWords, String> {
             return Err(format!("the password in {file:?} is empty"));
         }
         if let Some(warning) = text_file::secret_warning(Path::new(&file), &secret) {
-            tracing::warn!("{warning}");
+            tracing::warn!(target: "ombak::control::security::script", "{warning}");
         }
         password = Some(format!("{PASSWORD}={}", *secret));
     }

@@ -1,6 +1,6 @@
 //! Warnings of commands that succeed as in Riak, but do less than their output suggests.
 
-use crate::control::message::security::resembles_password;
+use crate::admin::control::message::security::resembles_password;
 use crate::security::{Directory, Holder, Names, Network, Permission, Resource, lower_case};
 
 /// For the options of a user or group.

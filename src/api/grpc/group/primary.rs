@@ -11,19 +11,19 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
+use crate::api::grpc::error::in_one_line;
+use crate::api::grpc::generated::atomix::pb::headers::ResponseStatus;
+use crate::api::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
+use crate::api::grpc::generated::atomix::pb::map::{BackupRequest, BackupResponse};
+use crate::api::grpc::generated::ombak::group::group_service_client::GroupServiceClient;
+use crate::api::grpc::generated::ombak::group::{ListChangesRequest, MarkRequest};
+use crate::api::grpc::header;
+use crate::api::grpc::standby::service::from_wire;
 use crate::domain::atomix::{Change, KeyState, Partition};
-use crate::fault;
 use crate::group::{Backup, Call, Dial, Link, LinkError, Listing, Round};
-use crate::grpc::error::in_one_line;
-use crate::grpc::generated::atomix::pb::headers::ResponseStatus;
-use crate::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
-use crate::grpc::generated::atomix::pb::map::{BackupRequest, BackupResponse};
-use crate::grpc::generated::ombak::group::group_service_client::GroupServiceClient;
-use crate::grpc::generated::ombak::group::{ListChangesRequest, MarkRequest};
-use crate::grpc::header;
-use crate::grpc::standby::from_wire;
 use crate::security::Logins;
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::support::fault;
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// A connection ends if a backup is silent for so long. The backup is out of sync long before.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,28 +8,28 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
+use crate::api::grpc::error::usual;
+use crate::api::grpc::generated::atomix::pb::map::{BackupRequest, BackupResponse};
+use crate::api::grpc::generated::ombak::group::group_service_server::GroupService;
+use crate::api::grpc::generated::ombak::group::{ListChangesRequest, ListChangesResponse, MarkRequest, MarkResponse};
+use crate::api::grpc::header;
+use crate::api::grpc::login::permit_member;
+use crate::api::grpc::standby::service::to_wire;
+use crate::api::grpc::streams::{Answers, Streams};
 use crate::domain::atomix::{Partition, Partitions};
 use crate::engine::atomix::Entries;
 use crate::group::{Follower, Group, LinkError, Rejection};
-use crate::grpc::error::usual;
-use crate::grpc::generated::atomix::pb::map::{BackupRequest, BackupResponse};
-use crate::grpc::generated::ombak::group::group_service_server::GroupService;
-use crate::grpc::generated::ombak::group::{ListChangesRequest, ListChangesResponse, MarkRequest, MarkResponse};
-use crate::grpc::header;
-use crate::grpc::login::permit_member;
-use crate::grpc::standby::to_wire;
-use crate::grpc::streams::{Answers, Streams};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// The requests of a stream that wait for the disk or for the primary to read their answers.
 const REQUESTS_IN_FLIGHT_MAX: usize = 1024;
 
 #[derive(Clone)]
-pub(in crate::grpc) struct GroupServer {
-    pub(in crate::grpc) group: Group,
-    pub(in crate::grpc) partitions: Partitions,
+pub(in crate::api::grpc) struct GroupServer {
+    pub(in crate::api::grpc) group: Group,
+    pub(in crate::api::grpc) partitions: Partitions,
     /// Clients cannot use these up.
-    pub(in crate::grpc) streams: Streams,
+    pub(in crate::api::grpc) streams: Streams,
 }
 
 impl GroupServer {
@@ -43,7 +43,7 @@ impl GroupServer {
     }
 
     /// Opens the stream of a primary.
-    pub(in crate::grpc) async fn open(
+    pub(in crate::api::grpc) async fn open(
         &self,
         request: Request<Streaming<BackupRequest>>,
     ) -> Result<ReceiverStream<Result<BackupResponse, Status>>, Status> {

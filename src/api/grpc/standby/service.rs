@@ -4,25 +4,25 @@ use std::collections::HashMap;
 
 use tonic::{Request, Response, Status};
 
-use super::error::read_status;
-use super::generated::ombak::standby::standby_service_server::StandbyService;
-use super::generated::ombak::standby::{
+use crate::api::grpc::error::read_status;
+use crate::api::grpc::generated::ombak::standby::standby_service_server::StandbyService;
+use crate::api::grpc::generated::ombak::standby::{
     FindMissingRequest, FindMissingResponse, KeyDigest, ListDigestsRequest, ListDigestsResponse, MapName as WireName,
 };
-use super::header;
-use super::login::{permit_at, sender};
+use crate::api::grpc::header;
+use crate::api::grpc::login::{permit_at, sender};
 use crate::domain::atomix::{Digest, KeyState, MapKey, MapName, PageLimits, Partition};
 use crate::engine::atomix::Maps;
 use crate::security::{Permission, Place};
 
 /// The limits of a page of keys. A page is smaller than the largest message.
-pub(super) const KEY_PAGE: PageLimits = PageLimits { entries_max: 1000, size_bytes_max: 1024 * 1024 };
+pub(in crate::api::grpc) const KEY_PAGE: PageLimits = PageLimits { entries_max: 1000, size_bytes_max: 1024 * 1024 };
 
 /// The greatest number of keys that a primary may ask for at once.
 const KEYS_MAX: usize = 16 * KEY_PAGE.entries_max;
 
-pub(super) struct StandbyServer {
-    pub(super) maps: Maps,
+pub(in crate::api::grpc) struct StandbyServer {
+    pub(in crate::api::grpc) maps: Maps,
 }
 
 impl StandbyServer {
@@ -68,7 +68,7 @@ impl StandbyService for StandbyServer {
 }
 
 /// Encodes keys for a message. Each map's name is sent once.
-pub(super) fn to_wire(keys: &[KeyState]) -> (Vec<WireName>, Vec<KeyDigest>) {
+pub(in crate::api::grpc) fn to_wire(keys: &[KeyState]) -> (Vec<WireName>, Vec<KeyDigest>) {
     let mut maps = Vec::new();
     let mut places: HashMap<&MapName, u32> = HashMap::new();
     let mut digests = Vec::with_capacity(keys.len());
@@ -87,7 +87,10 @@ pub(super) fn to_wire(keys: &[KeyState]) -> (Vec<WireName>, Vec<KeyDigest>) {
 }
 
 /// Decodes the keys in a message.
-pub(super) fn from_wire(maps: Vec<WireName>, keys: Vec<KeyDigest>) -> Result<Vec<(MapKey, Digest)>, Status> {
+pub(in crate::api::grpc) fn from_wire(
+    maps: Vec<WireName>,
+    keys: Vec<KeyDigest>,
+) -> Result<Vec<(MapKey, Digest)>, Status> {
     let name = |map: WireName| MapName {
         protocol_namespace: map.protocol_namespace.into(),
         protocol_name: map.protocol_name.into(),

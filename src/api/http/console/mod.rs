@@ -12,9 +12,9 @@ use super::exchange::Exchange;
 use super::problem::{Code, Problem};
 use super::request::Head;
 use super::response::{self, Response, set};
-use crate::door::Door;
-use crate::receipt::Receipt;
-use crate::telemetry::requests::RequestKind;
+use crate::support::door::Door;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::requests::RequestKind;
 
 /// The path of the page. Its other files lie below.
 pub(crate) const CONSOLE_PATH: &str = "/console";

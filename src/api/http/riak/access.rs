@@ -5,10 +5,10 @@ use hyper::Method;
 use super::error::Refusal;
 use super::fold::{Fold, Told};
 use super::route::{Route, SearchRoute};
+use crate::api::http::login::{NoLogin, log_in};
+use crate::api::http::request::Head;
+use crate::api::riak::search::{INDEXES, SCHEMAS, index_place};
 use crate::domain::key::BucketName;
-use crate::http::login::{NoLogin, log_in};
-use crate::http::request::Head;
-use crate::riak::search::{INDEXES, SCHEMAS, index_place};
 use crate::security::{Access, Logins, Permission, Place};
 
 /// The rights that a request needs.

@@ -9,39 +9,39 @@ use super::access;
 use super::cached::Cached;
 use super::error::Refusal;
 use super::route::Route;
+use crate::api::http::exchange::Exchange;
+use crate::api::http::request::Head;
+use crate::api::http::token::MetricsToken;
+use crate::api::riak::ServiceOptions;
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::Engine;
-use crate::http::exchange::Exchange;
-use crate::http::request::Head;
-use crate::http::token::MetricsToken;
-use crate::receipt::Receipt;
-use crate::riak::ServiceOptions;
 use crate::search::Search;
 use crate::security::Access;
-use crate::telemetry::report::Report;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::report::Report;
 
 /// Riak's HTTP API, with the state that all its requests share.
 #[derive(Clone)]
-pub(in crate::http) struct RiakApi {
-    pub(in crate::http) engine: Engine,
-    pub(in crate::http) service: ServiceOptions,
+pub(in crate::api::http) struct RiakApi {
+    pub(in crate::api::http) engine: Engine,
+    pub(in crate::api::http) service: ServiceOptions,
     /// `None` if search is off.
-    pub(in crate::http) search: Option<Search>,
+    pub(in crate::api::http) search: Option<Search>,
     /// Whether the keys of a bucket may be listed in one answer.
-    pub(in crate::http) lists_keys_whole: bool,
+    pub(in crate::api::http) lists_keys_whole: bool,
     /// Whether browsers may run code in stored values.
-    pub(in crate::http) active_content: bool,
+    pub(in crate::api::http) active_content: bool,
     /// Checks the token for metrics, if there is one.
-    pub(in crate::http) metrics_token: Option<MetricsToken>,
+    pub(in crate::api::http) metrics_token: Option<MetricsToken>,
     /// The health and the metrics of the server.
-    pub(in crate::http) report: Report,
+    pub(in crate::api::http) report: Report,
     /// Whether only health and metrics are served.
-    pub(in crate::http) is_for_report: bool,
+    pub(in crate::api::http) is_for_report: bool,
     /// The last answer of `/stats`.
-    pub(in crate::http) stats: Cached<Map<String, Value>>,
+    pub(in crate::api::http) stats: Cached<Map<String, Value>>,
     /// The address of the listener.
-    pub(in crate::http) address: SocketAddr,
+    pub(in crate::api::http) address: SocketAddr,
 }
 
 /// A request that is being answered.

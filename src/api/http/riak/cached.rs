@@ -8,7 +8,7 @@ const NEW: Duration = Duration::from_secs(1);
 
 /// The last value. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(in crate::http) struct Cached<T>(Arc<Mutex<Made<T>>>);
+pub(in crate::api::http) struct Cached<T>(Arc<Mutex<Made<T>>>);
 
 /// A value with its creation time. `None` if there has been none yet.
 type Made<T> = Option<(Instant, Arc<T>)>;

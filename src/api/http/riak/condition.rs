@@ -4,10 +4,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::error::Refusal;
 use super::parameter::Replicas;
+use crate::api::http::guarantees::{conditions, idempotency_key};
+use crate::api::http::request::Head;
 use crate::domain::precondition::{Unmet, Version};
 use crate::engine::Guarantees;
-use crate::http::guarantees::{conditions, idempotency_key};
-use crate::http::request::Head;
 
 /// The current state of a resource.
 pub(super) type Found = Version;

@@ -21,8 +21,8 @@ use super::ask::Ask;
 use super::condition::{self, Found};
 use super::error::Refusal;
 use super::negotiate::{Chosen, Encoding, Offer};
-use crate::http::request::Head;
-use crate::http::response::{JSON, Response};
+use crate::api::http::request::Head;
+use crate::api::http::response::{JSON, Response};
 
 /// The methods that webmachine knows.
 const KNOWN: [Method; 8] = [
@@ -107,7 +107,7 @@ pub(super) async fn decide<R: Resource>(mut resource: R, ask: &mut Ask<'_>) -> R
     if response.status() != StatusCode::NO_CONTENT {
         vary(&offer, &mut response);
         if chosen.gzip && !hyper::body::Body::is_end_stream(response.body()) {
-            response = response.map(crate::http::body::Body::gzipped);
+            response = response.map(crate::api::http::body::Body::gzipped);
             response.headers_mut().insert("content-encoding", HeaderValue::from_static("gzip"));
             response.headers_mut().remove("content-length");
         }

@@ -9,6 +9,13 @@ use hyper::{Method, StatusCode};
 use thiserror::Error;
 
 use super::json::{self as riak_json, NotText};
+use crate::api::http::api::ApiError;
+use crate::api::http::error::HttpError;
+use crate::api::http::login::CHALLENGE;
+use crate::api::http::response::{self, HEADERS_MAX, Response, set};
+use crate::api::riak::{
+    FAILURES_SHOWN_MAX, NotStarted, Off, applied_but, job_error, metadata_limit, riak_text, update_error,
+};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::index::IndexFailure;
@@ -16,25 +23,18 @@ use crate::domain::object::ObjectError;
 use crate::domain::props::{PropsError, Reason};
 use crate::domain::quorum::QuorumError;
 use crate::engine::{EngineError, TypeError};
-use crate::erlang::Term;
-use crate::erlang::json;
-use crate::http::api::ApiError;
-use crate::http::error::HttpError;
-use crate::http::login::CHALLENGE;
-use crate::http::response::{self, HEADERS_MAX, Response, set};
 use crate::mapreduce::{Busy, JobError};
-use crate::receipt::{Cause, StoreError};
-use crate::riak::{
-    FAILURES_SHOWN_MAX, NotStarted, Off, applied_but, job_error, metadata_limit, riak_text, update_error,
-};
 use crate::search::SearchError;
 use crate::security::NoAccess;
-use crate::telemetry::request::Severity;
-use crate::telemetry::task::Panicked;
+use crate::support::erlang::Term;
+use crate::support::erlang::json;
+use crate::support::receipt::{Cause, StoreError};
+use crate::support::telemetry::request::Severity;
+use crate::support::telemetry::task::Panicked;
 
 /// The reason to refuse a request. Some of Riak's texts end with a line break.
 #[derive(Debug, Error)]
-pub(in crate::http) enum Refusal {
+pub(in crate::api::http) enum Refusal {
     #[error("There is nothing at this path.\n")]
     NoResource,
     #[error("This method is not known.\n")]
@@ -405,7 +405,7 @@ fn failure_of_phase(phase: usize, reason: &str) -> Vec<u8> {
 #[cfg(test)]
 #[test]
 fn failures_of_replicas_have_the_words_of_riak() {
-    use crate::receipt::QuorumName;
+    use crate::support::receipt::QuorumName;
 
     let unmet = |quorum| Cause::Shortfall { quorum, wanted: 3, had: 2 }.error();
     for (error, status, text) in [
@@ -419,7 +419,7 @@ fn failures_of_replicas_have_the_words_of_riak() {
         assert_eq!((found.as_u16(), &told[..]), (status, text));
     }
     let timed_out = || EngineError::Store(StoreError::Unanswered { wanted: 1, had: 0 });
-    assert_eq!(crate::riak::stream_error(&timed_out()), "timeout");
+    assert_eq!(crate::api::riak::stream_error(&timed_out()), "timeout");
     let failed = JobError::Sending(crate::mapreduce::SendingError::Engine(timed_out()));
     assert_eq!(job_failure(&failed), br#"{"error":"{error,timeout}"}"#);
 }

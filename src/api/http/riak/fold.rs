@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
+use crate::api::http::request::decoded;
 use crate::domain::key::BucketName;
-use crate::http::request::decoded;
 
 /// The result of a fold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Told {
+pub(in crate::api::http) enum Told {
     /// The root of a node's hash tree.
     Root,
     /// Branches of this tree.
@@ -36,7 +36,7 @@ pub(in crate::http) enum Told {
 
 /// A fold.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) struct Fold {
+pub(in crate::api::http) struct Fold {
     pub(super) told: Told,
     /// The bucket of the fold. `None` means all buckets.
     pub(super) bucket: Option<BucketName>,

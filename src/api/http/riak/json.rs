@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use crate::json::text::{push_ascii, push_list};
+use crate::api::json::text::{push_ascii, push_list};
 
 /// Some bytes are not UTF-8, so Riak's JSON has no form for them.
 #[derive(Debug, thiserror::Error)]
 #[error("a name or a value is not UTF-8, so this API cannot show it: read it under /v1, or with Protocol Buffers")]
-pub(in crate::http) struct NotText;
+pub(in crate::api::http) struct NotText;
 
 impl From<std::str::Utf8Error> for NotText {
     fn from(_: std::str::Utf8Error) -> Self {

@@ -27,10 +27,10 @@ use super::exchange::Exchange;
 use super::request::Head;
 use super::response::Response;
 use super::spelling::Spellings;
-use crate::door::Door;
 use crate::engine::Engine;
-use crate::receipt::Receipt;
-use crate::telemetry::requests::RequestKind;
+use crate::support::door::Door;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::requests::RequestKind;
 
 pub(super) use self::ask::RiakApi;
 

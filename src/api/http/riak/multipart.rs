@@ -6,9 +6,9 @@ use bytes::Bytes;
 use hyper::HeaderMap;
 
 use super::spelling::{self, title_case};
+use crate::api::http::response::MULTIPART;
 use crate::domain::content::Content;
 use crate::engine::{EngineError, generate_key};
-use crate::http::response::MULTIPART;
 
 /// Builds an answer with several parts.
 pub(super) struct Multipart {

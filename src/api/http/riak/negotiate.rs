@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::error::Refusal;
-use crate::http::request::Head;
+use crate::api::http::request::Head;
 
 /// The possible forms of an answer.
 #[derive(Clone, Debug)]

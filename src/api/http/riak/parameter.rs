@@ -5,11 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::error::Refusal;
+use crate::api::http::request::Head;
 use crate::domain::props::SyncOnWrite;
 use crate::domain::quorum::Quorum;
 use crate::engine::{ReadOptions, WriteOptions};
-use crate::erlang::print::string;
-use crate::http::request::Head;
+use crate::support::erlang::print::string;
 
 /// The demands of a request on the replicas. The bucket's properties replace missing ones.
 #[derive(Clone, Copy, Debug, Default)]

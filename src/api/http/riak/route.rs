@@ -4,12 +4,12 @@ use bytes::Bytes;
 use hyper::Method;
 
 use super::fold::Fold;
+use crate::api::http::request::{Head, decoded};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::http::request::{Head, decoded};
 
 /// The form of a URL. Links in the answer have the same form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Form {
+pub(in crate::api::http) enum Form {
     /// `/riak/BUCKET/KEY`
     Old,
     /// `/buckets/BUCKET/keys/KEY`
@@ -20,7 +20,7 @@ pub(in crate::http) enum Form {
 
 /// The resource for a URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Route {
+pub(in crate::api::http) enum Route {
     Root,
     Ping,
     Stats,
@@ -55,7 +55,7 @@ pub(in crate::http) enum Route {
 
 /// The resources of Riak Search, with the name of their index or schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) enum SearchRoute {
+pub(in crate::api::http) enum SearchRoute {
     Query(Bytes),
     Indexes,
     Index(Bytes),

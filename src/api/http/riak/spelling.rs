@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use hyper::HeaderMap;
 
+use crate::api::http::response::Response;
+use crate::api::http::spelling::Spellings;
 use crate::domain::content::Content;
-use crate::http::response::Response;
-use crate::http::spelling::Spellings;
 
 pub(super) const METADATA: &str = "x-riak-meta-";
 pub(super) const INDEX: &str = "x-riak-index-";

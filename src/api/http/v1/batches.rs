@@ -12,18 +12,18 @@ use super::headers;
 use super::parameters::LIMIT_MAX;
 use super::values::{TOGETHER, Values};
 use super::writes::Write;
+use crate::api::http::api::ApiError;
+use crate::api::http::guarantees::unquoted;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, Response};
+use crate::api::json::raw::Raw;
+use crate::api::json::shape::{Mismatch, raw_bytes};
+use crate::api::json::text::push_bytes;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::ObjectName;
 use crate::engine::{Guarantees, decode_aside};
-use crate::http::api::ApiError;
-use crate::http::guarantees::unquoted;
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, Response};
-use crate::json::raw::Raw;
-use crate::json::shape::{Mismatch, raw_bytes};
-use crate::json::text::push_bytes;
-use crate::receipt::Receipt;
 use crate::security::{Access, Permission};
+use crate::support::receipt::Receipt;
 
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// An answer may have one more object than fits into this.

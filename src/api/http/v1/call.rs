@@ -10,33 +10,33 @@ use tokio_util::sync::CancellationToken;
 use super::endpoints::Need;
 use super::feed_turns::FeedTurns;
 use super::parameters::Parameters;
+use crate::api::http::bom::without_bom;
+use crate::api::http::exchange::Exchange;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, JSON, Response};
+use crate::api::riak::ServiceOptions;
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, Guarantees, WatchOptions};
-use crate::http::bom::without_bom;
-use crate::http::exchange::Exchange;
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, JSON, Response};
-use crate::receipt::Receipt;
-use crate::riak::ServiceOptions;
 use crate::search::Search;
 use crate::security::{Access, Permission, Place};
-use crate::telemetry::report::Report;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::report::Report;
 
 /// What all requests share.
-pub(in crate::http) struct Shared {
-    pub(in crate::http) engine: Engine,
-    pub(in crate::http) service: ServiceOptions,
-    pub(in crate::http) report: Report,
+pub(in crate::api::http) struct Shared {
+    pub(in crate::api::http) engine: Engine,
+    pub(in crate::api::http) service: ServiceOptions,
+    pub(in crate::api::http) report: Report,
     /// `None` if search is off.
-    pub(in crate::http) search: Option<Search>,
-    pub(in crate::http) watches: WatchOptions,
-    pub(in crate::http) feed_turns: FeedTurns,
+    pub(in crate::api::http) search: Option<Search>,
+    pub(in crate::api::http) watches: WatchOptions,
+    pub(in crate::api::http) feed_turns: FeedTurns,
 }
 
-pub(in crate::http) struct V1 {
-    pub(in crate::http) shared: Arc<Shared>,
+pub(in crate::api::http) struct V1 {
+    pub(in crate::api::http) shared: Arc<Shared>,
     /// Ends watches when the server stops.
-    pub(in crate::http) stopping: CancellationToken,
+    pub(in crate::api::http) stopping: CancellationToken,
 }
 
 /// A request that its client may make.

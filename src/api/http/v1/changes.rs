@@ -16,17 +16,17 @@ use super::events::{self, CHECK_INTERVAL, EVENT_STREAM, Rights};
 use super::lists::PAGE_BYTES_MAX;
 use super::parameters::Parameters;
 use super::values::Values;
-use crate::budget::{Allowance, SMALL_BYTES_MAX};
+use crate::api::http::api::ApiError;
+use crate::api::http::body::{Source, afforded};
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, Response};
+use crate::api::json::text::push_bytes;
+use crate::api::riak::Switch;
 use crate::domain::feed::Token;
 use crate::engine::{ChangeFeed, Page, Since};
-use crate::http::api::ApiError;
-use crate::http::body::{Source, afforded};
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, Response};
-use crate::json::text::push_bytes;
-use crate::receipt::Receipt;
-use crate::riak::Switch;
-use crate::telemetry::request::Severity;
+use crate::support::budget::{Allowance, SMALL_BYTES_MAX};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::request::Severity;
 
 /// A page of up to this size needs no memory of the budget.
 const FREE_BYTES_MAX: usize = 8 * 1024;

@@ -7,11 +7,11 @@ use hyper::StatusCode;
 
 use super::call::require;
 use super::endpoints::Need;
+use crate::api::http::body::{Body, Source};
+use crate::api::http::login::NoLogin;
+use crate::api::http::problem::Problem;
+use crate::api::http::response::{self, Response, set};
 use crate::domain::key::ObjectName;
-use crate::http::body::{Body, Source};
-use crate::http::login::NoLogin;
-use crate::http::problem::Problem;
-use crate::http::response::{self, Response, set};
 use crate::security::{Access, Logins};
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";

@@ -3,7 +3,7 @@
 use tokio::sync::Semaphore;
 
 #[derive(Debug)]
-pub(in crate::http) struct FeedTurns {
+pub(in crate::api::http) struct FeedTurns {
     /// For pages that never wait for memory. So readers that take nothing do not hold up the others.
     pub(super) prompt: Semaphore,
     pub(super) patient: Semaphore,

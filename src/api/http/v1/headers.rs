@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use hyper::StatusCode;
 
+use crate::api::http::guarantees::{conditions, idempotency_key};
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::request::Head;
+use crate::api::http::response::{self, Response};
 use crate::domain::precondition::{Preconditions, Tags, Unmet, Version};
 use crate::engine::Guarantees;
-use crate::http::guarantees::{conditions, idempotency_key};
-use crate::http::problem::{Code, Problem};
-use crate::http::request::Head;
-use crate::http::response::{self, Response};
 
 /// The headers, or their beginnings, that would ask for something that a write does not do, each with the advice.
 const REFUSED: [(&str, &str); 9] = [

@@ -10,14 +10,14 @@ use super::call::{Call, answer, require};
 use super::endpoints::READ;
 use super::parameters::with_pluses;
 use super::values::Values;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, Response};
+use crate::api::json::value::bytes;
+use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch, continuation};
 use crate::domain::datatype::DataType;
 use crate::domain::index::{IndexFailure, IndexRange, Posting, TermKind, lower_case};
 use crate::domain::key::{DEFAULT_TYPE, separator};
 use crate::engine::{IndexQuery, NamesRequest};
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, Response};
-use crate::json::value::bytes;
-use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch, continuation};
 use crate::security::{NoAccess, Permission, Place};
 
 /// A page ends with the objects or index entries that reach this size.

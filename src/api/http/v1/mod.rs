@@ -34,11 +34,11 @@ use super::login::log_in;
 use super::problem::Problem;
 use super::request::Head;
 use super::response::{self, Response, set};
+use crate::api::riak::search::index_place;
 use crate::domain::precondition::Version;
 use crate::engine::{Engine, Guarantees};
-use crate::receipt::Receipt;
-use crate::riak::search::index_place;
 use crate::security::Access;
+use crate::support::receipt::Receipt;
 
 pub(super) use self::call::{Shared, V1};
 

@@ -7,16 +7,16 @@ use super::endpoints::READ;
 use super::headers::{not_modified, tagged};
 use super::schemas::PLAIN;
 use super::writes::Write;
+use crate::api::http::bom::without_bom;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, Response};
+use crate::api::json::text::{enclosed, push_list};
+use crate::api::json::value::{JsonValue, base64};
+use crate::api::json::{Dialect, content};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::engine::{Guarantees, ObjectView, decode_aside};
-use crate::http::bom::without_bom;
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, Response};
-use crate::json::text::{enclosed, push_list};
-use crate::json::value::{JsonValue, base64};
-use crate::json::{Dialect, content};
 
 /// The JSON of an object that exists. `value` is that of its data type. Without `documents`, it is one line.
 pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue, documents: bool) -> Vec<u8> {

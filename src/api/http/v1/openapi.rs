@@ -11,8 +11,8 @@ use super::endpoints::{Action, ENDPOINTS, Endpoint, Need};
 use super::events::EVENT_STREAM;
 use super::parameters::{LIMIT_MAX, Parameter};
 use super::schemas::{schema, schemas};
-use crate::http::problem::{Code, PROBLEM};
-use crate::http::response::JSON;
+use crate::api::http::problem::{Code, PROBLEM};
+use crate::api::http::response::JSON;
 
 const DESCRIPTION: &str = "Objects and convergent data types as JSON: whole, in parts, and as they change. \
     Names in paths and queries are percent-encoded bytes. In a path, a name that is empty, `.` or `..`, or that begins \

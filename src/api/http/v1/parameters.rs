@@ -7,12 +7,12 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
 use super::schemas::schema;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::request::Head;
+use crate::api::json::{Dialect, field};
 use crate::domain::cell::{FieldName, Path};
 use crate::domain::key::quoted;
 use crate::domain::part::DEPTH_MAX;
-use crate::http::problem::{Code, Problem};
-use crate::http::request::Head;
-use crate::json::{Dialect, field};
 
 const LIMIT_DEFAULT: usize = 100;
 pub(super) const LIMIT_MAX: usize = 1000;

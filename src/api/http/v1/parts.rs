@@ -5,6 +5,11 @@ use serde_json::json;
 
 use super::call::{Call, answer};
 use super::lists::next;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, Response};
+use crate::api::json::text::{enclosed, push_bytes, push_list, push_text};
+use crate::api::json::value::{JsonValue, base64, bytes};
+use crate::api::json::{Dialect, field};
 use crate::domain::cell::FieldName;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::FieldValue;
@@ -12,11 +17,6 @@ use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::part::{PartContext, is_collection};
 use crate::engine::PageRequest;
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, Response};
-use crate::json::text::{enclosed, push_bytes, push_list, push_text};
-use crate::json::value::{JsonValue, base64, bytes};
-use crate::json::{Dialect, field};
 
 pub(super) async fn value(call: Call<'_, '_>) -> Result<Response, Problem> {
     let Call { engine, name, parameters, receipt, .. } = call;

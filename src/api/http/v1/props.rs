@@ -3,10 +3,10 @@
 use serde_json::{Value as Json, json};
 
 use super::call::{Call, answer};
+use crate::api::http::problem::Problem;
+use crate::api::http::response::Response;
+use crate::api::riak::property_json;
 use crate::engine::EngineError;
-use crate::http::problem::Problem;
-use crate::http::response::Response;
-use crate::riak::property_json;
 
 pub(super) fn props(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let props = call.engine.buckets().props(&call.name.bucket).ok_or(EngineError::NoSuchType)?;

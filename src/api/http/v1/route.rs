@@ -7,13 +7,13 @@ use hyper::Method;
 use matchit::Router;
 
 use super::endpoints::{Action, ENDPOINTS, Endpoint};
+use crate::api::http::api::Label;
+use crate::api::http::problem::Problem;
+use crate::api::http::request::Head;
+use crate::api::json::url_name;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::door::Door;
-use crate::http::api::Label;
-use crate::http::problem::Problem;
-use crate::http::request::Head;
-use crate::json::url_name;
-use crate::telemetry::requests::RequestKind;
+use crate::support::door::Door;
+use crate::support::telemetry::requests::RequestKind;
 
 /// The name of requests without an endpoint.
 const NOTHING: &str = "v1_nothing";
@@ -36,7 +36,7 @@ pub(super) fn kind_of(action: Option<Action>) -> RequestKind {
     KINDS[ENDPOINTS.iter().take_while(|endpoint| Some(endpoint.action) != action).count()]
 }
 
-pub(in crate::http) struct Route(Found);
+pub(in crate::api::http) struct Route(Found);
 
 enum Found {
     Target(Target),

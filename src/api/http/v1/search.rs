@@ -9,13 +9,13 @@ use super::endpoints::READ;
 use super::lists::PAGE_BYTES_MAX;
 use super::parameters::Parameters;
 use super::values::Values;
+use crate::api::http::problem::{Code, Problem};
+use crate::api::http::response::{self, Response};
+use crate::api::json::text::push_bytes;
 use crate::domain::key::ObjectName;
-use crate::http::problem::{Code, Problem};
-use crate::http::response::{self, Response};
-use crate::json::text::push_bytes;
+use crate::search::solr::answer::separated;
+use crate::search::solr::{Answer, request};
 use crate::search::{Output, SearchError};
-use crate::solr::answer::separated;
-use crate::solr::{Answer, request};
 
 /// JavaScript cannot hold larger integers.
 const INTEGER_MAX: u64 = (1 << 53) - 1;

@@ -5,11 +5,11 @@ use serde_json::{Value as Json, json};
 use super::call::{Call, answer};
 use super::endpoints::Action;
 use super::route::kind_of;
-use crate::door::Door;
-use crate::http::response::Response;
-use crate::telemetry::measure::{Measure, Value};
-use crate::telemetry::metrics;
-use crate::telemetry::requests::totals;
+use crate::api::http::response::Response;
+use crate::support::door::Door;
+use crate::support::telemetry::measure::{Measure, Value};
+use crate::support::telemetry::metrics;
+use crate::support::telemetry::requests::totals;
 
 pub(super) fn status(call: &Call<'_, '_>) -> Response {
     let checked = call.api.shared.report.health.check();

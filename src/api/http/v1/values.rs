@@ -9,16 +9,16 @@ use super::call::{Call, Shared};
 use super::objects::object_json;
 use super::parameters::Parameters;
 use super::schemas::PLAIN;
+use crate::api::http::problem::Problem;
+use crate::api::json::Dialect;
+use crate::api::json::text::{push_bytes, push_text};
+use crate::api::json::value::JsonValue;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
 use crate::engine::{Engine, EngineError, ObjectView, decode_aside};
-use crate::http::problem::Problem;
-use crate::json::Dialect;
-use crate::json::text::{push_bytes, push_text};
-use crate::json::value::JsonValue;
-use crate::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Receipt, StoreError};
 
 /// So many objects are read or written at the same time.
 pub(super) const TOGETHER: usize = 16;

@@ -12,15 +12,15 @@ use super::endpoints::READ;
 use super::events::{self, CHECK_INTERVAL, Rights, event};
 use super::objects::object_json;
 use super::schemas::PLAIN;
+use crate::api::http::body::Source;
+use crate::api::http::problem::Problem;
+use crate::api::http::response::Response;
+use crate::api::json::Dialect;
+use crate::api::json::value::JsonValue;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::engine::{State, Watch};
-use crate::http::body::Source;
-use crate::http::problem::Problem;
-use crate::http::response::Response;
-use crate::json::Dialect;
-use crate::json::value::JsonValue;
 
 /// After so many checks of its rights, an idle watcher gets a comment. So proxies keep the connection, and both sides notice when it breaks.
 const CHECKS_PER_COMMENT: usize = 5;

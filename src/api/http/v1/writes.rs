@@ -3,6 +3,10 @@
 use bytes::Bytes;
 
 use super::call::{Shared, text};
+use crate::api::http::problem::{Code, Problem};
+use crate::api::json::operation::{Parser, TERMS_MAX, check_elements};
+use crate::api::json::raw::Raw;
+use crate::api::json::{Dialect, content, shape};
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::DataType;
@@ -14,11 +18,7 @@ use crate::engine::{
     DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, WriteOptions,
     decode_aside, text_elements,
 };
-use crate::http::problem::{Code, Problem};
-use crate::json::operation::{Parser, TERMS_MAX, check_elements};
-use crate::json::raw::Raw;
-use crate::json::{Dialect, content, shape};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// The body of a delete has three terms. A few more give a better error than their number.
 const DELETE_TERMS_MAX: usize = 1000;

@@ -3,21 +3,21 @@
 use bytes::Bytes;
 
 use super::{Client, ClientError, encode_frame, unexpected};
+use crate::api::pbc::frame::Frame;
+use crate::api::pbc::message::generated::dt_fetch_resp::DataType as WireType;
+use crate::api::pbc::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::generated::map_update::FlagOp;
+use crate::api::pbc::message::generated::{
+    CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField,
+    MapUpdate, SetOp,
+};
+use crate::api::pbc::message::later::with_idempotency_key;
+use crate::api::pbc::message::map_op::MapOp;
+use crate::api::pbc::message::{Reply, Request};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{
     DataType, FieldOperation, FieldUpdate, FieldValue, MapOperation, Operation, SetOperation, Value,
 };
-use crate::frame::Frame;
-use crate::message::generated::dt_fetch_resp::DataType as WireType;
-use crate::message::generated::map_field::MapFieldType;
-use crate::message::generated::map_update::FlagOp;
-use crate::message::generated::{
-    CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField,
-    MapUpdate, SetOp,
-};
-use crate::message::later::with_idempotency_key;
-use crate::message::map_op::MapOp;
-use crate::message::{Reply, Request};
 
 /// The reply to a fetch or an update.
 pub(crate) struct DataTypeReply {

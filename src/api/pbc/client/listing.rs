@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::stream::ReplyStream;
 use super::{ClientError, unexpected};
+use crate::api::pbc::message::generated::rpb_index_req::IndexQueryType;
+use crate::api::pbc::message::generated::{RpbIndexReq, RpbListBucketsReq, RpbListKeysReq, RpbPair};
+use crate::api::pbc::message::{Reply, Request};
 use crate::domain::key::BucketName;
-use crate::message::generated::rpb_index_req::IndexQueryType;
-use crate::message::generated::{RpbIndexReq, RpbListBucketsReq, RpbListKeysReq, RpbPair};
-use crate::message::{Reply, Request};
 
 /// What is listed.
 pub(crate) enum Listing {

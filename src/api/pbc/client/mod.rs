@@ -22,17 +22,17 @@ use tokio_util::codec::{Decoder, Encoder};
 use tokio_util::either::Either;
 use zeroize::Zeroizing;
 
-use crate::frame::{Frame, FrameCodec, FrameError};
-use crate::message::generated::RpbAuthReq;
-use crate::message::later::Props;
-use crate::message::{MessageError, Reply};
-use crate::tls::{Protocols, TlsClient, TlsError, TlsStream};
+use crate::api::pbc::frame::{Frame, FrameCodec, FrameError};
+use crate::api::pbc::message::generated::RpbAuthReq;
+use crate::api::pbc::message::later::Props;
+use crate::api::pbc::message::{MessageError, Reply};
+use crate::support::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
-pub use crate::domain::cell::FieldKind;
-pub use crate::message::Request;
-pub use crate::message::generated::{
+pub use crate::api::pbc::message::Request;
+pub use crate::api::pbc::message::generated::{
     DtFetchReq, DtUpdateReq, RpbContent, RpbDelReq, RpbGetReq, RpbGetResp, RpbLink, RpbPair, RpbPutReq, RpbPutResp,
 };
+pub use crate::domain::cell::FieldKind;
 pub(crate) use datatype::{DataTypeReply, data_type_update, opaque_value};
 pub(crate) use listing::{IndexQuery, Listing};
 pub use operation::{
@@ -339,7 +339,7 @@ fn unexpected(reply: Reply) -> ClientError {
 mod tests {
     use super::test_server::{frames, serve};
     use super::*;
-    use crate::message::generated::{RpbErrorResp, RpbListKeysReq, RpbListKeysResp};
+    use crate::api::pbc::message::generated::{RpbErrorResp, RpbListKeysReq, RpbListKeysResp};
     use tokio::net::TcpListener;
 
     async fn call(answer: Vec<u8>) -> Result<Reply, ClientError> {

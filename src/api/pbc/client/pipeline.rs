@@ -7,8 +7,8 @@ use bytes::{Buf, Bytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{Client, ClientError};
-use crate::message::Reply;
-use crate::message::code::Code;
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::Code;
 
 /// The free space in the buffer before a read.
 const READ_BYTES: usize = 16 * 1024;
@@ -118,7 +118,7 @@ mod tests {
     use super::super::encode_request;
     use super::super::test_server::serve;
     use super::*;
-    use crate::message::Request;
+    use crate::api::pbc::message::Request;
 
     #[tokio::test]
     async fn replies_are_taken_in_order_and_refusals_told() {

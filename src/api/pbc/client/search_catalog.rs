@@ -4,10 +4,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::{Client, ClientError, decoded, encode_frame, unexpected};
-use crate::frame::Frame;
-use crate::message::MessageError;
-use crate::message::code::Code;
-use crate::message::generated::{
+use crate::api::pbc::frame::Frame;
+use crate::api::pbc::message::MessageError;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::generated::{
     RpbYokozunaIndex, RpbYokozunaIndexGetResp, RpbYokozunaSchemaGetReq, RpbYokozunaSchemaGetResp,
 };
 

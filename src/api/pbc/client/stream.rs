@@ -1,7 +1,7 @@
 //! Requests whose reply comes in several parts.
 
 use super::{Client, ClientError};
-use crate::message::{Reply, Request};
+use crate::api::pbc::message::{Reply, Request};
 
 /// The parts of a reply. All of them must be read before the client sends another request.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::codec::Encoder;
 
-use crate::frame::{Frame, FrameCodec};
+use crate::api::pbc::frame::{Frame, FrameCodec};
 
-use crate::message::{Reply, Request};
+use crate::api::pbc::message::{Reply, Request};
 
 /// Answers each request of one connection with the next of these byte strings, and then closes it. Returns the
 /// requests.

@@ -260,8 +260,8 @@ impl EncodedReply {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::Reply;
-    use crate::message::generated::{DtValue, MapEntry, MapField};
+    use crate::api::pbc::message::Reply;
+    use crate::api::pbc::message::generated::{DtValue, MapEntry, MapField};
 
     fn write(encoder: &mut ValueEncoder) -> Result<(), ValueTooLarge> {
         let name = Bytes::from_static(b"f");

@@ -12,15 +12,15 @@ use super::refusal::Refusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
 use super::{error, login, search};
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::map_op::{MapOpLayout, MapOpLayoutOption};
+use crate::api::riak::job_error;
 use crate::engine::{EngineError, Turn};
-use crate::message::Reply;
-use crate::message::code::Code;
-use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
-use crate::receipt::Receipt;
-use crate::riak::job_error;
-use crate::telemetry::monitor::Sighting;
-use crate::telemetry::request::RequestInfo;
-use crate::telemetry::task::caught;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::monitor::Sighting;
+use crate::support::telemetry::request::RequestInfo;
+use crate::support::telemetry::task::caught;
 
 /// The answer to a request. The connection sends a reply when [`settled`] allows it for the reply's receipt.
 #[derive(Debug)]

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::refusal::Refusal;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::{MessageError, Request, count_elements};
 use crate::domain::datatype::limits::LimitError;
 use crate::engine::{Engine, EngineError, LARGE_ELEMENTS_MIN, Turn, decode_aside, text_elements};
-use crate::message::code::Code;
-use crate::message::{MessageError, Request, count_elements};
 
 /// Decodes a request when it has its turn, which is left in `turn`.
 pub(super) fn decode(

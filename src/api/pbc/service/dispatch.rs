@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::outcome::Outcome;
 use super::refusal::Refusal;
 use super::{ClientState, Service, admin, bucket, datatype, index, kv, permission};
-use crate::message::code::Code;
-use crate::message::{MessageError, Request};
-use crate::receipt::Receipt;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::{MessageError, Request};
+use crate::support::receipt::Receipt;
 
 pub(super) async fn dispatch(
     service: &Service,

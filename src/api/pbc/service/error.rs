@@ -3,21 +3,21 @@
 use bytes::Bytes;
 
 use super::refusal::{AskedBy, Name, QueryFault, Refusal, SearchTask};
+use crate::api::pbc::message::generated::RpbErrorResp;
+use crate::api::pbc::message::map_op::MapOpError;
+use crate::api::pbc::message::{MessageError, Reply};
+use crate::api::riak::search::error_text;
+use crate::api::riak::{
+    FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, pattern_failure, store_error, update_error,
+};
 use crate::domain::index::IndexFailure;
 use crate::domain::object::ObjectError;
 use crate::domain::props::Hook;
 use crate::engine::{EngineError, TypeError};
-use crate::erlang::print::{self, atom, binary};
 use crate::mapreduce::{JobError, SendingError};
-use crate::message::generated::RpbErrorResp;
-use crate::message::map_op::MapOpError;
-use crate::message::{MessageError, Reply};
-use crate::riak::search::error_text;
-use crate::riak::{
-    FAILURES_SHOWN_MAX, applied_but, index_failure, job_error, pattern_failure, store_error, update_error,
-};
 use crate::search::SearchError;
 use crate::security::NoAccess;
+use crate::support::erlang::print::{self, atom, binary};
 
 /// The reply for an error.
 pub(super) fn reply(refusal: &Refusal) -> Reply {

@@ -10,8 +10,8 @@ use super::fields::required;
 use super::outcome::Outcome;
 use super::refusal::Refusal;
 use super::state::{ClientState, Login, Service};
-use crate::message::code::Code;
-use crate::message::{Reply, Request};
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::{Reply, Request};
 use crate::security::{Access, Credentials};
 
 /// The time from a wrong login to its answer. It is always the same, so it does not reveal what was wrong.

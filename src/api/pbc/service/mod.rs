@@ -26,7 +26,4 @@ pub(crate) use self::answer::stream_failure;
 pub use self::answer::{Answer, frame_too_large, request_info, settled};
 pub use self::state::{ClientState, Service};
 pub use self::stream::Replies;
-pub use crate::riak::ServiceOptions;
-
-#[doc(hidden)]
-pub use crate::compat::service::*;
+pub use crate::api::riak::ServiceOptions;

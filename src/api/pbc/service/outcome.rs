@@ -1,7 +1,7 @@
 //! The result of a request.
 
 use super::stream::ReplyStream;
-use crate::message::Reply;
+use crate::api::pbc::message::Reply;
 
 /// The result of a request.
 pub(super) enum Outcome {

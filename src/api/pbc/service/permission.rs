@@ -2,11 +2,11 @@
 
 use super::Service;
 use super::refusal::Refusal;
+use crate::api::pbc::message::Request;
+use crate::api::pbc::message::code::Resource;
+use crate::api::riak;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::mapreduce::{Job, PhaseKind, SearchInput};
-use crate::message::Request;
-use crate::message::code::Resource;
-use crate::riak;
 use crate::security::{Access, Place};
 
 pub(super) fn check(access: &Access, request: &Request) -> Result<(), Refusal> {

@@ -3,17 +3,17 @@
 use bytes::Bytes;
 
 use super::refusal::Refusal;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::map_op::MapOpLayout;
+use crate::api::pbc::message::text::shortened;
+use crate::api::pbc::message::{Place, Request, count_elements};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::metadata::ELEMENTS_MAX_DEFAULT;
-use crate::door::Caller;
-use crate::erlang::print;
-use crate::message::code::Code;
-use crate::message::map_op::MapOpLayout;
-use crate::message::text::shortened;
-use crate::message::{Place, Request, count_elements};
-use crate::telemetry::monitor::Sighting;
-use crate::telemetry::refused;
-use crate::telemetry::request::{RequestInfo, TraceContext, log_refusal};
+use crate::support::door::Caller;
+use crate::support::erlang::print;
+use crate::support::telemetry::monitor::Sighting;
+use crate::support::telemetry::refused;
+use crate::support::telemetry::request::{RequestInfo, TraceContext, log_refusal};
 
 /// A request before it is decoded.
 #[derive(Clone, Debug)]

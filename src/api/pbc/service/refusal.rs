@@ -3,20 +3,20 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::api::pbc::message::MessageError;
+use crate::api::pbc::message::map_op::MapOpError;
+use crate::api::riak::props_message;
+use crate::api::riak::{NotStarted, Off, metadata_limit};
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::idempotency::KeyError;
 use crate::domain::index::IndexFailure;
 use crate::domain::pattern::PatternError;
 use crate::engine::{EngineError, TypeError};
 use crate::mapreduce::{Busy, JobError};
-use crate::message::MessageError;
-use crate::message::map_op::MapOpError;
-use crate::riak::props_message;
-use crate::riak::{NotStarted, Off, metadata_limit};
 use crate::search::SearchError;
 use crate::security::NoAccess;
-use crate::telemetry::request::Severity;
-use crate::telemetry::task::Panicked;
+use crate::support::telemetry::request::Severity;
+use crate::support::telemetry::task::Panicked;
 
 /// An error that answers a request.
 #[derive(Debug, Error)]

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::door::Caller;
+use crate::api::pbc::message::map_op::{MapOpLayout, MapOpLayoutOption};
+use crate::api::riak::ServiceOptions;
 use crate::engine::Engine;
-use crate::message::map_op::{MapOpLayout, MapOpLayoutOption};
-use crate::riak::ServiceOptions;
 use crate::search::Search;
 use crate::security::{Access, Logins};
-use crate::telemetry::refused;
+use crate::support::door::Caller;
+use crate::support::telemetry::refused;
 
 /// Answers requests. A clone is another handle to the same service.
 #[derive(Clone)]

@@ -7,9 +7,9 @@ use tokio::sync::mpsc;
 use super::error;
 use super::raw_request::RawRequest;
 use super::refusal::Refusal;
-use crate::message::Reply;
-use crate::receipt::Receipt;
-use crate::telemetry::task;
+use crate::api::pbc::message::Reply;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task;
 
 /// How many replies a task may make ahead of the connection.
 const REPLIES_AHEAD: usize = 2;
@@ -100,7 +100,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::door::{Caller, Door};
+    use crate::support::door::{Caller, Door};
 
     /// Replies to a ping, and then does what the test says.
     struct PingThen<F> {

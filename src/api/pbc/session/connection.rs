@@ -20,16 +20,18 @@ use zeroize::Zeroize;
 
 use super::peer::Peer;
 use super::pipeline::{Pipeline, ReplyFrame};
-use crate::budget::Reservation;
-use crate::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
-use crate::frame::{self, Frame, FrameCodec, FrameError};
-use crate::message::Reply;
-use crate::message::code::{Code, Direction};
-use crate::receipt::Receipt;
-use crate::service::{Answer, ClientState, Replies, Service, frame_too_large, request_info, settled, stream_failure};
-use crate::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
-use crate::telemetry::requests::{Meter, Outcome, RequestKind};
-use crate::telemetry::work::{Work, counted};
+use crate::api::pbc::frame::{self, Frame, FrameCodec, FrameError};
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::{Code, Direction};
+use crate::api::pbc::service::{
+    Answer, ClientState, Replies, Service, frame_too_large, request_info, settled, stream_failure,
+};
+use crate::support::budget::Reservation;
+use crate::support::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::request::{AnsweredTrace, RequestInfo, RequestLog, RequestTrace};
+use crate::support::telemetry::requests::{Meter, Outcome, RequestKind};
+use crate::support::telemetry::work::{Work, counted};
 
 /// The largest number of bytes that one read returns.
 const READ_BYTES: usize = 16 * 1024;

@@ -7,9 +7,9 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, Ended, SessionOptions, sleep_until_if};
-use crate::door::{Accepted, Accepting, Budget, Caller, Listener, SharedSocket, accept};
-use crate::service::Service;
-use crate::tls::{self, Entrance, Protocols};
+use crate::api::pbc::service::Service;
+use crate::support::door::{Accepted, Accepting, Budget, Caller, Listener, SharedSocket, accept};
+use crate::support::tls::{self, Entrance, Protocols};
 
 /// Serves Riak clients until `stopping` is cancelled, and then waits until the open connections end. Several listeners
 /// may share the permits and the budget.
@@ -33,7 +33,7 @@ pub async fn serve(
             let Some(caller) = proxy_protocol.caller(&mut stream, caller, &stopping).await else { return };
             if let Err(error) = client.serve(stream, caller, stopping).await {
                 // Clients may close connections at any time.
-                tracing::debug!(%error, peer = %caller, "a connection ended");
+                tracing::debug!(target: "ombak::session::listener", %error, peer = %caller, "a connection ended");
             }
             drop(permit);
         }

@@ -19,7 +19,7 @@ use std::io;
 use std::time::Duration;
 
 use super::pipeline::Pipeline;
-use crate::door::Stream;
+use crate::support::door::Stream;
 
 pub(super) struct Peer<S> {
     pub(super) stream: S,

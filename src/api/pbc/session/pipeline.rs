@@ -12,14 +12,14 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
 use tokio::time::timeout;
 
-use crate::budget::Reservation;
-use crate::door::{Door, Share};
-use crate::frame;
-use crate::message::Reply;
-use crate::receipt::Receipt;
-use crate::service::settled;
-use crate::telemetry::request::AnsweredTrace;
-use crate::telemetry::requests::Answered;
+use crate::api::pbc::frame;
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::service::settled;
+use crate::support::budget::Reservation;
+use crate::support::door::{Door, Share};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::request::AnsweredTrace;
+use crate::support::telemetry::requests::Answered;
 
 /// The greatest size of a part that is copied to the buffer for small parts. A larger part is written without a copy,
 /// since the copy would cost more than a system call.

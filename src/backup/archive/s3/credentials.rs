@@ -9,7 +9,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use zeroize::Zeroizing;
 
-use crate::text_file;
+use crate::support::text_file;
 
 const NONE: &str = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
     archive_s3_credentials_file, or archive_s3_instance_role";

@@ -18,7 +18,7 @@ use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use self::credentials::{variable, with_credentials};
 use self::crypto::OpenSsl;
 use self::transport::Transport;
-use crate::tls::{TlsClient, TlsClientFiles};
+use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// The retries of one request, and the time after which none begins. Callers that can wait go on trying.
 const RETRIES_MAX: usize = 4;

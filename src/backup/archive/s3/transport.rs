@@ -21,8 +21,8 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::telemetry::task;
-use crate::tls::{Protocols, TlsClient};
+use crate::support::telemetry::task;
+use crate::support::tls::{Protocols, TlsClient};
 
 /// How long a server may be silent.
 const STALL_MAX: Duration = Duration::from_secs(10);

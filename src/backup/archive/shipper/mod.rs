@@ -21,10 +21,10 @@ use super::lineage::Lineage;
 use super::names::Segment;
 use super::segment;
 use super::storage::{Storage, blocking};
-use crate::budget::MemoryBudget;
-use crate::receipt::Cause;
 use crate::store::embedded::{Backlog, BacklogFile, EmbeddedStore};
 use crate::store::{Fence, StoreBase};
+use crate::support::budget::MemoryBudget;
+use crate::support::receipt::Cause;
 
 /// The pause after a failure doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -160,7 +160,11 @@ impl Shipper {
             }
         };
         self.backlog.make_dir().and_then(|()| lineage.write(self.backlog.dir())).map_err(local)?;
-        tracing::info!(url = self.storage.url(), history = %format!("{:016x}", lineage.history), "writes go to an archive");
+        tracing::info!(
+            target: "ombak::archive::shipper",
+            url = self.storage.url(), history = %format!("{:016x}", lineage.history),
+            "writes go to an archive"
+        );
         *self.lineage() = Some(lineage.clone());
         Ok(lineage)
     }
@@ -240,7 +244,11 @@ impl Shipper {
             self.progress().note(Job::Look, promotion.as_ref().err());
             if let Ok(Some(promotion)) = promotion {
                 self.fence.close(Cause::Replaced);
-                tracing::error!(at = %promotion.time, "a standby was promoted: this server takes no more writes");
+                tracing::error!(
+                    target: "ombak::archive::shipper",
+                    at = %promotion.time,
+                    "a standby was promoted: this server takes no more writes"
+                );
                 return promotion;
             }
             self.has_looked.send_replace(true);

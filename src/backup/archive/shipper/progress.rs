@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::archive::error::ArchiveError;
-use crate::archive::names::Point;
-use crate::archive::time::Moment;
+use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::names::Point;
+use crate::backup::archive::time::Moment;
 
 /// The kinds of work that can fail, the most important first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,10 +87,14 @@ impl Progress {
         let had_failed = !self.failures.is_empty();
         match error {
             Some(error) if self.failures.insert(job, error.to_string()).is_none() && !had_failed => {
-                tracing::warn!(%error, "work for the archive fails, and is tried again");
+                tracing::warn!(
+                    target: "ombak::archive::shipper::progress",
+                    %error,
+                    "work for the archive fails, and is tried again"
+                );
             }
             None if self.failures.remove(&job).is_some() && self.failures.is_empty() => {
-                tracing::info!("the archive works again");
+                tracing::info!(target: "ombak::archive::shipper::progress", "the archive works again");
             }
             _ => {}
         }
@@ -120,7 +124,11 @@ impl Progress {
         if !std::mem::replace(&mut self.has_gap, true) {
             self.gaps += 1;
             let (reason, after) = (gap.to_string(), self.restorable.map(|time| time.to_string()));
-            tracing::error!(reason, after, "the archive has a gap, which ends with its next base");
+            tracing::error!(
+                target: "ombak::archive::shipper::progress",
+                reason, after,
+                "the archive has a gap, which ends with its next base"
+            );
         }
     }
 }

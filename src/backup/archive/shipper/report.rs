@@ -2,11 +2,11 @@
 
 use super::Shipper;
 use super::progress::Gap;
-use crate::archive::time::Moment;
-use crate::receipt::Cause;
-use crate::telemetry::health::Notice;
-use crate::telemetry::measure::Measure;
-use crate::telemetry::metrics;
+use crate::backup::archive::time::Moment;
+use crate::support::receipt::Cause;
+use crate::support::telemetry::health::Notice;
+use crate::support::telemetry::measure::Measure;
+use crate::support::telemetry::metrics;
 
 /// A lag of so many intervals, and of ten seconds at least, is a problem even if no request has failed.
 const LAG_INTERVALS_MAX: u32 = 10;

@@ -8,17 +8,17 @@ use tokio::time::{Instant, sleep};
 
 use super::progress::{Gap, Job, Whole};
 use super::{DUE_TIME_MAX, Shipper, local};
-use crate::archive::base::Manifest;
-use crate::archive::chain::{Chain, Clones};
-use crate::archive::error::ArchiveError;
-use crate::archive::history::History;
-use crate::archive::lineage::Lineage;
-use crate::archive::names::Point;
-use crate::archive::retention::{delete_parts, prune};
-use crate::archive::time::Moment;
-use crate::budget::Allowance;
-use crate::dump::Backup;
-use crate::spill::Spill;
+use crate::backup::archive::base::Manifest;
+use crate::backup::archive::chain::{Chain, Clones};
+use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::history::History;
+use crate::backup::archive::lineage::Lineage;
+use crate::backup::archive::names::Point;
+use crate::backup::archive::retention::{delete_parts, prune};
+use crate::backup::archive::time::Moment;
+use crate::backup::dump::Backup;
+use crate::support::budget::Allowance;
+use crate::support::spill::Spill;
 
 /// The longest time between two comparisons.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(15 * 60);
@@ -56,6 +56,7 @@ impl Shipper {
             }
         }
         tracing::warn!(
+            target: "ombak::archive::shipper::tend",
             history = history.name(),
             "another data directory writes this history, so this one begins its own"
         );
@@ -163,7 +164,11 @@ impl Shipper {
                 self.remember(|lineage| lineage.last_base = Some((self.storage.url().to_owned(), base.time)))
         {
             // A full disk must not keep the segments back.
-            tracing::warn!(%error, "the next start may not notice if the archive loses its last base");
+            tracing::warn!(
+                target: "ombak::archive::shipper::tend",
+                %error,
+                "the next start may not notice if the archive loses its last base"
+            );
         }
         self.progress()
             .note_whole(Whole { base, base_bytes, log_bytes, losses: before.losses }, tip.time.max(base.time));
@@ -204,7 +209,11 @@ impl Shipper {
             self.note_gap(bases);
         }
         history.put_json(&base.manifest_key(), &manifest).await?;
-        tracing::info!(%time, bytes = manifest.size_bytes, "the archive has a new base");
+        tracing::info!(
+            target: "ombak::archive::shipper::tend",
+            %time, bytes = manifest.size_bytes,
+            "the archive has a new base"
+        );
         Ok(())
     }
 }

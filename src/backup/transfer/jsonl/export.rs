@@ -3,15 +3,15 @@
 use std::{io, mem};
 
 use super::write::{ValueLines, write_plain};
-use crate::budget::Allowance;
+use crate::backup::transfer::riak::object_text;
 use crate::domain::cell::Payload;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Folder, Full};
 use crate::domain::hll::Sketch;
 use crate::domain::key::BucketName;
 use crate::engine::{Engine, EngineError, Scanned, decode_aside, next_page};
-use crate::spill::Spill;
-use crate::transfer::riak::object_text;
+use crate::support::budget::Allowance;
+use crate::support::spill::Spill;
 
 /// Lines are collected until they have this many bytes.
 const BATCH_BYTES: usize = 64 * 1024;

@@ -7,11 +7,11 @@ use futures_util::future::join_all;
 use super::long_line::LongLine;
 use super::read::{LINE_BYTES_MAX, parse};
 use super::weight::Weight;
-use crate::budget::{ImportMemory, Reservation};
 use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
-use crate::receipt::{Cause, Receipt, StoreError};
-use crate::spill::Spill;
+use crate::support::budget::{ImportMemory, Reservation};
+use crate::support::receipt::{Cause, Receipt, StoreError};
+use crate::support::spill::Spill;
 
 // So many lines, or bytes, are written side by side. Over a network, one write at a time would be slow.
 const BATCH_LINES_MAX: usize = 32;

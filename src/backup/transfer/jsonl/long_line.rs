@@ -3,7 +3,7 @@
 use std::{io, mem};
 
 use crate::engine::decode_aside;
-use crate::spill::{Spill, Waiting};
+use crate::support::spill::{Spill, Waiting};
 
 /// A line that grows beyond so many bytes is put aside in parts of this size.
 const PART_BYTES: usize = 2 * 1024 * 1024;

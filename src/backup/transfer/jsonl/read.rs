@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
+use crate::api::json::shape::{self, Mismatch};
+use crate::api::json::{Dialect, content, field};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::replacement::Replacement;
-use crate::erlang::{Term, json};
-use crate::json::shape::{self, Mismatch};
-use crate::json::{Dialect, content, field};
+use crate::support::erlang::{Term, json};
 
 /// The longest line, in bytes.
 pub(crate) const LINE_BYTES_MAX: usize = 512 * 1024 * 1024;

@@ -5,6 +5,9 @@ use std::mem;
 use serde_json::json;
 
 use super::weight::Weight;
+use crate::api::json::text::{push_bytes, push_list};
+use crate::api::json::value::{JsonValue, base64};
+use crate::api::json::{Dialect, content};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
@@ -12,9 +15,6 @@ use crate::domain::datatype::value::{Full, Kind, Part, ValueSink};
 use crate::domain::dot::Time;
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::ObjectName;
-use crate::json::text::{push_bytes, push_list};
-use crate::json::value::{JsonValue, base64};
-use crate::json::{Dialect, content};
 
 /// Every line that is written begins with this.
 pub(crate) const LINE_START: &str = r#"{"bucket_type":"#;
@@ -156,9 +156,9 @@ impl ValueSink for ValueLines<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::json::field;
     use crate::domain::datatype::{FieldValue, Value};
     use crate::domain::key::BucketName;
-    use crate::json::field;
 
     #[test]
     fn a_long_value_goes_on_in_further_lines_inside_its_fields() {
@@ -196,7 +196,11 @@ mod tests {
         for line in out.split_inclusive(|byte| *byte == b'\n') {
             let mut weight = Weight::default();
             weight.add(line);
-            assert!(weight.bytes() <= MAX && crate::transfer::jsonl::read::parse(line).is_ok(), "{}", weight.bytes());
+            assert!(
+                weight.bytes() <= MAX && crate::backup::transfer::jsonl::read::parse(line).is_ok(),
+                "{}",
+                weight.bytes()
+            );
         }
     }
 }

@@ -36,8 +36,8 @@ use self::survey::Survey;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::printable;
 use crate::engine::{EngineError, FOLLOWING_LEASE, Topic};
-use crate::receipt::Receipt;
-use crate::telemetry::task;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task;
 
 pub(crate) use self::job::Target;
 pub(crate) use self::names::{KEY_LINE_BYTES_MAX, object_text, parse_line};
@@ -227,7 +227,7 @@ mod tests {
     async fn the_command_learns_of_a_renewal_that_fails() {
         let store = Arc::new(MemoryStore::new(ActorId(1)));
         let engine = Engine::start(store.clone(), EngineOptions::default()).await.unwrap();
-        let request = include_str!("../../../tests/vectors/control_requests.jsonl").lines().last().unwrap();
+        let request = include_str!("../../../../tests/vectors/control_requests.jsonl").lines().last().unwrap();
         let request: serde_json::Value = serde_json::from_str(request).unwrap();
         let plan = serde_json::from_value(request["body"]["plan"].clone()).unwrap();
         let ((events, mut told), types) = (mpsc::channel(1), ["t".into()]);

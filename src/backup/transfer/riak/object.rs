@@ -5,7 +5,9 @@ use std::time::Duration;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::client::{RpbContent, RpbGetResp, opaque_value};
+use crate::api::pbc::client::{RpbContent, RpbGetResp, opaque_value};
+use crate::api::pbc::message::has_more_members;
+use crate::api::riak::content_message;
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
 use crate::domain::imported::Arrival;
@@ -14,8 +16,6 @@ use crate::domain::props::BucketProps;
 use crate::domain::riak_clock::may_be_riak_clock;
 use crate::domain::riak_object::{MEMBER_BYTES, NO_MEMORY, RiakObject, StateError};
 use crate::engine::decode_aside;
-use crate::message::has_more_members;
-use crate::riak::content_message;
 
 /// A compressed state takes about this many times as long as a plain value of its size.
 const DECODING_WEIGHT: usize = 32;

@@ -16,14 +16,14 @@ use super::source::{Answer, Gets, Link};
 use super::spool::{Names, Sorted};
 use super::stop::Stop;
 use super::{object, verify};
-use crate::budget::{Allowance, ImportMemory};
-use crate::client::RpbGetResp;
+use crate::api::pbc::client::RpbGetResp;
 use crate::domain::datatype::DataType;
 use crate::domain::imported::{Arrival, Verdict};
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, EngineError};
-use crate::receipt::Receipt;
-use crate::telemetry::task::{self, Panicked};
+use crate::support::budget::{Allowance, ImportMemory};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::task::{self, Panicked};
 
 /// So many gets are sent together.
 const GETS_MAX: usize = 64;

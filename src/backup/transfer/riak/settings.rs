@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use super::source::Answer;
+use crate::api::pbc::message::later::Props;
+use crate::api::riak::{props_message, props_reasons};
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, Property, PropsChange};
 use crate::domain::search::DONT_INDEX;
 use crate::engine::{CreateError, DeclaredType, Engine, EngineError, Topic, TypeError};
-use crate::message::later::Props;
-use crate::receipt::Receipt;
-use crate::riak::{props_message, props_reasons};
+use crate::support::receipt::Receipt;
 
 /// The properties of a type or a bucket of the source.
 pub(super) struct Settings {

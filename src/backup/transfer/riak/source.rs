@@ -13,12 +13,12 @@ use zeroize::Zeroizing;
 use super::plan::Access;
 use super::spool::Spool;
 use super::stop::Stop;
-use crate::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
+use crate::api::pbc::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
+use crate::api::pbc::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq, RpbYokozunaIndex};
+use crate::api::pbc::message::later::Props;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
-use crate::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq, RpbYokozunaIndex};
-use crate::message::later::Props;
-use crate::tls::{TlsClient, TlsClientFiles, TlsError};
+use crate::support::tls::{TlsClient, TlsClientFiles, TlsError};
 
 /// The pause before the first retry. It doubles with each further one.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);

@@ -3,9 +3,9 @@
 use std::io;
 
 use crate::engine::EngineError;
-use crate::receipt::StoreError;
-use crate::telemetry::task::Panicked;
-use crate::tls::TlsError;
+use crate::support::receipt::StoreError;
+use crate::support::telemetry::task::Panicked;
+use crate::support::tls::TlsError;
 
 /// The number of bucket types that a file of keys may name.
 pub(super) const TYPES_MAX: usize = 1000;

@@ -12,12 +12,12 @@ use super::settings::{Settings, Unserved};
 use super::source::{Answer, Link};
 use super::spool::{Sorted, Spool};
 use super::stop::Stop;
-use crate::client::Listing;
+use crate::api::pbc::client::Listing;
 use crate::domain::dot::Time;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::BucketProps;
 use crate::engine::{Engine, Topic};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 const NAMES_PER_PAGE: usize = 1000;
 

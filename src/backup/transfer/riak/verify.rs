@@ -8,7 +8,7 @@ use crate::domain::datatype::value::ValueBuilder;
 use crate::domain::key::ObjectName;
 use crate::domain::riak_object::RiakObject;
 use crate::engine::{Engine, EngineError};
-use crate::receipt::Receipt;
+use crate::support::receipt::Receipt;
 
 /// How the two sides differ; `None` if they do not.
 ///

@@ -9,9 +9,9 @@ use crate::domain::cell::FieldKind;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
 use crate::domain::key::ObjectName;
-use crate::solr::document::Builder;
-use crate::solr::error::Rejection;
-use crate::solr::schema::Schema;
+use crate::search::solr::document::Builder;
+use crate::search::solr::error::Rejection;
+use crate::search::solr::schema::Schema;
 
 /// A sink that is full once the value is rejected. [`finish`](Self::finish) tells why.
 pub(crate) struct DataTypeExtractor {

@@ -2,10 +2,10 @@
 
 use thiserror::Error;
 
-use crate::erlang::Term;
-use crate::erlang::json::{self, ParseError};
-use crate::solr::error::Rejection;
-use crate::solr::xml::{self, Event};
+use crate::search::solr::error::Rejection;
+use crate::search::solr::xml::{self, Event};
+use crate::support::erlang::Term;
+use crate::support::erlang::json::{self, ParseError};
 
 /// The memory of a parsed value of JSON, with its share of the lists around it.
 const JSON_VALUE_BYTES: usize = 128;

@@ -8,9 +8,9 @@ use super::formats::{ExtractError, Extractor};
 use crate::domain::content::Content;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
-use crate::solr::document::{Builder, Document};
-use crate::solr::error::Rejection;
-use crate::solr::schema::Schema;
+use crate::search::solr::document::{Builder, Document};
+use crate::search::solr::error::Rejection;
+use crate::search::solr::schema::Schema;
 
 #[derive(Debug, Default)]
 pub(crate) struct Documents(pub(crate) Vec<Document>);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::pattern;
 use super::tree::{Condition, Occur, Query, Slot, Target};
-use crate::solr::error::QueryError;
-use crate::solr::schema::{Field, Text};
+use crate::search::solr::error::QueryError;
+use crate::search::solr::schema::{Field, Text};
 
 const SIZE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const NODE_BYTES: usize = 128;

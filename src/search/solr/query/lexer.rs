@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::ops::Bound;
 
-use crate::solr::error::{QueryError, SYNTAX_ERROR, excerpt};
+use crate::search::solr::error::{QueryError, SYNTAX_ERROR, excerpt};
 
 const BLANKS: [char; 5] = [' ', '\t', '\n', '\r', '\u{3000}'];
 

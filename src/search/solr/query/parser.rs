@@ -5,9 +5,9 @@ use std::ops::Bound;
 use super::conditions::{Conditions, Size};
 use super::lexer::{Lexer, Token, first_wildcard};
 use super::tree::{Occur, Query, Target};
-use crate::solr::error::QueryError;
-use crate::solr::request::Request;
-use crate::solr::schema::Schema;
+use crate::search::solr::error::QueryError;
+use crate::search::solr::request::Request;
+use crate::search::solr::schema::Schema;
 
 /// Solr's limit for one list.
 const CLAUSES_MAX: usize = 1024;

@@ -1,6 +1,6 @@
 //! Translates wildcards and Lucene's regular expressions into the syntax of the crate `regex`.
 
-use crate::solr::error::{QueryError, excerpt};
+use crate::search::solr::error::{QueryError, excerpt};
 
 const DEPTH_MAX: usize = 16;
 

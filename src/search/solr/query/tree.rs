@@ -3,9 +3,9 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::solr::error::QueryError;
-use crate::solr::schema::{Field, Schema};
-use crate::solr::value::Scalar;
+use crate::search::solr::error::QueryError;
+use crate::search::solr::schema::{Field, Schema};
+use crate::search::solr::value::Scalar;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Query {

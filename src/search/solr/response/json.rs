@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use serde_json::to_writer;
 
 use super::tree::Node;
-use crate::solr::answer::{Answer, separated};
-use crate::solr::value::print_float;
+use crate::search::solr::answer::{Answer, separated};
+use crate::search::solr::value::print_float;
 
 pub(super) fn write(out: &mut dyn Write, node: &Node<'_>, counts_are_maps: bool) -> io::Result<()> {
     match node {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::tree::{Members, Node};
 use super::{json, xml};
-use crate::solr::answer::{Answer, FacetCounts};
-use crate::solr::request::Parameters;
+use crate::search::solr::answer::{Answer, FacetCounts};
+use crate::search::solr::request::Parameters;
 
 pub(crate) struct Response<'a> {
     given: Parameters<'a>,

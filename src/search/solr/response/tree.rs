@@ -1,6 +1,6 @@
 //! The parts of a response, which both formats have.
 
-use crate::solr::answer::{Answer, ValueCounts};
+use crate::search::solr::answer::{Answer, ValueCounts};
 
 pub(super) enum Node<'a> {
     Int(u64),

@@ -4,8 +4,8 @@ use std::fmt::{self, Display, Write as _};
 use std::io::{self, Write};
 
 use super::tree::{Members, Node};
-use crate::solr::answer::Answer;
-use crate::solr::value::print_float;
+use crate::search::solr::answer::Answer;
+use crate::search::solr::value::print_float;
 
 pub(super) fn write(out: &mut dyn Write, members: &Members<'_>) -> io::Result<()> {
     out.write_all(b"<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n")?;

@@ -1,7 +1,7 @@
 //! What Riak checks before it stores a schema.
 
-use crate::solr::error::SchemaError;
-use crate::solr::xml::Element;
+use crate::search::solr::error::SchemaError;
+use crate::search::solr::xml::Element;
 
 /// The fields that every schema must have, and whether each is stored.
 pub(super) const RIAK_FIELDS: [(&str, bool); 9] = [

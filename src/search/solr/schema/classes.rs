@@ -3,10 +3,10 @@
 use frostem::Algorithm;
 
 use super::fields::{Kind, Text};
-use crate::solr::analysis::{Analyzer, Filter, Tokenizer};
-use crate::solr::error::excerpt;
-use crate::solr::value::Scalar;
-use crate::solr::xml::Element;
+use crate::search::solr::analysis::{Analyzer, Filter, Tokenizer};
+use crate::search::solr::error::excerpt;
+use crate::search::solr::value::Scalar;
+use crate::search::solr::xml::Element;
 
 const FILTERS_MAX: usize = 32;
 /// Each such filter multiplies the work of those behind it.

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use crate::solr::analysis::Analyzer;
-use crate::solr::error::{QueryError, excerpt};
-use crate::solr::value::Scalar;
+use crate::search::solr::analysis::Analyzer;
+use crate::search::solr::error::{QueryError, excerpt};
+use crate::search::solr::value::Scalar;
 
 #[derive(Debug, Default)]
 pub(crate) struct Schema {
@@ -15,24 +15,24 @@ pub(crate) struct Schema {
     pub(super) dynamic: Vec<(String, Field)>,
     pub(super) copies: Vec<CopyField>,
     /// The fields that each document must have, with their defaults.
-    pub(in crate::solr) required: Vec<(String, Option<String>)>,
-    pub(in crate::solr) default_field: Option<String>,
+    pub(in crate::search::solr) required: Vec<(String, Option<String>)>,
+    pub(in crate::search::solr) default_field: Option<String>,
     /// Whether the default operator is `AND`.
-    pub(in crate::solr) requires_all: bool,
+    pub(in crate::search::solr) requires_all: bool,
 }
 
 #[derive(Debug)]
-pub(in crate::solr) struct Field {
-    pub(in crate::solr) kind: Arc<Kind>,
-    pub(in crate::solr) is_indexed: bool,
-    pub(in crate::solr) is_stored: bool,
-    pub(in crate::solr) is_multi_valued: bool,
-    pub(in crate::solr) sorts_missing_first: bool,
-    pub(in crate::solr) sorts_missing_last: bool,
+pub(in crate::search::solr) struct Field {
+    pub(in crate::search::solr) kind: Arc<Kind>,
+    pub(in crate::search::solr) is_indexed: bool,
+    pub(in crate::search::solr) is_stored: bool,
+    pub(in crate::search::solr) is_multi_valued: bool,
+    pub(in crate::search::solr) sorts_missing_first: bool,
+    pub(in crate::search::solr) sorts_missing_last: bool,
 }
 
 #[derive(Debug)]
-pub(in crate::solr) enum Kind {
+pub(in crate::search::solr) enum Kind {
     Scalar(Scalar),
     Text(Text),
     /// `lat,lon`. With a suffix, its halves go to fields of their own.
@@ -44,15 +44,15 @@ pub(in crate::solr) enum Kind {
 }
 
 #[derive(Debug)]
-pub(in crate::solr) struct Text {
-    pub(in crate::solr) index: Analyzer,
-    pub(in crate::solr) query: Analyzer,
+pub(in crate::search::solr) struct Text {
+    pub(in crate::search::solr) index: Analyzer,
+    pub(in crate::search::solr) query: Analyzer,
     /// For patterns and bounds.
-    pub(in crate::solr) multi_term: Analyzer,
+    pub(in crate::search::solr) multi_term: Analyzer,
     /// The positions between two values.
-    pub(in crate::solr) gap: usize,
+    pub(in crate::search::solr) gap: usize,
     /// Whether the tokens of a word in a query are a phrase.
-    pub(in crate::solr) makes_phrases: bool,
+    pub(in crate::search::solr) makes_phrases: bool,
 }
 
 #[derive(Debug)]
@@ -63,13 +63,13 @@ pub(super) struct CopyField {
 }
 
 impl Schema {
-    pub(in crate::solr) fn field(&self, name: &str) -> Option<&Field> {
+    pub(in crate::search::solr) fn field(&self, name: &str) -> Option<&Field> {
         let by_pattern = || self.dynamic.iter().find(|(pattern, _)| starred(pattern, name).is_some());
         self.named.get(name).or_else(|| by_pattern().map(|(_, field)| field))
     }
 
     /// A field that a request wants the terms of.
-    pub(in crate::solr) fn searchable(&self, name: &str) -> Result<&Field, QueryError> {
+    pub(in crate::search::solr) fn searchable(&self, name: &str) -> Result<&Field, QueryError> {
         let field = self.field(name).ok_or_else(|| QueryError(format!("undefined field {}", excerpt(name))))?;
         match &*field.kind {
             Kind::Place { .. } => {
@@ -83,7 +83,7 @@ impl Schema {
     }
 
     /// The other fields that get a value of this one, each with its part of the value.
-    pub(in crate::solr) fn copies<'a>(
+    pub(in crate::search::solr) fn copies<'a>(
         &'a self,
         name: &'a str,
         value: &'a str,
@@ -108,16 +108,16 @@ fn starred<'a>(pattern: &str, name: &'a str) -> Option<&'a str> {
 
 impl Field {
     /// The type of its stored values and of its terms.
-    pub(in crate::solr) fn scalar(&self) -> Scalar {
+    pub(in crate::search::solr) fn scalar(&self) -> Scalar {
         if let Kind::Scalar(scalar) = *self.kind { scalar } else { Scalar::Str }
     }
 
-    pub(in crate::solr) fn text(&self) -> Option<&Text> {
+    pub(in crate::search::solr) fn text(&self) -> Option<&Text> {
         if let Kind::Text(text) = &*self.kind { Some(text) } else { None }
     }
 
     /// Whether a document has at most one term in it.
-    pub(in crate::solr) fn is_sortable(&self) -> bool {
+    pub(in crate::search::solr) fn is_sortable(&self) -> bool {
         !self.is_multi_valued && self.text().is_none_or(|text| text.index.gives_one_token())
     }
 }

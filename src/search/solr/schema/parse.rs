@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::fields::{CopyField, Field, Kind, Schema};
 use super::{check, classes};
-use crate::solr::error::{SchemaError, excerpt};
-use crate::solr::xml::Element;
+use crate::search::solr::error::{SchemaError, excerpt};
+use crate::search::solr::xml::Element;
 
 /// Each value is compared with all dynamic fields and copies.
 const PATTERNS_MAX: usize = 1024;

@@ -12,23 +12,23 @@ use scylla::serialize::row::SerializeRow;
 use scylla::statement::Statement;
 
 use super::connection::SessionError;
-use super::database::DatabaseError;
-use super::driver_errors::{Witness, strange};
-use super::requests::repeated;
+use super::errors::{Witness, strange};
+use crate::store::cassandra::database::DatabaseError;
+use crate::store::cassandra::requests::repeated;
 
 /// How long a statement is repeated, and the timeout of each attempt.
 const TIME: Duration = Duration::from_secs(30);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A statement that may go to two nodes at once.
-pub(super) fn idempotent(text: &str) -> Statement {
+pub(in crate::store::cassandra) fn idempotent(text: &str) -> Statement {
     let mut statement = Statement::new(text);
     statement.set_is_idempotent(true);
     statement
 }
 
 /// Runs a statement that is safe to repeat. If the cluster does not answer, the error names the statement.
-pub(super) async fn ask(
+pub(in crate::store::cassandra) async fn ask(
     session: &Session,
     statement: Statement,
     values: impl SerializeRow,
@@ -47,7 +47,7 @@ pub(super) async fn ask(
 }
 
 /// Reads rows.
-pub(super) async fn rows<R: for<'f, 'm> DeserializeRow<'f, 'm>>(
+pub(in crate::store::cassandra) async fn rows<R: for<'f, 'm> DeserializeRow<'f, 'm>>(
     session: &Session,
     question: &str,
     values: impl SerializeRow,
@@ -58,10 +58,14 @@ pub(super) async fn rows<R: for<'f, 'm> DeserializeRow<'f, 'm>>(
 }
 
 /// A row of the table `leases`: the holder, the bound, and the name of the server.
-pub(super) type LeaseRow = (Option<Vec<u8>>, i64, Option<String>);
+pub(in crate::store::cassandra) type LeaseRow = (Option<Vec<u8>>, i64, Option<String>);
 
 /// The slots of a datacenter, in the order of their numbers. Servers create them in this order, so there are no gaps.
-pub(super) async fn leases(session: &Session, keyspace: &str, datacenter: &str) -> Result<Vec<LeaseRow>, SessionError> {
+pub(in crate::store::cassandra) async fn leases(
+    session: &Session,
+    keyspace: &str,
+    datacenter: &str,
+) -> Result<Vec<LeaseRow>, SessionError> {
     let question = format!("SELECT holder, bound, address FROM {keyspace}.leases WHERE dc = ? AND slot = ?");
     let mut leases = Vec::new();
     for slot in 0..i32::MAX {
@@ -72,7 +76,7 @@ pub(super) async fn leases(session: &Session, keyspace: &str, datacenter: &str) 
 }
 
 /// The names of the cluster's datacenters, in order.
-pub(super) fn datacenters(session: &Session) -> Vec<String> {
+pub(in crate::store::cassandra) fn datacenters(session: &Session) -> Vec<String> {
     let state = session.get_cluster_state();
     let mut found: Vec<String> = state.get_nodes_info().iter().filter_map(|node| node.datacenter.clone()).collect();
     found.sort();

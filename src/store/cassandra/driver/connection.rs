@@ -18,9 +18,9 @@ use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::database::DatabaseError;
 use super::slow_nodes::SlowNodesLast;
-use crate::telemetry::task;
+use crate::store::cassandra::database::DatabaseError;
+use crate::support::telemetry::task;
 
 /// When a node has not answered for this time, the request goes to a second node too. A node that is stopped does not
 /// close its connections.
@@ -58,7 +58,7 @@ pub struct ClusterOptions {
     /// The name of this server in the table `leases`. It is for people only.
     pub server_name: String,
     /// The settings that all servers of the cluster share: see
-    /// [`CassandraOptions::settings`](super::CassandraOptions::settings).
+    /// [`CassandraOptions::settings`](crate::store::cassandra::CassandraOptions::settings).
     pub settings: Vec<(&'static str, u64)>,
 }
 
@@ -113,13 +113,13 @@ impl From<NewSessionError> for SessionError {
 }
 
 /// The driver's session, with the tasks that a server needs beside it.
-pub(super) struct Connection {
-    pub(super) session: Arc<Session>,
+pub(in crate::store::cassandra) struct Connection {
+    pub(in crate::store::cassandra) session: Arc<Session>,
     _tasks: [AbortOnDropHandle<()>; 2],
 }
 
 impl Connection {
-    pub(super) async fn open(options: &ClusterOptions) -> Result<Self, SessionError> {
+    pub(in crate::store::cassandra) async fn open(options: &ClusterOptions) -> Result<Self, SessionError> {
         let nodes = SlowNodesLast::new(nodes_of(options));
         let session = Arc::new(connect_to(nodes.clone(), options).await?);
         let tasks = [
@@ -165,10 +165,16 @@ async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOption
     for attempt in 1..=CONNECTS_MAX {
         match timeout(CONNECT_TIMEOUT, builder.build()).await {
             Ok(Err(error)) if may_pass(&error) && attempt < CONNECTS_MAX => {
-                tracing::info!(%error, "the nodes do not answer: connecting again");
+                tracing::info!(
+                    target: "ombak::store::cassandra::connection",
+                    %error,
+                    "the nodes do not answer: connecting again"
+                );
             }
             Ok(built) => return Ok(built?),
-            Err(_) => tracing::info!("the nodes have not answered in time"),
+            Err(_) => {
+                tracing::info!(target: "ombak::store::cassandra::connection", "the nodes have not answered in time")
+            }
         }
     }
     Err(SessionError::Connect { reason: "the nodes do not answer".to_owned() })

@@ -7,16 +7,16 @@ use scylla::errors::{DbError, ExecutionError, RequestAttemptError, RequestError}
 use scylla::observability::history::{AttemptId, HistoryListener, RequestId, SpeculativeId};
 use scylla::policies::retry::RetryDecision;
 
-use super::attempts::Attempts;
-use super::database::DatabaseError;
+use crate::store::cassandra::attempts::Attempts;
+use crate::store::cassandra::database::DatabaseError;
 
 /// The error for an answer that does not fit the request.
-pub(super) fn strange(error: impl std::fmt::Display) -> DatabaseError {
+pub(in crate::store::cassandra) fn strange(error: impl std::fmt::Display) -> DatabaseError {
     DatabaseError::Refused { reason: error.to_string() }
 }
 
 /// The error of a request that went to one node at most. Other requests need a [`Witness`].
-pub(super) fn told(error: ExecutionError) -> DatabaseError {
+pub(in crate::store::cassandra) fn told(error: ExecutionError) -> DatabaseError {
     match error {
         ExecutionError::EmptyPlan | ExecutionError::ConnectionPoolError(_) => {
             DatabaseError::Unavailable { wanted: 1, had: 0 }
@@ -57,10 +57,10 @@ fn of_attempt(error: &RequestAttemptError) -> DatabaseError {
 
 /// Watches the attempts that the driver makes for one request.
 #[derive(Debug, Default)]
-pub(super) struct Witness(Mutex<Attempts>);
+pub(in crate::store::cassandra) struct Witness(Mutex<Attempts>);
 
 impl Witness {
-    pub(super) fn new() -> Arc<Self> {
+    pub(in crate::store::cassandra) fn new() -> Arc<Self> {
         Arc::default()
     }
 
@@ -70,7 +70,7 @@ impl Witness {
     }
 
     /// The error of the request, with all its attempts taken into account.
-    pub(super) fn told(&self, last: ExecutionError) -> DatabaseError {
+    pub(in crate::store::cassandra) fn told(&self, last: ExecutionError) -> DatabaseError {
         self.attempts().error(told(last))
     }
 }

@@ -24,14 +24,14 @@ const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// The order of another policy, but with the slow nodes at its end.
 #[derive(Debug)]
-pub(super) struct SlowNodesLast {
+pub(in crate::store::cassandra) struct SlowNodesLast {
     usual: Arc<dyn LoadBalancingPolicy>,
     // Never held across an await.
     slow: RwLock<Vec<u128>>,
 }
 
 impl SlowNodesLast {
-    pub(super) fn new(usual: Arc<dyn LoadBalancingPolicy>) -> Arc<Self> {
+    pub(in crate::store::cassandra) fn new(usual: Arc<dyn LoadBalancingPolicy>) -> Arc<Self> {
         Arc::new(Self { usual, slow: RwLock::default() })
     }
 
@@ -40,7 +40,7 @@ impl SlowNodesLast {
     }
 
     /// Probes the connected nodes of a datacenter again and again.
-    pub(super) async fn watch(self: Arc<Self>, session: Arc<Session>, datacenter: String) {
+    pub(in crate::store::cassandra) async fn watch(self: Arc<Self>, session: Arc<Session>, datacenter: String) {
         loop {
             sleep(PAUSE).await;
             let state = session.get_cluster_state();
@@ -62,7 +62,7 @@ async fn slow_node(session: &Session, node: &Arc<Node>) -> Option<u128> {
 }
 
 /// The policy of a request for one node.
-pub(super) fn only(node: &Arc<Node>) -> Arc<dyn LoadBalancingPolicy> {
+pub(in crate::store::cassandra) fn only(node: &Arc<Node>) -> Arc<dyn LoadBalancingPolicy> {
     SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(node.clone()), None)
 }
 

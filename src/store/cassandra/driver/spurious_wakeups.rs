@@ -15,7 +15,7 @@ use futures_util::task::AtomicWaker;
 const POLLS_MAX: u32 = 3;
 
 /// Runs a future. If it wakes itself while it is polled, it is polled again at once. The caller pins it, so that it is not copied.
-pub(super) async fn without_yields<T>(mut future: impl Future<Output = T> + Unpin) -> T {
+pub(in crate::store::cassandra) async fn without_yields<T>(mut future: impl Future<Output = T> + Unpin) -> T {
     let relay = Arc::new(Relay::default());
     let waker = Waker::from(relay.clone());
     let polled = poll_fn(|context| {

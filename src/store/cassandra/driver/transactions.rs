@@ -11,8 +11,8 @@ use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::{Consistency as Level, SerialConsistency};
 
 use super::connection::Datacenters;
-use super::database::DatabaseError;
-use super::driver_errors::strange;
+use super::errors::strange;
+use crate::store::cassandra::database::DatabaseError;
 
 /// The timeout of lightweight transactions. They take several round trips among the replicas.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,7 +20,7 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The levels of a transaction among the servers of these datacenters: for its write, and for its condition.
-pub(super) fn levels(datacenters: Datacenters) -> (Level, SerialConsistency) {
+pub(in crate::store::cassandra) fn levels(datacenters: Datacenters) -> (Level, SerialConsistency) {
     match datacenters {
         Datacenters::Single => (Level::LocalQuorum, SerialConsistency::LocalSerial),
         Datacenters::Each | Datacenters::Local => (Level::Quorum, SerialConsistency::Serial),
@@ -28,7 +28,7 @@ pub(super) fn levels(datacenters: Datacenters) -> (Level, SerialConsistency) {
 }
 
 /// An empty batch for a transaction. The levels of the statements in a batch have no effect.
-pub(super) fn batch(datacenters: Datacenters) -> Batch {
+pub(in crate::store::cassandra) fn batch(datacenters: Datacenters) -> Batch {
     let (level, serial) = levels(datacenters);
     let mut batch = Batch::new(BatchType::Unlogged);
     batch.set_consistency(level);
@@ -38,24 +38,24 @@ pub(super) fn batch(datacenters: Datacenters) -> Batch {
 }
 
 /// The statements of lightweight transactions, and the one that reads the clock of a node.
-pub(super) struct Decisions {
-    pub(super) read_clock: PreparedStatement,
-    pub(super) read_slot: PreparedStatement,
-    pub(super) make_slot: PreparedStatement,
-    pub(super) change_slot: PreparedStatement,
-    pub(super) read_version: PreparedStatement,
-    pub(super) read_records: PreparedStatement,
-    pub(super) raise_version: PreparedStatement,
-    pub(super) put_record: PreparedStatement,
-    pub(super) remove_record: PreparedStatement,
-    pub(super) read_setting: PreparedStatement,
-    pub(super) make_setting: PreparedStatement,
-    pub(super) claim: PreparedStatement,
-    pub(super) give_up: PreparedStatement,
+pub(in crate::store::cassandra) struct Decisions {
+    pub(in crate::store::cassandra) read_clock: PreparedStatement,
+    pub(in crate::store::cassandra) read_slot: PreparedStatement,
+    pub(in crate::store::cassandra) make_slot: PreparedStatement,
+    pub(in crate::store::cassandra) change_slot: PreparedStatement,
+    pub(in crate::store::cassandra) read_version: PreparedStatement,
+    pub(in crate::store::cassandra) read_records: PreparedStatement,
+    pub(in crate::store::cassandra) raise_version: PreparedStatement,
+    pub(in crate::store::cassandra) put_record: PreparedStatement,
+    pub(in crate::store::cassandra) remove_record: PreparedStatement,
+    pub(in crate::store::cassandra) read_setting: PreparedStatement,
+    pub(in crate::store::cassandra) make_setting: PreparedStatement,
+    pub(in crate::store::cassandra) claim: PreparedStatement,
+    pub(in crate::store::cassandra) give_up: PreparedStatement,
 }
 
 impl Decisions {
-    pub(super) async fn prepare(
+    pub(in crate::store::cassandra) async fn prepare(
         session: &Session,
         keyspace: &str,
         datacenters: Datacenters,
@@ -114,7 +114,7 @@ impl Decisions {
 }
 
 /// Whether the condition of a lightweight transaction held. The first column of the answer says so.
-pub(super) fn is_applied(result: QueryResult) -> Result<bool, DatabaseError> {
+pub(in crate::store::cassandra) fn is_applied(result: QueryResult) -> Result<bool, DatabaseError> {
     let rows = result.into_rows_result().map_err(strange)?;
     let mut row = rows.first_row::<ColumnIterator<'_, '_>>().map_err(strange)?;
     let applied = row.next().and_then(Result::ok).and_then(|column| column.slice);

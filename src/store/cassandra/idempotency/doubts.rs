@@ -6,15 +6,15 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::database::{Consistency, Partition};
-use super::requests::{Effort, Requests, Stream};
-use super::rows;
-use super::sections::CONTENT;
 use crate::domain::cell::Element;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
+use crate::store::cassandra::database::{Consistency, Partition};
+use crate::store::cassandra::requests::{Effort, Requests, Stream};
+use crate::store::cassandra::rows;
+use crate::store::cassandra::sections::CONTENT;
+use crate::support::receipt::StoreError;
 
 /// With so many objects in doubt, a server takes no more keys.
 const DOUBTS_MAX: usize = 10_000;
@@ -22,7 +22,7 @@ const PAGE_ROWS: usize = 1_000;
 
 /// The objects, each with the time of that write.
 #[derive(Default)]
-pub(super) struct Doubts(Mutex<HashMap<ObjectName, Time>>);
+pub(in crate::store::cassandra) struct Doubts(Mutex<HashMap<ObjectName, Time>>);
 
 impl Doubts {
     fn objects(&self) -> MutexGuard<'_, HashMap<ObjectName, Time>> {
@@ -30,22 +30,22 @@ impl Doubts {
     }
 
     /// Notes a write whose outcome is unknown. The caller still has its turn.
-    pub(super) fn note(&self, name: &ObjectName, delta: &Delta) {
+    pub(in crate::store::cassandra) fn note(&self, name: &ObjectName, delta: &Delta) {
         if delta.puts.iter().any(|cell| matches!(cell.key.element, Element::Counter | Element::Hll)) {
             self.objects().insert(name.detached(), delta.dot.time);
         }
     }
 
-    pub(super) fn are_too_many(&self) -> bool {
+    pub(in crate::store::cassandra) fn are_too_many(&self) -> bool {
         self.objects().len() >= DOUBTS_MAX
     }
 
-    pub(super) fn forget_before(&self, time: Time) {
+    pub(in crate::store::cassandra) fn forget_before(&self, time: Time) {
         self.objects().retain(|_, written| *written >= time);
     }
 
     /// Ends the doubt about an object, if there is one. The caller has its turn.
-    pub(super) async fn settle(
+    pub(in crate::store::cassandra) async fn settle(
         &self,
         name: &ObjectName,
         requests: &Requests,
@@ -60,7 +60,11 @@ impl Doubts {
 }
 
 /// Gives all replicas the cells that any of them has. A read repairs only the rows that it reads.
-pub(super) async fn repair(object: Partition, requests: &Requests, effort: Effort) -> Result<(), StoreError> {
+pub(in crate::store::cassandra) async fn repair(
+    object: Partition,
+    requests: &Requests,
+    effort: Effort,
+) -> Result<(), StoreError> {
     let mut stream = Stream::new(object, rows::sections_to(CONTENT), PAGE_ROWS);
     while !stream.is_ended {
         stream.go_on(requests, Effort { consistency: Consistency::All, ..effort }).await?;

@@ -3,35 +3,35 @@
 
 use bytes::{Buf, BufMut};
 
-use super::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
-use super::rows::own_partition;
-use super::sections::{KEYS, PROOFS};
 use crate::domain::dot::Time;
 use crate::domain::feed::take_name;
 use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::receipt::StoreError;
+use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
+use crate::store::cassandra::rows::own_partition;
+use crate::store::cassandra::sections::{KEYS, PROOFS};
+use crate::support::receipt::StoreError;
 
-pub(super) const SHARDS: u8 = 64;
+pub(in crate::store::cassandra) const SHARDS: u8 = 64;
 const HOUR_US: u64 = 3_600_000_000;
 
 /// The number of states. The timestamp of a row is that of its attempt plus that of its state, so the later state wins.
-pub(super) const STATES: u64 = 3;
+pub(in crate::store::cassandra) const STATES: u64 = 3;
 const BEGUN: u8 = 0;
 const WITHDRAWN: u8 = 1;
 const USED: u8 = 2;
 
 /// A server's last attempt to use a key.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct KeyRow {
+pub(in crate::store::cassandra) struct KeyRow {
     /// Its time is one at which a quorum had the write if the key is used, and else that at which the attempt has begun.
-    pub(super) key: UsedKey,
-    pub(super) holder: u128,
-    pub(super) begun: Time,
-    pub(super) state: State,
+    pub(in crate::store::cassandra) key: UsedKey,
+    pub(in crate::store::cassandra) holder: u128,
+    pub(in crate::store::cassandra) begun: Time,
+    pub(in crate::store::cassandra) state: State,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum State {
+pub(in crate::store::cassandra) enum State {
     Begun(Proof),
     Withdrawn,
     Used,
@@ -39,37 +39,37 @@ pub(super) enum State {
 
 /// The place of a row that an attempt writes together with its delta. Its timestamp is that of the attempt.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Proof {
-    pub(super) object: Partition,
+pub(in crate::store::cassandra) struct Proof {
+    pub(in crate::store::cassandra) object: Partition,
     /// A server uses a slot again once its last attempt is settled. So an object has few such rows.
-    pub(super) slot: i64,
+    pub(in crate::store::cassandra) slot: i64,
 }
 
 impl Proof {
-    pub(super) fn row(&self, holder: u128) -> RowKey {
+    pub(in crate::store::cassandra) fn row(&self, holder: u128) -> RowKey {
         vec![Part::Number(PROOFS), Part::Number(self.slot), blob(&[&holder.to_be_bytes()])]
     }
 }
 
-pub(super) fn hour_of(time: Time) -> i64 {
+pub(in crate::store::cassandra) fn hour_of(time: Time) -> i64 {
     (time.0 / HOUR_US).cast_signed()
 }
 
-pub(super) fn partition(hour: i64, shard: u8) -> Partition {
+pub(in crate::store::cassandra) fn partition(hour: i64, shard: u8) -> Partition {
     own_partition(&[&b"keys"[..], &hour.to_be_bytes(), &[shard % SHARDS]].concat())
 }
 
 /// The partition with a row for each hour that has keys.
-pub(super) fn hours() -> Partition {
+pub(in crate::store::cassandra) fn hours() -> Partition {
     own_partition(b"keys")
 }
 
-pub(super) fn hour_row(hour: i64) -> RowKey {
+pub(in crate::store::cassandra) fn hour_row(hour: i64) -> RowKey {
     vec![Part::Number(KEYS), Part::Number(hour), blob(&[])]
 }
 
 /// The rows of a key, and very rarely of another.
-pub(super) fn rows_of(id: &KeyId) -> Slice {
+pub(in crate::store::cassandra) fn rows_of(id: &KeyId) -> Slice {
     Slice::of(vec![Part::Number(KEYS), Part::Number(u128::from_be_bytes(*id) as i64)])
 }
 
@@ -78,7 +78,7 @@ fn blob(parts: &[&[u8]]) -> Part {
 }
 
 impl KeyRow {
-    pub(super) fn mutation(&self) -> Mutation {
+    pub(in crate::store::cassandra) fn mutation(&self) -> Mutation {
         let UsedKey { id, fingerprint, time } = self.key;
         let state = match self.state {
             State::Begun(_) => BEGUN,
@@ -102,7 +102,7 @@ impl KeyRow {
         Mutation { partition: partition(hour_of(self.begun), id[0]), changes: vec![put] }
     }
 
-    pub(super) fn read(row: Row) -> Result<Self, StoreError> {
+    pub(in crate::store::cassandra) fn read(row: Row) -> Result<Self, StoreError> {
         Self::decode(row).ok_or(StoreError::Damaged { what: "idempotency key" })
     }
 

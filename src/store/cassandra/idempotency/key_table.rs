@@ -13,26 +13,27 @@ use futures_util::future::try_join_all;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use super::clock::later;
-use super::database::{Change, Consistency, Mutation, Part, RowKey, Slice};
+use super::doubts;
 use super::key_rows::{self, KeyRow, Proof, SHARDS, STATES, State, hour_of};
-use super::reads::Reader;
-use super::requests::{Effort, READ_TIME, Requests, Stream, in_doubt};
-use super::sections::KEYS;
-use super::{doubts, rows};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
-use crate::receipt::{Cause, StoreError};
+use crate::store::cassandra::clock::later;
+use crate::store::cassandra::database::{Change, Consistency, Mutation, Part, RowKey, Slice};
+use crate::store::cassandra::reads::Reader;
+use crate::store::cassandra::requests::{Effort, READ_TIME, Requests, Stream, in_doubt};
+use crate::store::cassandra::rows;
+use crate::store::cassandra::sections::KEYS;
 use crate::store::used_keys::{KeyLimits, KeyedWrite};
-use crate::telemetry::task;
+use crate::support::receipt::{Cause, StoreError};
+use crate::support::telemetry::task;
 
 const PAGE_ROWS: usize = 1_000;
 const LOADED_TOGETHER: usize = 64;
 /// The first pause of a request that waits for another attempt, and the longest.
 const PAUSES: [Duration; 2] = [Duration::from_millis(4), Duration::from_millis(200)];
-pub(super) const TIMED_OUT: StoreError = StoreError::Unanswered { wanted: 1, had: 0 };
+pub(in crate::store::cassandra) const TIMED_OUT: StoreError = StoreError::Unanswered { wanted: 1, had: 0 };
 
-pub(super) struct KeyTable {
+pub(in crate::store::cassandra) struct KeyTable {
     reader: Arc<Reader>,
     /// A number that identifies this process.
     holder: u128,
@@ -50,7 +51,7 @@ struct Own {
 }
 
 impl KeyTable {
-    pub(super) fn new(reader: Arc<Reader>, holder: u128) -> Arc<Self> {
+    pub(in crate::store::cassandra) fn new(reader: Arc<Reader>, holder: u128) -> Arc<Self> {
         Arc::new(Self { reader, holder, own: Mutex::default() })
     }
 
@@ -72,16 +73,16 @@ impl KeyTable {
     }
 
     /// Attempts that have begun before this time no longer count.
-    pub(super) fn horizon(&self, retention: Duration) -> Time {
+    pub(in crate::store::cassandra) fn horizon(&self, retention: Duration) -> Time {
         Time(self.now().0.saturating_sub((retention + self.attempt_time()).as_micros() as u64))
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(in crate::store::cassandra) fn count(&self) -> usize {
         self.own().hours.values().sum()
     }
 
     /// Begins the only attempt with a key. If the key is used, this returns the fingerprint of that write instead.
-    pub(super) async fn reserve(
+    pub(in crate::store::cassandra) async fn reserve(
         self: &Arc<Self>,
         write: KeyedWrite<'_>,
         limits: KeyLimits,
@@ -186,13 +187,17 @@ impl KeyTable {
             task::spawn("what ends an attempt", async move {
                 let effort = reader.requests.quorum_within(reader.bounds.write_deadline);
                 if let Err(error) = reader.requests.write(&mutation, effort).await {
-                    tracing::debug!(%error, "an attempt with an idempotency key has left a row");
+                    tracing::debug!(
+                        target: "ombak::store::cassandra::key_table",
+                        %error,
+                        "an attempt with an idempotency key has left a row"
+                    );
                 }
             });
         }
     }
 
-    pub(super) async fn load(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
+    pub(in crate::store::cassandra) async fn load(&self, keys: &[UsedKey]) -> Result<(), StoreError> {
         let row = |&key: &UsedKey| KeyRow { key, holder: 0, begun: key.time, state: State::Used };
         for keys in keys.chunks(LOADED_TOGETHER) {
             self.add(&keys.iter().map(row).collect::<Vec<_>>(), self.requests().quorum_within(READ_TIME)).await?;
@@ -210,7 +215,7 @@ impl KeyTable {
     }
 
     /// Deletes the hours that have ended before a time.
-    pub(super) async fn forget_before(&self, time: Time) -> Result<(), StoreError> {
+    pub(in crate::store::cassandra) async fn forget_before(&self, time: Time) -> Result<(), StoreError> {
         let first = hour_of(time);
         for hour in self.hours().await?.into_iter().filter(|hour| *hour < first) {
             let deletion =
@@ -226,14 +231,14 @@ impl KeyTable {
     }
 
     /// The streams of all rows, for [`next_used`](Self::next_used). The earliest hour is at the end.
-    pub(super) async fn streams(&self) -> Result<Vec<Stream>, StoreError> {
+    pub(in crate::store::cassandra) async fn streams(&self) -> Result<Vec<Stream>, StoreError> {
         let partitions = |hour| (0..SHARDS).map(move |shard| key_rows::partition(hour, shard));
         let partitions = self.hours().await?.into_iter().rev().flat_map(partitions);
         Ok(partitions.map(|partition| Stream::new(partition, rows::section(KEYS), PAGE_ROWS)).collect())
     }
 
     /// Waits until every key that is used now is older than the result, and every later one is younger, on any clock.
-    pub(super) async fn watershed(&self) -> Time {
+    pub(in crate::store::cassandra) async fn watershed(&self) -> Time {
         let skew = self.reader.bounds.clock_skew_max;
         let watershed = later(self.now(), skew);
         sleep(skew * 2).await;
@@ -241,7 +246,7 @@ impl KeyTable {
     }
 
     /// The next keys whose writes have arrived; none at the end. Those after a [`watershed`](Self::watershed) are in doubt.
-    pub(super) async fn next_used(
+    pub(in crate::store::cassandra) async fn next_used(
         &self,
         streams: &mut Vec<Stream>,
         watershed: Time,
@@ -287,7 +292,7 @@ fn removal(row: &KeyRow, proof: &Proof) -> Mutation {
 }
 
 /// An attempt of this server. It is withdrawn if it is dropped before it may have written.
-pub(super) struct Reservation {
+pub(in crate::store::cassandra) struct Reservation {
     table: Arc<KeyTable>,
     row: KeyRow,
     proof: Proof,
@@ -296,7 +301,7 @@ pub(super) struct Reservation {
 
 impl Reservation {
     /// Whether half of the time to begin its write has passed.
-    pub(super) fn is_stale(&self) -> bool {
+    pub(in crate::store::cassandra) fn is_stale(&self) -> bool {
         self.table.now() > later(self.row.begun, self.table.reader.bounds.write_deadline / 2)
     }
 
@@ -304,7 +309,7 @@ impl Reservation {
     ///
     /// # Errors
     /// When other servers would not wait for that write.
-    pub(super) fn prove(&mut self, time: Time) -> Result<Change, StoreError> {
+    pub(in crate::store::cassandra) fn prove(&mut self, time: Time) -> Result<Change, StoreError> {
         if time > later(self.row.begun, self.table.reader.bounds.write_deadline) {
             return Err(TIMED_OUT);
         }
@@ -312,7 +317,7 @@ impl Reservation {
         Ok(mark(self.proof.row(self.row.holder), self.row.begun))
     }
 
-    pub(super) async fn end(mut self, written: &Result<(), StoreError>) {
+    pub(in crate::store::cassandra) async fn end(mut self, written: &Result<(), StoreError>) {
         match written {
             // If this fails, the proof stays for a retry.
             Ok(()) if self.note_used().await.is_ok() => self.table.write_later(removal(&self.row, &self.proof)),
@@ -322,7 +327,7 @@ impl Reservation {
     }
 
     /// Ends an attempt that has nothing to write.
-    pub(super) async fn end_alone(mut self) -> Result<(), StoreError> {
+    pub(in crate::store::cassandra) async fn end_alone(mut self) -> Result<(), StoreError> {
         self.prove(self.table.now())?;
         self.note_used().await
     }

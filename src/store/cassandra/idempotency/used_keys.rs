@@ -1,13 +1,13 @@
 //! Offers the [table of idempotency keys](super::key_table) to the engine.
 
 use super::key_table::{Reservation, TIMED_OUT};
-use super::{CassandraStore, time_to_read};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::selection::Selection;
-use crate::receipt::{Receipt, StoreError};
+use crate::store::cassandra::{CassandraStore, time_to_read};
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved, UsedKeys};
 use crate::store::{Demand, Resolve, StoreFuture};
-use crate::telemetry::work::in_remote_store;
+use crate::support::receipt::{Receipt, StoreError};
+use crate::support::telemetry::work::in_remote_store;
 
 impl UsedKeys for CassandraStore {
     fn reserve<'a: 'b, 'b>(

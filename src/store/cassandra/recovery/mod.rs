@@ -1,4 +1,4 @@
-//! Notices that a server has left writes unfinished, and starts a [sweep](super::sweep) for what they have left.
+//! Notices that a server has left writes unfinished, and starts a [sweep] for what they have left.
 //!
 //! Each server renews a row, its *heartbeat*, and deletes it if it stops with nothing unfinished. If it gives up cleaning up
 //! after a write, it writes a second row that it does not renew. The first of the living servers sweeps for all rows that
@@ -6,6 +6,9 @@
 //!
 //! A failed write may have renewed an index entry of the value that it was to replace. That entry *outlasts* the value,
 //! since its removal has the time of the value. While there are such entries, a third row asks for a sweep each day.
+
+pub(super) mod sweep;
+pub(super) mod unfinished;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,16 +18,16 @@ use bytes::{Buf, Bytes};
 use futures_util::future::{BoxFuture, join};
 use tokio::time::sleep;
 
+use self::unfinished::{NEVER, Unfinished};
 use super::clock::later;
 use super::database::{Change, Mutation, Part, Row, RowKey, Slice};
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows;
 use super::sections::SERVERS;
-use super::unfinished::{NEVER, Unfinished};
 use super::writes::Writer;
 use crate::domain::dot::Time;
-use crate::receipt::StoreError;
 use crate::store::{Recovery, ResolveRace, StoreFuture};
+use crate::support::receipt::StoreError;
 
 // The kinds of rows. The value of each is the time of the first write that may be unfinished.
 const HEARTBEAT: i64 = 0;

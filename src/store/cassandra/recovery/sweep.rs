@@ -6,18 +6,18 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::check::{PAGE_ROWS, TOGETHER, whole_bucket, whole_index};
-use super::clock::later;
-use super::database::{Consistency, Mutation, Partition, Row, Slice, Table};
-use super::requests::{Effort, Merged, Stream};
-use super::rows::StoredSibling;
-use super::writes::Writer;
-use super::{entries, milestones, names};
 use crate::domain::dot::Time;
 use crate::domain::key::{BucketName, ObjectName};
-use crate::receipt::StoreError;
 use crate::store::ResolveRace;
+use crate::store::cassandra::check::{PAGE_ROWS, TOGETHER, whole_bucket, whole_index};
+use crate::store::cassandra::clock::later;
+use crate::store::cassandra::database::{Consistency, Mutation, Partition, Row, Slice, Table};
+use crate::store::cassandra::requests::{Effort, Merged, Stream};
+use crate::store::cassandra::rows::StoredSibling;
+use crate::store::cassandra::writes::Writer;
+use crate::store::cassandra::{entries, milestones, names};
 use crate::store::pacing::Pacer;
+use crate::support::receipt::StoreError;
 
 struct Sweep<'a> {
     writer: &'a Writer,
@@ -28,7 +28,11 @@ struct Sweep<'a> {
 
 impl Writer {
     /// Returns the number of names and index entries that it has removed.
-    pub(super) async fn sweep(&self, since: Time, resolve: &ResolveRace) -> Result<u64, StoreError> {
+    pub(in crate::store::cassandra) async fn sweep(
+        &self,
+        since: Time,
+        resolve: &ResolveRace,
+    ) -> Result<u64, StoreError> {
         let (sweep, mut pacer, mut removed) = (Sweep { writer: self, since, resolve }, Pacer::begin(), 0);
         for table in [Table::Names, Table::Terms] {
             let mut after = None;

@@ -18,7 +18,7 @@ use std::time::SystemTime;
 use super::directory::BACKLOG_DIR;
 use super::log_entry;
 use crate::domain::dot::Time;
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::watermark::LogPosition;
 
 pub(crate) use self::commits::Commit;
 

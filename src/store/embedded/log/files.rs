@@ -15,7 +15,7 @@ use super::block;
 use super::disk::{Aligned, Disk, is_lasting, lasting};
 use super::file_list::FileList;
 use super::frame::{BLOCK_BYTES_MIN, FrameVersion};
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::watermark::LogPosition;
 
 // A file begins with this magic number. Then follow the version, the log's name, the size of a block, and a checksum of
 // everything before it. In the first version, the header ends with the name. After the header comes the size with

@@ -25,8 +25,8 @@
 use bytes::{Buf, BufMut};
 use crc32fast::Hasher;
 
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The smallest block. Files of the first version use it.
 pub(crate) const BLOCK_BYTES_MIN: usize = 512;

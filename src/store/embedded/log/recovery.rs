@@ -21,8 +21,8 @@ use thiserror::Error;
 use super::file_list::{self, FileList};
 use super::files::{FILE_HEADER_BYTES, FileHeader, file_path, files};
 use super::frame::{EntriesCheck, FrameHeader, HEADER_BYTES};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The size of the buffer, in bytes.
 const BUFFER_BYTES: usize = 256 * 1024;

@@ -10,9 +10,9 @@ use super::block;
 use super::disk::{Aligned, is_lasting, lasting};
 use super::files::{self, LogFile, LogFiles, LogOptions};
 use super::frame::FrameBuilder;
-use crate::receipt::FailureKind;
-use crate::receipt::watermark::LogPosition;
 use crate::store::embedded::open_files::LOG_FILES_KEPT_MAX;
+use crate::support::receipt::FailureKind;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The number of files that are kept for reuse. Further ones are deleted. After a flush, about this many are free: the
 /// files from before the flush, and those that were written during it.

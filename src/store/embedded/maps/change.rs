@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::codec::{StoredEntry, encode_pointer, encode_state};
 use super::read::{stored_entry, stored_state};
 use crate::domain::atomix::{MapEntry, MapKey, Partition};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::maps::{MapDelta, PartitionState};
+use crate::support::receipt::StoreError;
 
 /// Adds the rows of a delta to the batch. An entry that is already stored, or was replaced, changes nothing. So the
 /// same delta may be applied again.

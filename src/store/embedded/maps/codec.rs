@@ -10,10 +10,10 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::domain::atomix::{Digest, MapEntry, MapKey, MapName, Numbers, Partition, Partitions};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::maps::{MapDelta, PartitionState};
+use crate::support::receipt::StoreError;
 
 /// The value of a key's row.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::codec::{StoredEntry, decode_pointer, decode_state};
 use crate::domain::atomix::{Change, KeyPage, KeyState, PageLimits};
 use crate::domain::atomix::{MapEntry, MapKey, Partition};
-use crate::receipt::StoreError;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{row_key, row_value};
 use crate::store::maps::{PartitionState, Tombstone};
+use crate::support::receipt::StoreError;
 
 /// All partitions that have ever been written.
 ///

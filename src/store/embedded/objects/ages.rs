@@ -7,11 +7,11 @@ use super::header::Header;
 use super::read;
 use crate::domain::expiry;
 use crate::domain::key::BucketName;
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::NameRows;
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
+use crate::support::receipt::StoreError;
 
 /// A look-up costs about as much as to step over so many headers.
 const STEPS_PER_LOOK_UP: usize = 8;

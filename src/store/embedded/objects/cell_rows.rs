@@ -8,11 +8,11 @@ use bytes::Bytes;
 use super::header::Header;
 use super::packed::PackedCells;
 use crate::domain::cell::{CellKey, Path};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::{Gate, RestingRows, TreeView};
 use crate::store::embedded::tree::view::{Borrowed, Flow, Range};
+use crate::support::receipt::StoreError;
 
 /// A key is cut if it has more bytes than this after its table and id.
 const SUFFIX_BYTES_MAX: usize = KEY_BYTES_MAX - PREFIX_BYTES;

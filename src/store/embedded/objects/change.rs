@@ -17,13 +17,13 @@ use crate::domain::dot::{ActorId, Dot};
 use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::index::IndexEntry;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
 use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, CellKeys, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::changes::ROWS_ONE_BY_ONE_MAX;
 use crate::store::embedded::tree::view::{Range, View};
+use crate::support::receipt::StoreError;
 
 /// Turns a delta into changed rows of one object.
 pub(crate) struct ObjectChange<'a> {

@@ -7,10 +7,10 @@ use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::dot::Dot;
 use crate::domain::floor::{Floor, FloorTarget};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, CellRow, RowId};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::view::View;
+use crate::support::receipt::StoreError;
 
 /// The floor of one actor at a path.
 pub(crate) fn floor_at(path: Path, dot: Dot) -> Floor {

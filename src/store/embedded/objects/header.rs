@@ -11,11 +11,11 @@ use bytes::{Buf, BufMut, Bytes};
 use super::packed::PackedRows;
 use crate::domain::content::Content;
 use crate::domain::dot::{ActorId, Dot, Time};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::view::{Borrowed, Range, View, Visitor};
 use crate::store::encoding::payload::take_bool;
+use crate::support::receipt::StoreError;
 
 /// The description of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]

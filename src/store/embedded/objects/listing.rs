@@ -10,9 +10,9 @@ use bytes::Bytes;
 
 use super::header::Header;
 use crate::domain::key::{BucketName, ObjectName, prefix_end};
-use crate::receipt::StoreError;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::embedded::{row_key, row_value};
+use crate::support::receipt::StoreError;
 
 /// The listed keys of a bucket after `after`.
 ///

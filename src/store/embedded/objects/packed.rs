@@ -11,9 +11,9 @@ use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 use prost::length_delimiter_len;
 
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, PREFIX_BYTES, RowId};
 use crate::store::embedded::tree::view::{Borrowed, Flow, Range, Visitor, bound_key, is_before};
+use crate::support::receipt::StoreError;
 
 const DAMAGED: StoreError = StoreError::Damaged { what: "packed rows" };
 /// The first capacity of an index is one entry for so many bytes, up to this number of entries.

@@ -7,19 +7,19 @@ use bytes::Bytes;
 use super::floors::floors_above;
 use super::header::{Header, SiblingEntry};
 use super::scan::{LivePages, LiveScan};
-use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{content, object};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, CellKeys, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::View;
 use crate::store::encoding::payload::decode_payload;
 use crate::store::{Layout, ObjectState, OpenObject, Seen};
+use crate::support::budget::SMALL_BYTES_MAX;
+use crate::support::receipt::StoreError;
 
 /// An object at the time of a read.
 #[derive(Debug)]

@@ -7,13 +7,11 @@ use std::ops::ControlFlow;
 use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
 use super::header::Header;
-use crate::budget::SMALL_BYTES_MAX;
 use crate::domain::cell::{Cell, CellKey, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::{Dot, Time};
 use crate::domain::floor::{Floor, FloorTarget};
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key::{self, DAMAGED_CELL};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::{Gate, TreeView};
@@ -21,6 +19,8 @@ use crate::store::embedded::tree::view::{Borrowed, Flow};
 use crate::store::encoding::payload::decode_payload;
 use crate::store::encoding::place::{BorrowedElement, after_path, take_path_with};
 use crate::store::{Ahead, CellPages, StoreFuture};
+use crate::support::budget::SMALL_BYTES_MAX;
+use crate::support::receipt::StoreError;
 
 /// The number of cells in a page. Such a page takes some tens of kilobytes, and a fraction of a millisecond.
 const CELLS_PER_PAGE: usize = 256;

@@ -14,13 +14,13 @@ use super::header::Header;
 use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::dot::Dot;
-use crate::receipt::StoreError;
 use crate::store::embedded::options::RowLimits;
 use crate::store::embedded::row_key::{self, RowId, RowKey};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::batch::Queued;
 use crate::store::embedded::tree::changes::ChangedRows;
 use crate::store::embedded::tree::view::{Range, View};
+use crate::support::receipt::StoreError;
 
 /// The sweeps that have begun.
 pub(crate) struct Sweeper {

@@ -5,11 +5,11 @@ use bytes::Bytes;
 use super::header::Header;
 use crate::domain::context::CausalContext;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
 use crate::store::TombstonePage;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::Range;
 use crate::store::embedded::{row_key, row_value};
+use crate::support::receipt::StoreError;
 
 /// The number of headers that one call reads.
 const PAGE_ROWS: usize = 1024;

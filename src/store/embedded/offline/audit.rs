@@ -12,7 +12,6 @@ use super::findings::{self, Observer};
 use crate::domain::atomix::{Numbers, Partitions};
 use crate::domain::cell::Path;
 use crate::domain::key::ObjectName;
-use crate::receipt::StoreError;
 use crate::store::embedded::maps::change::pointer_rows;
 use crate::store::embedded::maps::codec::{StoredEntry, decode_pointer, decode_state, encode_pointer, encode_state};
 use crate::store::embedded::objects::header::Header;
@@ -23,6 +22,7 @@ use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::store::encoding::payload::decode_payload;
 use crate::store::maps::PartitionState;
+use crate::support::receipt::StoreError;
 
 /// Puts or deletes a row.
 pub(super) type Mend<'a> = dyn FnMut(Bytes, Option<Bytes>) -> Result<(), StoreError> + 'a;

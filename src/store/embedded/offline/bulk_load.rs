@@ -11,7 +11,6 @@ use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
-use crate::receipt::StoreError;
 use crate::store::BulkLoad;
 use crate::store::embedded::maps::codec::encode_state;
 use crate::store::embedded::objects::change::ObjectChange;
@@ -23,6 +22,7 @@ use crate::store::embedded::tree::ingest::Ingest;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::{maps, row_key, row_value};
 use crate::store::maps::{MapDelta, PartitionState};
+use crate::support::receipt::StoreError;
 
 pub(super) struct TableLoad<'a> {
     ingest: Ingest<'a>,

@@ -17,8 +17,6 @@ use super::audit::Audit;
 use super::check::{check_files, check_rows, current_format, failed};
 use super::findings::{Observer, subject, subjects_in};
 use crate::domain::atomix::Partitions;
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
 use crate::store::SECURITY_RECORD;
 use crate::store::embedded::directory::{self, LOG_DIR, OpenError, REPAIRED_DIR, TABLES_DIR, remove_dir};
 use crate::store::embedded::examine::whole_log;
@@ -36,6 +34,8 @@ use crate::store::embedded::tree::tables::Tables;
 use crate::store::embedded::tree::view::View;
 use crate::store::embedded::{identity, maps, row_key, row_value, unsecured};
 use crate::store::records::{HISTORY, MAP_GROUP, STANDBY, new_history};
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The new tables and the report, while they are written.
 const UNFINISHED_DIR: &str = "repair.new";

@@ -3,7 +3,7 @@
 use super::super::throttle::RUNS_MAX;
 use super::model::{Item, MIB, Model, wait_until};
 use super::*;
-use crate::receipt::FailureKind;
+use crate::support::receipt::FailureKind;
 
 #[test]
 fn a_large_sweep_makes_few_runs_and_leaves_half_of_the_budget_to_clients() {

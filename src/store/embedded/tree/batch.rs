@@ -10,7 +10,7 @@ use super::garbage::Garbage;
 use super::layers::TreeView;
 use super::memtable::SequenceNumber;
 use super::view::{Range, View, Visitor};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The key and the value of a row of the sweep's queue.
 pub(crate) type Queued = (Bytes, Bytes);

@@ -7,7 +7,7 @@ use crossbeam_utils::CachePadded;
 use thread_local::ThreadLocal;
 
 use super::bulk;
-use crate::telemetry::work;
+use crate::support::telemetry::work;
 
 /// Rows and bytes since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::memtable::{Entry, Linked, Memtable, SequenceNumber};
 use super::view::{Borrowed, is_before};
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::watermark::LogPosition;
 
 /// Values up to this size are copied out of their rows, in bytes. To share one for the first time would allocate.
 const COPIED_BYTES_MAX: usize = 48;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use lsm_tree::Table;
 use rustix::io::Errno;
 
-use crate::receipt::{FailureKind, StoreError};
+use crate::support::receipt::{FailureKind, StoreError};
 
 /// The tables in which damage was found, by their numbers, with the texts of their errors.
 #[derive(Default)]

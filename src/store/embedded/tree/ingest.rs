@@ -15,9 +15,9 @@ use super::merge_control::Priority;
 use super::pieces;
 use super::tables::Tables;
 use super::writeback::WritebackAside;
-use crate::receipt::StoreError;
 use crate::store::embedded::row_key;
 use crate::store::embedded::throttle::RUNS_MAX;
+use crate::support::receipt::StoreError;
 
 /// Rows that are out of order are sorted in memory up to this size.
 const UNSORTED_BYTES_MAX: usize = if cfg!(test) { 16 * 1024 } else { 32 * 1024 * 1024 };

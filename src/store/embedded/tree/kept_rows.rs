@@ -9,7 +9,7 @@ use super::bulk::BulkBuilder;
 use super::cursors::Cursors;
 use super::memtable::{Memtable, SequenceNumber};
 use super::view::{Range, bound_key};
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::watermark::LogPosition;
 
 /// Values of up to so many bytes are copied, and larger ones are shared with the memtable.
 const COPIED_BYTES_MAX: usize = 1024;

@@ -24,8 +24,8 @@ use super::resting::{Resting, RestingScan};
 use super::table_files::{ReadShare, reopen};
 use super::table_set::{TableRows, TableSet};
 use super::view::{Borrowed, Flow, Range, View, Visitor, bound_key};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The layers for all reads from a sequence number on.
 #[derive(Clone)]

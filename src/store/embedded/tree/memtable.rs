@@ -19,8 +19,8 @@ use hashbrown::HashTable;
 
 use super::bulk::Bulk;
 use super::large_rows::LargeRows;
-use crate::receipt::watermark::LogPosition;
 use crate::store::embedded::row_key;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The memory for a row without its key and value, in bytes. It includes the nodes, the handles and the overhead of the
 /// allocator.

@@ -19,7 +19,7 @@ use super::table_set::{Run, TableSet};
 use super::tables::{ALL_OLD_VERSIONS, LEVEL_RUNS_MAX, Tables};
 use super::view::Range;
 use super::writeback::PIECE_BYTES;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The size at which a merge begins a new table, in bytes. The sizes of the levels follow from it, and unit tests reach
 /// several levels with little data.

@@ -53,9 +53,9 @@ use self::layers::{Layers, TreeView, write_rows};
 use self::memtable::{Memtable, SequenceNumber};
 use self::table_set::TableSet;
 use self::tables::{TableCounts, Tables};
-use crate::receipt::StoreError;
-use crate::receipt::watermark::LogPosition;
 use crate::store::pacing::Pacer;
+use crate::support::receipt::StoreError;
+use crate::support::receipt::watermark::LogPosition;
 
 /// The tree. Clones share it.
 #[derive(Clone)]

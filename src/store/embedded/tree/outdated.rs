@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::view::Range;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The keys of the rows, each with the damage that has held up its write. There are hardly ever any.
 #[derive(Clone, Default)]

@@ -20,7 +20,7 @@ use lsm_tree::{AbstractTree, AnyTree, SeqNo};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::view::{Range, bound_key};
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The size of a piece, and of the largest value that stays whole, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;

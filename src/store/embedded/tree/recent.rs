@@ -48,7 +48,7 @@ impl Recent {
 mod tests {
     use super::super::memtable::SequenceNumber;
     use super::*;
-    use crate::receipt::watermark::LogPosition;
+    use crate::support::receipt::watermark::LogPosition;
 
     fn memtable(rows: &[(&'static str, Option<&'static str>)]) -> Arc<Memtable> {
         let memtable = Memtable::default();

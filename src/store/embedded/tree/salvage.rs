@@ -18,7 +18,7 @@ use super::damage::{is_damage, tables_error};
 use super::table_files::{TableFile, TableFiles};
 use super::table_set::may_hide;
 use super::view::Range;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The versions in a table, in order. An error stands for those that cannot be read.
 type Versions<'a> = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>> + 'a>;

@@ -11,7 +11,7 @@ use super::damage::DamagedTables;
 use super::disk_waits::DiskWaits;
 use super::pieces::{self, Head};
 use super::view::Range;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// With this number, the crate returns the last version of a row.
 const LAST_VERSION: u64 = u64::MAX;

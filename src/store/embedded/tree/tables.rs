@@ -33,10 +33,10 @@ use super::table_set::{Run, TableSet};
 use super::unfinished::Unfinished;
 use super::verified::Verified;
 use super::writeback::Writeback;
-use crate::receipt::StoreError;
 use crate::store::embedded::disk_space::DiskSpace;
 use crate::store::embedded::open_files::cached_tables_max;
 use crate::store::pacing::Pacer;
+use crate::support::receipt::StoreError;
 
 /// The size of a block of rows before it is compressed, in bytes. A look-up reads one block.
 const BLOCK_SIZE_BYTES: u32 = 4096;

@@ -5,7 +5,7 @@ use std::ops::{Bound, ControlFlow, Deref};
 use bytes::Bytes;
 
 use crate::domain::key::prefix_end;
-use crate::receipt::StoreError;
+use crate::support::receipt::StoreError;
 
 /// The rows of one moment.
 pub(crate) trait View {

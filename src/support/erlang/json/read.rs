@@ -3,7 +3,7 @@
 
 use thiserror::Error;
 
-use crate::erlang::Term;
+use crate::support::erlang::Term;
 
 /// The largest depth of nested lists and objects.
 const DEPTH_MAX: usize = 128;
@@ -296,7 +296,7 @@ mod tests {
     use proptest::sample::select;
 
     use super::*;
-    use crate::erlang::json::render;
+    use crate::support::erlang::json::render;
 
     fn read(text: &str) -> Result<Term, ParseError> {
         parse(text.as_bytes(), 1000)

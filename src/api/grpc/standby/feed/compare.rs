@@ -11,11 +11,11 @@ use super::connect::Standby;
 use super::error::Lost;
 use super::progress::Progress;
 use super::stream::{BackupStream, REQUEST};
+use crate::api::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use crate::api::grpc::generated::ombak::standby::{FindMissingRequest, ListDigestsRequest, ListDigestsResponse};
+use crate::api::grpc::standby::service::{KEY_PAGE, from_wire, to_wire};
 use crate::domain::atomix::{Change, Partition};
 use crate::engine::atomix::Maps;
-use crate::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
-use crate::grpc::generated::ombak::standby::{FindMissingRequest, ListDigestsRequest, ListDigestsResponse};
-use crate::grpc::standby::{KEY_PAGE, from_wire, to_wire};
 
 /// How long a standby may take to answer for one page of keys.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);

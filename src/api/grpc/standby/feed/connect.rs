@@ -7,24 +7,24 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::error::FeedError;
 use super::options::{FeedLogin, FeedOptions};
-use crate::grpc::error::in_one_line;
-use crate::grpc::keepalive::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
-use crate::tls::TlsClient;
+use crate::api::grpc::error::in_one_line;
+use crate::api::grpc::keepalive::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
+use crate::support::tls::TlsClient;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a standby. It can be cloned.
-pub(in crate::grpc) type Standby = InterceptedService<Channel, FeedLogin>;
+pub(in crate::api::grpc) type Standby = InterceptedService<Channel, FeedLogin>;
 
 /// Opens connections to a standby.
-pub(in crate::grpc) struct Connector {
+pub(in crate::api::grpc) struct Connector {
     endpoint: Endpoint,
     tls: Option<TlsClient>,
     login: FeedLogin,
 }
 
 impl Connector {
-    pub(in crate::grpc) fn new(options: &FeedOptions) -> Result<Self, FeedError> {
+    pub(in crate::api::grpc) fn new(options: &FeedOptions) -> Result<Self, FeedError> {
         let FeedOptions { to, tls, login, .. } = options;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let url = if to.contains("://") { to.clone() } else { format!("{scheme}://{to}") };
@@ -45,7 +45,7 @@ impl Connector {
     }
 
     /// Connects to the standby. The error is one line.
-    pub(in crate::grpc) async fn connect(&self) -> Result<Standby, String> {
+    pub(in crate::api::grpc) async fn connect(&self) -> Result<Standby, String> {
         let channel = match &self.tls {
             None => self.endpoint.connect().await,
             Some(tls) => self.endpoint.connect_with_connector(tls.connector()).await,

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::error::Lost;
 use super::stream::{BackupStream, REQUEST};
+use crate::api::grpc::generated::atomix::pb::map::BackupRequest;
 use crate::engine::atomix::Maps;
-use crate::grpc::generated::atomix::pb::map::BackupRequest;
 
 /// The largest number of unanswered requests on one stream (`atomix.md#backup-streams`).
 const REQUESTS_IN_FLIGHT_MAX: usize = 64;

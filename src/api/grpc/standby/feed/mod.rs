@@ -24,14 +24,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use self::compare::Comparison;
-pub(super) use self::connect::{Connector, Standby};
+pub(in crate::api::grpc) use self::connect::{Connector, Standby};
 use self::error::Lost;
 use self::follow::{Acknowledged, Follower};
 use self::progress::Progress;
 use self::stream::BackupStream;
-use super::generated::ombak::standby::standby_service_client::StandbyServiceClient;
+use crate::api::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
 use crate::engine::atomix::{Maps, StandbyMark};
-use crate::telemetry::task::Tasks;
+use crate::support::telemetry::task::Tasks;
 
 pub use self::error::FeedError;
 pub use self::options::{FeedLogin, FeedOptions};
@@ -60,7 +60,7 @@ pub async fn feed(maps: Maps, mut options: FeedOptions, tell: Tell<'_>) -> Resul
             Lost::ForGood(error) => return Err(error),
             Lost::ForNow(problem) => problem,
         };
-        tracing::info!(to = %options.to, %problem, "a standby is lost");
+        tracing::info!(target: "ombak::grpc::feed", to = %options.to, %problem, "a standby is lost");
         progress.change(|progress| {
             progress.phase = FeedPhase::Connecting;
             progress.problem = Some(problem);

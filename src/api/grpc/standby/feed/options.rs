@@ -7,7 +7,7 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use crate::security::basic_authorization;
-use crate::tls::TlsClient;
+use crate::support::tls::TlsClient;
 
 /// The options of a feed.
 #[derive(Clone, Debug)]

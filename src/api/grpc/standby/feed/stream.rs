@@ -9,12 +9,12 @@ use tonic::{Status, Streaming};
 
 use super::connect::Standby;
 use super::error::Lost;
+use crate::api::grpc::generated::atomix::pb::headers::ResponseStatus;
+use crate::api::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
+use crate::api::grpc::generated::atomix::pb::map::{BackupRequest, BackupResponse};
+use crate::api::grpc::header;
 use crate::domain::atomix::Partition;
 use crate::domain::atomix::{Change, PageLimits};
-use crate::grpc::generated::atomix::pb::headers::ResponseStatus;
-use crate::grpc::generated::atomix::pb::map::map_service_client::MapServiceClient;
-use crate::grpc::generated::atomix::pb::map::{BackupRequest, BackupResponse};
-use crate::grpc::header;
 
 /// The limits of one request (`atomix.md#backup-streams`).
 pub(super) const REQUEST: PageLimits = PageLimits { entries_max: 256, size_bytes_max: 1024 * 1024 };

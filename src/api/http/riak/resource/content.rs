@@ -5,15 +5,15 @@ use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 
 use super::link;
+use crate::api::http::request::Head;
+use crate::api::http::response::{HEADERS_MAX, set};
+use crate::api::http::riak::condition::http_date;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::route::Form;
+use crate::api::http::riak::spelling::{INDEX, METADATA, is_metadata, title_case};
+use crate::api::riak::ReplyValue;
 use crate::domain::content::Content;
 use crate::engine::ObjectView;
-use crate::http::request::Head;
-use crate::http::response::{HEADERS_MAX, set};
-use crate::http::riak::condition::http_date;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::route::Form;
-use crate::http::riak::spelling::{INDEX, METADATA, is_metadata, title_case};
-use crate::riak::ReplyValue;
 
 /// The media type of a value if its writer gave none.
 const TYPE_DEFAULT: &str = "application/octet-stream";

@@ -2,16 +2,16 @@
 
 use hyper::{Method, StatusCode};
 
+use crate::api::http::response::{self, Response, TEXT};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::{self, Found};
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::{Chosen, Offer};
+use crate::api::http::riak::parameter::{Reader, Replicas};
+use crate::api::riak::datatype;
 use crate::domain::key::ObjectName;
 use crate::engine::EngineError;
-use crate::http::response::{self, Response, TEXT};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::{self, Found};
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::http::riak::parameter::{Reader, Replicas};
-use crate::riak::datatype;
 
 /// A counter.
 pub(super) struct Counter {

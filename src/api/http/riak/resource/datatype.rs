@@ -5,26 +5,26 @@ use hyper::{Method, StatusCode};
 
 use super::object::location;
 use super::operation;
+use crate::api::http::bom::without_bom;
+use crate::api::http::request::form_encoded;
+use crate::api::http::response::{self, JSON, Response, set};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::{self, Found};
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::json::NotText;
+use crate::api::http::riak::negotiate::Chosen;
+use crate::api::http::riak::parameter::{Reader, Replicas};
+use crate::api::http::riak::route::Form;
+use crate::api::json::Dialect;
+use crate::api::json::operation::check_elements;
+use crate::api::json::value::JsonValue;
+use crate::api::riak::datatype;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{DataTypeBucket, EngineError, Fetched, Update, decode_aside, name_to_write, text_elements};
-use crate::http::bom::without_bom;
-use crate::http::request::form_encoded;
-use crate::http::response::{self, JSON, Response, set};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::{self, Found};
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::json::NotText;
-use crate::http::riak::negotiate::Chosen;
-use crate::http::riak::parameter::{Reader, Replicas};
-use crate::http::riak::route::Form;
-use crate::json::Dialect;
-use crate::json::operation::check_elements;
-use crate::json::value::JsonValue;
-use crate::riak::datatype;
 
 /// The value of a data type. Without a key, this is a new object, which gets a generated key.
 pub(super) struct Typed {

@@ -7,14 +7,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use hyper::StatusCode;
 
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::fold::{Fold, Told};
-use crate::http::riak::negotiate::Chosen;
-use crate::http::riak::parameter::{integer, printed};
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::fold::{Fold, Told};
+use crate::api::http::riak::negotiate::Chosen;
+use crate::api::http::riak::parameter::{integer, printed};
 
 /// The names of the tree sizes, with the number of branches.
 const SIZES: [(&str, usize); 6] =

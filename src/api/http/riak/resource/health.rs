@@ -2,11 +2,11 @@
 
 use hyper::StatusCode;
 
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer};
 
 pub(super) enum Health {
     /// Whether the process can answer. The state of the store does not matter: if it has failed, the server still

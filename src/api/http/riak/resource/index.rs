@@ -6,20 +6,20 @@ use bytes::Bytes;
 use hyper::StatusCode;
 
 use super::pages::{Format, Items};
+use crate::api::http::request::Head;
+use crate::api::http::response::{self, Response, set};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::multipart::Multipart;
+use crate::api::http::riak::negotiate::Chosen;
+use crate::api::http::riak::parameter::{integer, printed, timeout};
+use crate::api::riak::index_query::{Query, allows_pattern};
+use crate::api::riak::{Switch, continuation, index_failure, pattern_failure};
 use crate::domain::index::{BUCKET_INDEX, IndexRange, lower_case};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
-use crate::http::request::Head;
-use crate::http::response::{self, Response, set};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::multipart::Multipart;
-use crate::http::riak::negotiate::Chosen;
-use crate::http::riak::parameter::{integer, printed, timeout};
-use crate::riak::index_query::{Query, allows_pattern};
-use crate::riak::{Switch, continuation, index_failure, pattern_failure};
 
 /// A query of an index.
 pub(super) struct Index {

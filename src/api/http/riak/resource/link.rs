@@ -2,9 +2,9 @@
 
 use percent_encoding::{AsciiSet, percent_encode};
 
+use crate::api::http::request::{decoded, form_encoded};
+use crate::api::http::riak::route::Form;
 use crate::domain::content::Link;
-use crate::http::request::{decoded, form_encoded};
-use crate::http::riak::route::Form;
 
 /// The most places in a piece of the header at which a link is tried. Each try may read the whole piece.
 const STARTS_MAX: usize = 16;

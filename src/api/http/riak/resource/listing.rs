@@ -5,17 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::StatusCode;
 
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::Chosen;
+use crate::api::http::riak::parameter::timeout;
+use crate::api::http::riak::route::Form;
+use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Off, Switch};
 use crate::domain::key::BucketName;
 use crate::engine::{EngineError, Listing};
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::Chosen;
-use crate::http::riak::parameter::timeout;
-use crate::http::riak::route::Form;
-use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Off, Switch};
 
 use super::pages::{Format, Items};
 use super::props;

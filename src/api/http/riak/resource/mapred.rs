@@ -7,19 +7,19 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use tokio::sync::mpsc::Receiver;
 
-use crate::budget::Reservation;
+use crate::api::http::body::{Body, Source};
+use crate::api::http::bom::without_bom;
+use crate::api::http::response::{self, JSON, Response, set};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::{Refusal, job_failure};
+use crate::api::http::riak::multipart::Multipart;
+use crate::api::http::riak::negotiate::{Chosen, Offer};
+use crate::api::riak::{Switch, check_job_or_search, start_job};
 use crate::engine::{EngineError, Turn, text_elements};
-use crate::http::body::{Body, Source};
-use crate::http::bom::without_bom;
-use crate::http::response::{self, JSON, Response, set};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::{Refusal, job_failure};
-use crate::http::riak::multipart::Multipart;
-use crate::http::riak::negotiate::{Chosen, Offer};
 use crate::mapreduce::{Charge, Job, PhaseResults, SearchInput, Sent};
-use crate::riak::{Switch, check_job_or_search, start_job};
+use crate::support::budget::Reservation;
 
 const USAGE: &str = "This resource accepts POSTs with bodies containing JSON of the form:\n{\n \
     \"inputs\":[...list of inputs...],\n \"query\":[...list of map/reduce phases...]\n}\n";

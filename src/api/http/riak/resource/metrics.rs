@@ -2,12 +2,12 @@
 
 use hyper::StatusCode;
 
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::telemetry::exposition;
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::{Chosen, Offer};
+use crate::support::telemetry::exposition;
 
 /// The metrics.
 pub(super) struct Metrics;

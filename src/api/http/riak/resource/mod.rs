@@ -26,7 +26,7 @@ use super::ask::Ask;
 use super::decide::decide;
 use super::error::Refusal;
 use super::route::{Form, Route};
-use crate::http::response::Response;
+use crate::api::http::response::Response;
 
 /// Passes a request to the resource of its URL.
 pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response, Refusal> {

@@ -7,6 +7,19 @@ use hyper::{Method, StatusCode};
 
 use super::content::{self, Sibling};
 use super::link;
+use crate::api::http::guarantees::{IDEMPOTENCY_KEY, conditions};
+use crate::api::http::request::{Head, encoded};
+use crate::api::http::response::{self, MULTIPART, Response, TEXT, set};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::{self, Found};
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::{Refusal, index_entries};
+use crate::api::http::riak::multipart::Multipart;
+use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer, media_type};
+use crate::api::http::riak::parameter::{Reader, Replicas, timeout};
+use crate::api::http::riak::route::Form;
+use crate::api::http::riak::spelling::MetadataNames;
+use crate::api::riak::ReplyValue;
 use crate::domain::content::{Content, Link};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::index;
@@ -15,19 +28,6 @@ use crate::domain::metadata::{MetadataLimits, MetadataSize};
 use crate::domain::object::PutCondition;
 use crate::domain::precondition::{Preconditions, Tags};
 use crate::engine::{DeleteRequest, Guarantees, ObjectView, PutRequest, name_to_write};
-use crate::http::guarantees::{IDEMPOTENCY_KEY, conditions};
-use crate::http::request::{Head, encoded};
-use crate::http::response::{self, MULTIPART, Response, TEXT, set};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::{self, Found};
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::{Refusal, index_entries};
-use crate::http::riak::multipart::Multipart;
-use crate::http::riak::negotiate::{Chosen, Encoding, Offer, media_type};
-use crate::http::riak::parameter::{Reader, Replicas, timeout};
-use crate::http::riak::route::Form;
-use crate::http::riak::spelling::MetadataNames;
-use crate::riak::ReplyValue;
 
 /// An object. Without a key, this is a new object, which gets a generated key.
 pub(super) struct Object {

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
+use crate::api::json::Dialect;
+use crate::api::json::error::Fault;
+use crate::api::json::operation::{Parser, TERMS_MAX};
 use crate::domain::datatype::{DataType, Operation};
-use crate::json::Dialect;
-use crate::json::error::Fault;
-use crate::json::operation::{Parser, TERMS_MAX};
 
 /// Reads an operation, and its context if there is one.
 pub(super) fn parse(

@@ -5,17 +5,17 @@ use std::io;
 use bytes::Bytes;
 use hyper::StatusCode;
 
+use crate::api::http::body::{Body, Source};
+use crate::api::http::response::{self, JSON, Response};
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::json::{self, NotText};
+use crate::api::http::riak::multipart::Multipart;
+use crate::api::json::text::push_ascii;
+use crate::api::riak::index_query::Results;
+use crate::api::riak::stream_error;
 use crate::domain::index::Posting;
 use crate::engine::Listing;
-use crate::http::body::{Body, Source};
-use crate::http::response::{self, JSON, Response};
-use crate::http::riak::error::Refusal;
-use crate::http::riak::json::{self, NotText};
-use crate::http::riak::multipart::Multipart;
-use crate::json::text::push_ascii;
-use crate::receipt::Receipt;
-use crate::riak::index_query::Results;
-use crate::riak::stream_error;
+use crate::support::receipt::Receipt;
 
 /// Where the pages come from.
 pub(super) enum Items {

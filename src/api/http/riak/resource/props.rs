@@ -4,21 +4,21 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 
+use crate::api::http::bom::without_bom;
+use crate::api::http::error::HttpError;
+use crate::api::http::response::{self, JSON, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::json::{self, NotText};
+use crate::api::http::riak::negotiate::Chosen;
+use crate::api::riak::{known_change, parse_props, property_json};
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
 use crate::domain::props::BucketProps;
 use crate::engine::EngineError;
-use crate::erlang::Term;
-use crate::erlang::print::binary;
-use crate::http::bom::without_bom;
-use crate::http::error::HttpError;
-use crate::http::response::{self, JSON, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::json::{self, NotText};
-use crate::http::riak::negotiate::Chosen;
-use crate::riak::{known_change, parse_props, property_json};
+use crate::support::erlang::Term;
+use crate::support::erlang::print::binary;
 
 /// The largest text with properties, in bytes.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;

@@ -3,11 +3,11 @@
 use hyper::{Method, StatusCode};
 use serde_json::json;
 
-use crate::http::response::{self, JSON, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Offer};
+use crate::api::http::response::{self, JSON, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::{Chosen, Offer};
 
 const BINARY: &str = "application/octet-stream";
 

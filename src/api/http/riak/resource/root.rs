@@ -2,11 +2,11 @@
 
 use hyper::StatusCode;
 
-use crate::http::response::{self, HTML, JSON, Response, set};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
+use crate::api::http::response::{self, HTML, JSON, Response, set};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer};
 
 /// Riak's names for resources, and the beginnings of their URLs.
 const RESOURCES: [(&str, &str); 13] = [

@@ -3,13 +3,13 @@
 use hyper::StatusCode;
 use serde_json::json;
 
-use crate::http::response::{self, JSON, Response, TEXT};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::json::object;
-use crate::http::riak::negotiate::{Chosen, Encoding, Offer};
-use crate::riak::stats::{Node, stats};
+use crate::api::http::response::{self, JSON, Response, TEXT};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::json::object;
+use crate::api::http::riak::negotiate::{Chosen, Encoding, Offer};
+use crate::api::riak::stats::{Node, stats};
 
 /// The statistics.
 pub(super) struct Stats;

@@ -10,20 +10,20 @@ use hyper::{HeaderMap, Method, StatusCode};
 
 use super::content::{self, Sibling};
 use super::link;
+use crate::api::http::request::decoded;
+use crate::api::http::response::{self, MULTIPART, Response, set};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::{Found, http_date};
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::multipart::Multipart;
+use crate::api::http::riak::negotiate::{Chosen, Offer};
+use crate::api::http::riak::route::Form;
+use crate::api::riak::ReplyValue;
 use crate::domain::content::Link;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::ReadOptions;
-use crate::http::request::decoded;
-use crate::http::response::{self, MULTIPART, Response, set};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::{Found, http_date};
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::multipart::Multipart;
-use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::http::riak::route::Form;
-use crate::riak::ReplyValue;
 
 /// The greatest number of objects that one request may visit. An answer with more of them would be useless.
 const OBJECTS_MAX: usize = 100_000;

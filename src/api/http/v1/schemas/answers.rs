@@ -3,8 +3,8 @@
 use serde_json::{Value as Json, json};
 
 use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema};
+use crate::api::http::problem::Code;
 use crate::domain::datatype::DataType;
-use crate::http::problem::Code;
 
 pub(super) fn schemas() -> Named {
     let (bytes, context, text) = (|| schema("Bytes"), || schema("Context"), || of_type("string"));

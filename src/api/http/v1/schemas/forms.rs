@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 pub(super) type Named = Vec<(&'static str, Json)>;
 
 /// A reference to a schema.
-pub(in crate::http::v1) fn schema(name: &str) -> Json {
+pub(in crate::api::http::v1) fn schema(name: &str) -> Json {
     json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 

@@ -8,7 +8,7 @@ use super::forms::{
 use crate::domain::datatype::DataType;
 
 /// The `type` of an object without a data type.
-pub(in crate::http::v1) const PLAIN: &str = "object";
+pub(in crate::api::http::v1) const PLAIN: &str = "object";
 
 pub(super) fn schemas() -> Named {
     [values(), objects(), parts()].concat()

@@ -3,7 +3,7 @@
 use thiserror::Error;
 
 use super::layout::MapOpLayout;
-use crate::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::generated::map_field::MapFieldType;
 
 /// A map operation cannot be interpreted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

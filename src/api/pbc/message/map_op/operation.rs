@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::generated::map_field::MapFieldType;
 
 /// A decoded map operation. Adds are carried out first, then removes, then updates. Each list keeps its order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

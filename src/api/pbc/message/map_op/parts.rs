@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use super::wire::MapOp;
-use crate::message::fields::for_each;
+use crate::api::pbc::message::fields::for_each;
 
 /// A `MapField`.
 #[derive(Clone, Copy, Default)]
@@ -86,7 +86,7 @@ mod tests {
     use prost::encoding::{WireType, encode_key, encode_varint};
 
     use super::*;
-    use crate::message::generated::{CounterOp, MapField, MapUpdate, SetOp};
+    use crate::api::pbc::message::generated::{CounterOp, MapField, MapUpdate, SetOp};
 
     fn delimited(number: u32, content: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();

@@ -8,9 +8,9 @@ use super::layout::MapOpLayout;
 use super::operation::{FieldName, FieldOperation, FieldUpdate, MapOperation};
 use super::parts::{FieldParts, UpdateParts};
 use super::wire::MapOp;
-use crate::message::generated::map_field::MapFieldType;
-use crate::message::generated::map_update::FlagOp;
-use crate::message::generated::{MapField, MapUpdate};
+use crate::api::pbc::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::generated::map_update::FlagOp;
+use crate::api::pbc::message::generated::{MapField, MapUpdate};
 
 /// Parses an operation, and remembers the layout that its parts reveal.
 pub(super) struct Reader {

@@ -1,7 +1,7 @@
 use super::*;
-use crate::message::generated::map_field::MapFieldType;
-use crate::message::generated::map_update::FlagOp;
-use crate::message::generated::{CounterOp, SetOp};
+use crate::api::pbc::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::generated::map_update::FlagOp;
+use crate::api::pbc::message::generated::{CounterOp, SetOp};
 
 const AUTO: MapOpOptions = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: 8 };
 

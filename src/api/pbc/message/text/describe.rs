@@ -5,8 +5,8 @@ use prost_reflect::{FieldDescriptor, Kind};
 use super::TextError;
 use super::parse::unknown_message;
 use super::schema::pool;
-use crate::message::code::{Code, Direction};
-use crate::message::map_op::MapOpLayout;
+use crate::api::pbc::message::code::{Code, Direction};
+use crate::api::pbc::message::map_op::MapOpLayout;
 
 /// A line for each code.
 pub(crate) fn describe_codes() -> String {

@@ -6,8 +6,8 @@ use prost_reflect::{DescriptorPool, DynamicMessage};
 
 use super::schema::{descriptor, pool};
 use super::{AnyMessage, TextError};
-use crate::message::code::Code;
-use crate::message::map_op::MapOpLayout;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::map_op::MapOpLayout;
 
 /// The parser is recursive, and has no limit of its own.
 const NESTING_MAX: usize = 500;

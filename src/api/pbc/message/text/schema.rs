@@ -6,9 +6,9 @@ use prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
-use crate::message::code::Code;
-use crate::message::generated::DESCRIPTORS;
-use crate::message::map_op::MapOpLayout;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::generated::DESCRIPTORS;
+use crate::api::pbc::message::map_op::MapOpLayout;
 
 pub(super) fn pool(layout: MapOpLayout) -> &'static DescriptorPool {
     static RELEASED: LazyLock<DescriptorPool> = LazyLock::new(|| build(MapOpLayout::Released).unwrap_or_default());

@@ -5,9 +5,9 @@ use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 
 use super::schema::descriptor;
 use super::{AnyMessage, DEPTH_MAX};
-use crate::message::code::Code;
-use crate::message::fields::Field;
-use crate::message::map_op::MapOpLayout;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::fields::Field;
+use crate::api::pbc::message::map_op::MapOpLayout;
 
 const VALUE_BYTES_MAX: usize = 100;
 /// Each field takes memory when it is decoded, an unknown one too.

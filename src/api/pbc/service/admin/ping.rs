@@ -1,7 +1,7 @@
 //! RpbPingReq.
 
-use crate::message::Reply;
+use crate::api::pbc::message::Reply;
 
-pub(in crate::service) fn ping() -> Reply {
+pub(in crate::api::pbc::service) fn ping() -> Reply {
     Reply::Ping
 }

@@ -1,19 +1,24 @@
 //! RpbGetBucketKeyPreflistReq (`riak-behaviour.md#preflists`): the partitions in which Riak's ring would keep a key.
 //! Here they are all on this node.
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{
+    RpbBucketKeyPreflistItem, RpbGetBucketKeyPreflistReq, RpbGetBucketKeyPreflistResp,
+};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::kv::name::{checked, no_bucket_type};
+use crate::api::pbc::service::refusal::Refusal;
 use crate::domain::key::ObjectName;
 use crate::domain::ring;
-use crate::message::Reply;
-use crate::message::generated::{RpbBucketKeyPreflistItem, RpbGetBucketKeyPreflistReq, RpbGetBucketKeyPreflistResp};
-use crate::service::Service;
-use crate::service::fields::required;
-use crate::service::kv::name::{checked, no_bucket_type};
-use crate::service::refusal::Refusal;
 
 /// The hash function that puts all keys of a bucket into the same partitions.
 const BUCKET_ONLY: (&[u8], &[u8]) = (b"riak_core_util", b"chash_bucketonly_keyfun");
 
-pub(in crate::service) fn preflist(service: &Service, request: RpbGetBucketKeyPreflistReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) fn preflist(
+    service: &Service,
+    request: RpbGetBucketKeyPreflistReq,
+) -> Result<Reply, Refusal> {
     let key = required(request.key);
     let bucket = checked(request.r#type, request.bucket, Some(&key))?;
     let Some(props) = service.engine.buckets().props(&bucket) else {

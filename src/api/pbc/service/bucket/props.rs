@@ -2,19 +2,19 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::generated::{RpbGetBucketReq, RpbSetBucketReq};
+use crate::api::pbc::message::later::Props;
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::kv::name::no_bucket_type;
+use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::riak::props_message::{self, detached};
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
-use crate::message::Reply;
-use crate::message::code::Code;
-use crate::message::generated::{RpbGetBucketReq, RpbSetBucketReq};
-use crate::message::later::Props;
-use crate::riak::props_message::{self, detached};
-use crate::service::Service;
-use crate::service::fields::required;
-use crate::service::kv::name::no_bucket_type;
-use crate::service::refusal::{Defect, Refusal};
 
-pub(in crate::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     match service.engine.buckets().props(&bucket) {
         Some(props) => Ok(props_message::to_message(&props).into_reply()),
@@ -22,7 +22,7 @@ pub(in crate::service) fn get(service: &Service, request: RpbGetBucketReq) -> Re
     }
 }
 
-pub(in crate::service) async fn set(
+pub(in crate::api::pbc::service) async fn set(
     service: &Service,
     request: RpbSetBucketReq,
     payload: &Bytes,

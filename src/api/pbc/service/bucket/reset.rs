@@ -1,13 +1,16 @@
 //! RpbResetBucketReq. It always succeeds, even if the type or bucket does not exist.
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::RpbResetBucketReq;
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::refusal::Refusal;
 use crate::domain::key::BucketName;
-use crate::message::Reply;
-use crate::message::generated::RpbResetBucketReq;
-use crate::service::Service;
-use crate::service::fields::required;
-use crate::service::refusal::Refusal;
 
-pub(in crate::service) async fn reset(service: &Service, request: RpbResetBucketReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) async fn reset(
+    service: &Service,
+    request: RpbResetBucketReq,
+) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     service.engine.buckets().reset_props(&bucket).await?;
     Ok(Reply::ResetBucket)

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::message::Reply;
-use crate::message::code::Code;
-use crate::message::generated::{RpbGetBucketTypeReq, RpbSetBucketTypeReq};
-use crate::message::later::Props;
-use crate::riak::props_message;
-use crate::service::Service;
-use crate::service::fields::required;
-use crate::service::refusal::{AskedBy, Defect, Refusal};
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::generated::{RpbGetBucketTypeReq, RpbSetBucketTypeReq};
+use crate::api::pbc::message::later::Props;
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::refusal::{AskedBy, Defect, Refusal};
+use crate::api::riak::props_message;
 
-pub(in crate::service) fn get(service: &Service, request: RpbGetBucketTypeReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketTypeReq) -> Result<Reply, Refusal> {
     let name = required(request.r#type);
     match service.engine.buckets().type_props(&name) {
         Some(props) => Ok(props_message::to_message(&props).into_reply()),
@@ -19,7 +19,7 @@ pub(in crate::service) fn get(service: &Service, request: RpbGetBucketTypeReq) -
     }
 }
 
-pub(in crate::service) async fn set(
+pub(in crate::api::pbc::service) async fn set(
     service: &Service,
     request: RpbSetBucketTypeReq,
     payload: &Bytes,

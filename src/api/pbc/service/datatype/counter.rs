@@ -1,17 +1,19 @@
 //! RpbCounterUpdateReq and RpbCounterGetReq: counters of the default type, which are older than data types
 //! (`riak-behaviour.md#old-counters`).
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{
+    RpbCounterGetReq, RpbCounterGetResp, RpbCounterUpdateReq, RpbCounterUpdateResp,
+};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::quorum;
+use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::riak::datatype;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, Guarantees, ReadOptions, WriteOptions};
-use crate::message::Reply;
-use crate::message::generated::{RpbCounterGetReq, RpbCounterGetResp, RpbCounterUpdateReq, RpbCounterUpdateResp};
-use crate::receipt::Receipt;
-use crate::riak::datatype;
-use crate::service::Service;
-use crate::service::fields::quorum;
-use crate::service::refusal::{Defect, Refusal};
+use crate::support::receipt::Receipt;
 
-pub(in crate::service) async fn update(
+pub(in crate::api::pbc::service) async fn update(
     service: &Service,
     request: RpbCounterUpdateReq,
     receipt: &mut Receipt,
@@ -34,7 +36,7 @@ pub(in crate::service) async fn update(
     Ok(Reply::CounterUpdate(RpbCounterUpdateResp { value }))
 }
 
-pub(in crate::service) async fn get(
+pub(in crate::api::pbc::service) async fn get(
     service: &Service,
     request: RpbCounterGetReq,
     receipt: &mut Receipt,

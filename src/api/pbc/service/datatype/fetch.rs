@@ -1,19 +1,19 @@
 //! DtFetchReq (`riak-behaviour.md#fetch`).
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{DtFetchReq, DtFetchResp};
+use crate::api::pbc::message::value::{EncodedReply, ValueReply};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{quorum, required, timeout};
+use crate::api::pbc::service::refusal::Refusal;
+use crate::api::riak::{ReplyValue, datatype, type_number};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, Fetched, ReadOptions};
-use crate::message::Reply;
-use crate::message::generated::{DtFetchReq, DtFetchResp};
-use crate::message::value::{EncodedReply, ValueReply};
-use crate::receipt::Receipt;
-use crate::riak::{ReplyValue, datatype, type_number};
-use crate::service::Service;
-use crate::service::fields::{quorum, required, timeout};
-use crate::service::refusal::Refusal;
+use crate::support::receipt::Receipt;
 
 use super::{refusal, untyped};
 
-pub(in crate::service) async fn fetch(
+pub(in crate::api::pbc::service) async fn fetch(
     service: &Service,
     request: DtFetchReq,
     receipt: &mut Receipt,

@@ -6,8 +6,8 @@ pub(super) mod update;
 
 use bytes::Bytes;
 
+use crate::api::pbc::service::refusal::{AskedBy, Refusal};
 use crate::engine::EngineError;
-use crate::service::refusal::{AskedBy, Refusal};
 
 /// The error for a data type request without a bucket type. The connection stays open.
 fn untyped() -> Refusal {

@@ -4,25 +4,25 @@ use bytes::Bytes;
 
 use super::counter::increment;
 use super::{refusal, untyped};
+use crate::api::pbc::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::generated::{CounterOp, DtOp, DtUpdateReq, DtUpdateResp, SetOp};
+use crate::api::pbc::message::map_op::{self, MapOp, MapOpLayoutOption, MapOpOptions};
+use crate::api::pbc::message::value::{EncodedReply, ValueReply};
+use crate::api::pbc::message::{Reply, later};
+use crate::api::pbc::service::fields::{quorum, timeout};
+use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::pbc::service::{ClientState, Service};
+use crate::api::riak::{ReplyValue, datatype};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, Guarantees, Update, WriteOptions, name_to_write};
-use crate::message::generated::map_field::MapFieldType;
-use crate::message::generated::{CounterOp, DtOp, DtUpdateReq, DtUpdateResp, SetOp};
-use crate::message::map_op::{self, MapOp, MapOpLayoutOption, MapOpOptions};
-use crate::message::value::{EncodedReply, ValueReply};
-use crate::message::{Reply, later};
-use crate::receipt::Receipt;
-use crate::riak::{ReplyValue, datatype};
-use crate::service::fields::{quorum, timeout};
-use crate::service::refusal::{Defect, Refusal};
-use crate::service::{ClientState, Service};
-use crate::telemetry::refused;
-use crate::telemetry::tally::{self, Event};
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::refused;
+use crate::support::telemetry::tally::{self, Event};
 
-pub(in crate::service) async fn update(
+pub(in crate::api::pbc::service) async fn update(
     service: &Service,
     state: &mut ClientState,
     request: Box<DtUpdateReq>,

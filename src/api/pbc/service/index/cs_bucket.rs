@@ -6,26 +6,26 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::query::stream_refusal;
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{RpbContent, RpbCsBucketReq, RpbCsBucketResp, RpbGetResp, RpbIndexObject};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{required, timeout};
+use crate::api::pbc::service::kv::content;
+use crate::api::pbc::service::kv::name::listing_refusal;
+use crate::api::pbc::service::refusal::{QueryFault, Refusal};
+use crate::api::pbc::service::stream::{MakeReplies, Next, ReplyStream};
+use crate::api::riak::{ReplyValue, continuation};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{IndexQuery, Postings};
-use crate::message::Reply;
-use crate::message::generated::{RpbContent, RpbCsBucketReq, RpbCsBucketResp, RpbGetResp, RpbIndexObject};
-use crate::receipt::Receipt;
-use crate::riak::{ReplyValue, continuation};
-use crate::service::Service;
-use crate::service::fields::{required, timeout};
-use crate::service::kv::content;
-use crate::service::kv::name::listing_refusal;
-use crate::service::refusal::{QueryFault, Refusal};
-use crate::service::stream::{MakeReplies, Next, ReplyStream};
+use crate::support::receipt::Receipt;
 
 /// The number of keys that are read at a time, and the largest number of objects in a frame.
 const PAGE_MAX: usize = 100;
 /// A frame with this many bytes gets no more objects. Its last object may exceed this size.
 const FRAME_SIZE_BYTES_MAX: usize = 1024 * 1024;
 
-pub(in crate::service) fn fold(service: &Service, request: RpbCsBucketReq) -> Result<ReplyStream, Refusal> {
+pub(in crate::api::pbc::service) fn fold(service: &Service, request: RpbCsBucketReq) -> Result<ReplyStream, Refusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     let start = required(request.start_key);
     let from = match request.continuation {

@@ -2,24 +2,24 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::rpb_index_req::IndexQueryType;
+use crate::api::pbc::message::generated::{RpbIndexReq, RpbIndexResp, RpbPair};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{required, timeout};
+use crate::api::pbc::service::kv::name::listing_refusal;
+use crate::api::pbc::service::outcome::Outcome;
+use crate::api::pbc::service::refusal::{Defect, QueryFault, Refusal};
+use crate::api::pbc::service::stream::{MakeReplies, Next, ReplyStream};
+use crate::api::riak::index_query::{Query, Results, allows_pattern};
+use crate::api::riak::{Switch, continuation};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::BucketName;
 use crate::domain::pattern::Pattern;
 use crate::engine::EngineError;
-use crate::message::Reply;
-use crate::message::generated::rpb_index_req::IndexQueryType;
-use crate::message::generated::{RpbIndexReq, RpbIndexResp, RpbPair};
-use crate::receipt::{Receipt, StoreError};
-use crate::riak::index_query::{Query, Results, allows_pattern};
-use crate::riak::{Switch, continuation};
-use crate::service::Service;
-use crate::service::fields::{required, timeout};
-use crate::service::kv::name::listing_refusal;
-use crate::service::outcome::Outcome;
-use crate::service::refusal::{Defect, QueryFault, Refusal};
-use crate::service::stream::{MakeReplies, Next, ReplyStream};
+use crate::support::receipt::{Receipt, StoreError};
 
-pub(in crate::service) async fn query(
+pub(in crate::api::pbc::service) async fn query(
     service: &Service,
     request: RpbIndexReq,
     receipt: &mut Receipt,
@@ -120,7 +120,7 @@ pub(super) fn stream_refusal(error: EngineError) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::error;
+    use crate::api::pbc::service::error;
 
     fn request(index: &'static str) -> RpbIndexReq {
         let bytes = |text: &'static str| Some(Bytes::from_static(text.as_bytes()));
@@ -191,7 +191,8 @@ mod tests {
 
     #[test]
     fn zero_is_no_deadline() {
-        let queries = crate::riak::IndexQueries { whole: true, stream: true, timeout_default: timeout(Some(1000)) };
+        let queries =
+            crate::api::riak::IndexQueries { whole: true, stream: true, timeout_default: timeout(Some(1000)) };
         assert_eq!(queries.timeout(timeout(Some(0))), None);
         assert_eq!(queries.timeout(None), queries.timeout_default);
         assert_eq!(queries.timeout(timeout(Some(5))), Some(std::time::Duration::from_millis(5)));

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::generated::{RpbContent, RpbLink, RpbPair};
+use crate::api::riak::ReplyValue;
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::engine::ObjectView;
-use crate::message::generated::{RpbContent, RpbLink, RpbPair};
-use crate::riak::ReplyValue;
 
 /// The values and the vclock of an object. `typed_value` holds the encoded value of its data type content.
-pub(in crate::service) fn to_messages(
+pub(in crate::api::pbc::service) fn to_messages(
     name: &ObjectName,
     view: ObjectView,
     typed_value: ReplyValue,

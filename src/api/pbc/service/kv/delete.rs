@@ -1,16 +1,16 @@
 //! RpbDelReq (`riak-behaviour.md#delete`).
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::RpbDelReq;
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{quorum, timeout};
+use crate::api::pbc::service::refusal::Refusal;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
 use crate::engine::{DeleteRequest, Guarantees, ReadOptions, WriteOptions};
-use crate::message::Reply;
-use crate::message::generated::RpbDelReq;
-use crate::receipt::Receipt;
-use crate::service::Service;
-use crate::service::fields::{quorum, timeout};
-use crate::service::refusal::Refusal;
+use crate::support::receipt::Receipt;
 
-pub(in crate::service) async fn delete(
+pub(in crate::api::pbc::service) async fn delete(
     service: &Service,
     request: RpbDelReq,
     receipt: &mut Receipt,

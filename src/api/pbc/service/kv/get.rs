@@ -1,19 +1,19 @@
 //! RpbGetReq (`riak-behaviour.md#get`).
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{RpbGetReq, RpbGetResp};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{quorum, timeout};
+use crate::api::pbc::service::refusal::Refusal;
+use crate::api::riak::ReplyValue;
 use crate::domain::context::ObjectIdentity;
 use crate::domain::key::ObjectName;
 use crate::engine::ReadOptions;
-use crate::message::Reply;
-use crate::message::generated::{RpbGetReq, RpbGetResp};
-use crate::receipt::Receipt;
-use crate::riak::ReplyValue;
-use crate::service::Service;
-use crate::service::fields::{quorum, timeout};
-use crate::service::refusal::Refusal;
+use crate::support::receipt::Receipt;
 
 use super::{content, name};
 
-pub(in crate::service) async fn get(
+pub(in crate::api::pbc::service) async fn get(
     service: &Service,
     request: RpbGetReq,
     receipt: &mut Receipt,

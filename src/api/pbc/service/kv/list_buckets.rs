@@ -4,19 +4,19 @@ use bytes::Bytes;
 
 use super::listing::ListingFrames;
 use super::name::listing_refusal;
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{RpbListBucketsReq, RpbListBucketsResp};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::timeout;
+use crate::api::pbc::service::outcome::Outcome;
+use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::stream::ReplyStream;
+use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, Switch};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::engine::Listing;
-use crate::message::Reply;
-use crate::message::generated::{RpbListBucketsReq, RpbListBucketsResp};
-use crate::receipt::Receipt;
-use crate::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, Switch};
-use crate::service::Service;
-use crate::service::fields::timeout;
-use crate::service::outcome::Outcome;
-use crate::service::refusal::Refusal;
-use crate::service::stream::ReplyStream;
+use crate::support::receipt::Receipt;
 
-pub(in crate::service) async fn list_buckets(
+pub(in crate::api::pbc::service) async fn list_buckets(
     service: &Service,
     request: RpbListBucketsReq,
     receipt: &mut Receipt,

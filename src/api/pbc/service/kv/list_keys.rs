@@ -2,16 +2,19 @@
 
 use super::listing::ListingFrames;
 use super::name::listing_refusal;
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{RpbListKeysReq, RpbListKeysResp};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{required, timeout};
+use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::stream::ReplyStream;
+use crate::api::riak::{LIST_KEYS_TIMEOUT_DEFAULT, Switch};
 use crate::domain::key::BucketName;
-use crate::message::Reply;
-use crate::message::generated::{RpbListKeysReq, RpbListKeysResp};
-use crate::riak::{LIST_KEYS_TIMEOUT_DEFAULT, Switch};
-use crate::service::Service;
-use crate::service::fields::{required, timeout};
-use crate::service::refusal::Refusal;
-use crate::service::stream::ReplyStream;
 
-pub(in crate::service) fn list_keys(service: &Service, request: RpbListKeysReq) -> Result<ReplyStream, Refusal> {
+pub(in crate::api::pbc::service) fn list_keys(
+    service: &Service,
+    request: RpbListKeysReq,
+) -> Result<ReplyStream, Refusal> {
     service.options.check(Switch::StreamListKeys)?;
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     let patience = timeout(request.timeout).unwrap_or(LIST_KEYS_TIMEOUT_DEFAULT);

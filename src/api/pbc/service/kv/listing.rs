@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::stream::{MakeReplies, Next};
 use crate::engine::Listing;
-use crate::message::Reply;
-use crate::receipt::Receipt;
-use crate::service::refusal::Refusal;
-use crate::service::stream::{MakeReplies, Next};
+use crate::support::receipt::Receipt;
 
 /// Makes a frame for each page of names. A last frame is empty and marks the end.
 pub(super) struct ListingFrames<F> {

@@ -2,18 +2,18 @@
 
 use tokio::sync::mpsc;
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{RpbMapRedReq, RpbMapRedResp};
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::permission::check_job;
+use crate::api::pbc::service::refusal::Refusal;
+use crate::api::pbc::service::stream::{MakeReplies, Next, ReplyStream};
+use crate::api::pbc::service::{ClientState, Service};
+use crate::api::riak::{Switch, start_job};
 use crate::mapreduce::{Charge, Job, Sent};
-use crate::message::Reply;
-use crate::message::generated::{RpbMapRedReq, RpbMapRedResp};
-use crate::receipt::Receipt;
-use crate::riak::{Switch, start_job};
-use crate::service::fields::required;
-use crate::service::permission::check_job;
-use crate::service::refusal::Refusal;
-use crate::service::stream::{MakeReplies, Next, ReplyStream};
-use crate::service::{ClientState, Service};
+use crate::support::receipt::Receipt;
 
-pub(in crate::service) async fn map_reduce(
+pub(in crate::api::pbc::service) async fn map_reduce(
     service: &Service,
     state: &ClientState,
     request: RpbMapRedReq,

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::service::refusal::{AskedBy, Name, Refusal};
 use crate::domain::key::BucketName;
 use crate::engine::EngineError;
-use crate::service::refusal::{AskedBy, Name, Refusal};
 
 /// Checks that bucket, key and type are not empty. The order of the checks matters: clients get the first error.
-pub(in crate::service) fn checked(
+pub(in crate::api::pbc::service) fn checked(
     bucket_type: Option<Bytes>,
     bucket: Option<Bytes>,
     key: Option<&Bytes>,
@@ -26,7 +26,7 @@ pub(in crate::service) fn checked(
 }
 
 /// The error for a listing, query or fold that cannot begin.
-pub(in crate::service) fn listing_refusal(error: EngineError, bucket_type: &Bytes) -> Refusal {
+pub(in crate::api::pbc::service) fn listing_refusal(error: EngineError, bucket_type: &Bytes) -> Refusal {
     match error {
         EngineError::NoSuchType => no_bucket_type(bucket_type),
         other => other.into(),
@@ -34,6 +34,6 @@ pub(in crate::service) fn listing_refusal(error: EngineError, bucket_type: &Byte
 }
 
 /// The error with which listings and bucket properties report a missing type.
-pub(in crate::service) fn no_bucket_type(bucket_type: &Bytes) -> Refusal {
+pub(in crate::api::pbc::service) fn no_bucket_type(bucket_type: &Bytes) -> Refusal {
     Refusal::NoBucketType { bucket_type: Some(bucket_type.clone()), asked_by: AskedBy::Bucket }
 }

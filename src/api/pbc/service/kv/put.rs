@@ -1,21 +1,21 @@
 //! RpbPutReq (`riak-behaviour.md#put`). The option `asis` has no effect, because it is for replication between Riak
 //! clusters.
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::{RpbPutReq, RpbPutResp};
+use crate::api::pbc::service::Service;
+use crate::api::pbc::service::fields::{quorum, timeout};
+use crate::api::pbc::service::refusal::{Defect, Refusal};
+use crate::api::riak::ReplyValue;
+use crate::api::riak::content_message;
 use crate::domain::dot::Dot;
 use crate::domain::object::PutCondition;
 use crate::engine::{EngineError, Guarantees, PutRequest, WriteOptions, name_to_write};
-use crate::message::Reply;
-use crate::message::generated::{RpbPutReq, RpbPutResp};
-use crate::receipt::Receipt;
-use crate::riak::ReplyValue;
-use crate::riak::content_message;
-use crate::service::Service;
-use crate::service::fields::{quorum, timeout};
-use crate::service::refusal::{Defect, Refusal};
+use crate::support::receipt::Receipt;
 
 use super::{content, name};
 
-pub(in crate::service) async fn put(
+pub(in crate::api::pbc::service) async fn put(
     service: &Service,
     request: Box<RpbPutReq>,
     receipt: &mut Receipt,

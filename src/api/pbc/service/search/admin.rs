@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::*;
+use crate::api::pbc::message::search::{indexes_reply, schema_reply};
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::refusal::{Refusal, SearchTask};
 use crate::engine::Engine;
-use crate::message::Reply;
-use crate::message::generated::*;
-use crate::message::search::{indexes_reply, schema_reply};
-use crate::receipt::Receipt;
 use crate::search::{IndexInfo, Search, SearchError};
-use crate::service::fields::required;
-use crate::service::refusal::{Refusal, SearchTask};
+use crate::support::receipt::Receipt;
 
 pub(super) fn get_index(search: &Search, request: RpbYokozunaIndexGetReq) -> Result<Reply, Refusal> {
     let indexes = match request.name {

@@ -9,13 +9,13 @@ use super::decode::decode_with;
 use super::outcome::Outcome;
 use super::refusal::Refusal;
 use super::state::Service;
+use crate::api::pbc::message::MessageError;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::search::SearchRequest;
+use crate::api::riak::search::{INDEXES, SCHEMAS, index_place};
 use crate::engine::Turn;
-use crate::message::MessageError;
-use crate::message::code::Code;
-use crate::message::search::SearchRequest;
-use crate::receipt::Receipt;
-use crate::riak::search::{INDEXES, SCHEMAS, index_place};
 use crate::security::{Access, Permission};
+use crate::support::receipt::Receipt;
 
 pub(super) async fn answer(
     service: &Service,

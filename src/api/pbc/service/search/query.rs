@@ -5,16 +5,16 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::message::Reply;
-use crate::message::generated::RpbSearchQueryReq;
-use crate::message::search::{query_reply, write_doc, write_totals};
-use crate::receipt::Receipt;
+use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::generated::RpbSearchQueryReq;
+use crate::api::pbc::message::search::{query_reply, write_doc, write_totals};
+use crate::api::pbc::service::fields::required;
+use crate::api::pbc::service::refusal::{Refusal, SearchTask};
+use crate::search::solr::answer::StoredField;
+use crate::search::solr::value::{Scalar, print_float};
+use crate::search::solr::{Answer, QueryError, request};
 use crate::search::{Output, Search};
-use crate::service::fields::required;
-use crate::service::refusal::{Refusal, SearchTask};
-use crate::solr::answer::StoredField;
-use crate::solr::value::{Scalar, print_float};
-use crate::solr::{Answer, QueryError, request};
+use crate::support::receipt::Receipt;
 
 pub(super) async fn query(
     search: &Search,

@@ -4,17 +4,17 @@ use std::io::{self, Write};
 
 use hyper::{Method, StatusCode};
 
+use crate::api::http::request::Head;
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::Chosen;
 use crate::engine::decode_aside;
-use crate::erlang::print::text;
-use crate::http::request::Head;
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::Chosen;
 use crate::search::Output;
-use crate::solr::Rejection;
-use crate::solr::extract::{ExtractError, Extractor};
+use crate::search::solr::Rejection;
+use crate::search::solr::extract::{ExtractError, Extractor};
+use crate::support::erlang::print::text;
 
 /// The limit for the value, for what is parsed of it, and for the answer.
 const BYTES_MAX: usize = 4 * 1024 * 1024;

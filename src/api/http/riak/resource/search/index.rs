@@ -6,16 +6,16 @@ use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
-use crate::erlang::print::text;
-use crate::http::bom::without_bom;
-use crate::http::response::{self, JSON, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::Chosen;
-use crate::riak::search::error_text;
+use crate::api::http::bom::without_bom;
+use crate::api::http::response::{self, JSON, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::Chosen;
+use crate::api::riak::search::error_text;
 use crate::search::{IndexInfo, Search, SearchError};
+use crate::support::erlang::print::text;
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
 

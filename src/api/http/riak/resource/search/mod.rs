@@ -5,11 +5,11 @@ mod index;
 mod query;
 mod schema;
 
-use crate::http::response::Response;
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::decide;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::route::SearchRoute;
+use crate::api::http::response::Response;
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::decide;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::route::SearchRoute;
 
 pub(super) async fn dispatch(route: SearchRoute, ask: &mut Ask<'_>) -> Result<Response, Refusal> {
     let search = ask.api.search.clone().ok_or(Refusal::NoResource)?;

@@ -6,16 +6,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 
-use crate::http::request::{Head, form_pairs};
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::{Refusal, search_status};
-use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::riak::search::error_text;
+use crate::api::http::request::{Head, form_pairs};
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::{Refusal, search_status};
+use crate::api::http::riak::negotiate::{Chosen, Offer};
+use crate::api::riak::search::error_text;
+use crate::search::solr::response::Response as SolrResponse;
+use crate::search::solr::{Answer, QueryError, request};
 use crate::search::{Output, Search, SearchError};
-use crate::solr::response::Response as SolrResponse;
-use crate::solr::{Answer, QueryError, request};
 
 pub(super) struct Query {
     pub(super) search: Search,

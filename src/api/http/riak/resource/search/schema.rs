@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 
-use crate::http::response::{self, Response};
-use crate::http::riak::ask::Ask;
-use crate::http::riak::condition::Found;
-use crate::http::riak::decide::Resource;
-use crate::http::riak::error::Refusal;
-use crate::http::riak::negotiate::{Chosen, Offer};
-use crate::riak::search::error_text;
+use crate::api::http::response::{self, Response};
+use crate::api::http::riak::ask::Ask;
+use crate::api::http::riak::condition::Found;
+use crate::api::http::riak::decide::Resource;
+use crate::api::http::riak::error::Refusal;
+use crate::api::http::riak::negotiate::{Chosen, Offer};
+use crate::api::riak::search::error_text;
 use crate::search::Search;
 
 const XML: &str = "application/xml";

@@ -1,0 +1,6 @@
+//! The idempotency keys that all servers share.
+
+pub(super) mod doubts;
+pub(super) mod key_rows;
+pub(super) mod key_table;
+mod used_keys;

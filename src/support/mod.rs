@@ -1,0 +1,16 @@
+//! Building blocks that do not depend on the data model: listeners, TLS, telemetry, memory budgets and Erlang terms.
+
+mod aliases;
+pub(crate) mod budget;
+pub mod door;
+pub mod erlang;
+pub(crate) mod fault;
+#[cfg(feature = "otlp")]
+pub mod otlp;
+pub mod receipt;
+pub(crate) mod spill;
+pub mod telemetry;
+pub(crate) mod text_file;
+pub mod tls;
+
+pub(crate) use self::aliases::aliases;
