@@ -6,7 +6,7 @@ use crate::archives::*;
 use crate::dumps::*;
 use crate::idempotency::increment;
 use crate::requests::{delete, put, set, update, update_with};
-use crate::support::{Env, Server, serve};
+use crate::support::{Env, Server, serve, wait_until};
 
 fn start_embedded(dir: &Path) -> Server {
     start_embedded_with(dir, &[])
@@ -85,7 +85,7 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     let wide: Vec<_> = (0..60).map(|number| format!("{number:5}").repeat(20_000)).collect();
     done(&mut primary.connect(), &update("sets", "wide", set(&wide.iter().map(|it| &it[..]).collect::<Vec<_>>(), &[])));
     primary.printed(&["map", "put", "sessions", "k", "v"]);
-    until("it stops at the map", || {
+    wait_until("it stops at the map", || {
         standby.printed(&["status"]).contains("standby_without_atomix_maps leaves them out")
     });
     standby.warnings();

@@ -13,7 +13,7 @@ use ombak::message::{Reply, Request};
 
 use crate::history::{Act, Call, Kind, Mark, Outcome, Place};
 use crate::marks::{Objects, Shape, found};
-use crate::support::{PATIENCE, frame, text};
+use crate::support::{PATIENCE, frame, text, wait_until};
 
 /// After these errors a write may have been made. All others say that it was not: see docs/operating/cassandra.md.
 const UNKNOWN: [&str; 4] = ["timeout", "overload", "{w_val_unsatisfied", "{dw_val_unsatisfied"];
@@ -134,11 +134,7 @@ impl Load {
                 scope.spawn(move || {
                     let mut client = self.client();
                     for place in places {
-                        let began = Instant::now();
-                        while client.read(*place).is_none() {
-                            assert!(began.elapsed() < PATIENCE, "{place:?} cannot be read");
-                            sleep(BEAT);
-                        }
+                        wait_until(&format!("{place:?} can be read"), || client.read(*place));
                     }
                 });
             }

@@ -1,8 +1,7 @@
 //! What a server over Cassandra logs.
 
-use crate::archives::until;
 use crate::requests::{fetch, set, update};
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 
 #[test]
 fn a_slow_request_is_logged_with_its_rows() {
@@ -13,7 +12,7 @@ fn a_slow_request_is_logged_with_its_rows() {
     connection.ask(&update("sets", "slow", set(&Vec::from_iter(members.iter().map(String::as_str)), &[])));
     connection.ask(&fetch("sets", "slow"));
     for (request, field) in [("DtUpdateReq", "rows_written="), ("DtFetchReq", "rows_read=")] {
-        until("it is logged", || !server.logged(request).is_empty());
+        wait_until("it is logged", || !server.logged(request).is_empty());
         let line = &server.logged(request)[0];
         let rows: u64 = line.split(' ').find_map(|word| word.strip_prefix(field)).unwrap().parse().unwrap();
         assert!(rows >= MEMBERS, "{line}");

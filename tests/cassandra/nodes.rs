@@ -21,7 +21,7 @@ use ombak::message::{Reply, Request};
 use crate::dumps::done;
 use crate::large::{change, members};
 use crate::requests::{fetch, get, put, set, update};
-use crate::support::{Server, cluster_env, ombak, text};
+use crate::support::{Server, cluster_env, ombak, text, wait_until};
 
 /// The nodes, and a keyspace of one test.
 struct Nodes {
@@ -62,7 +62,9 @@ impl Nodes {
     /// Waits until all nodes answer, and know of each other.
     fn await_all(&self, server: &Server) {
         let mut connection = server.connect();
-        await_that(|| (0..30).all(|key| !matches!(connection.ask(&put_to_all(key)), Reply::Error(_))));
+        wait_until("all nodes accept writes", || {
+            (0..30).all(|key| !matches!(connection.ask(&put_to_all(key)), Reply::Error(_)))
+        });
     }
 }
 
@@ -79,14 +81,6 @@ impl Drop for Nodes {
             self.await_all(&self.server());
         }
     }
-}
-
-fn await_that(mut holds: impl FnMut() -> bool) {
-    let is_reached = (0..120).any(|_| {
-        sleep(Duration::from_millis(500));
-        holds()
-    });
-    assert!(is_reached);
 }
 
 fn put_to_all(key: u32) -> Request {
@@ -111,9 +105,11 @@ fn servers_and_commands_start_just_after_a_node_has_died() {
     done(&mut connection, &put("two", "b", "k", "v"));
     done(&mut connection, &get("two", "b", "k"));
     assert!(nodes.command("check").starts_with("1 objects\n"));
-    await_that(|| says(&connection.ask(&put_to_all(0)), "{pw_val_unsatisfied,3,2}"));
+    wait_until("the server misses one node", || says(&connection.ask(&put_to_all(0)), "{pw_val_unsatisfied,3,2}"));
     nodes.control("kill", 2, &[]);
-    await_that(|| says(&connection.ask(&get("default", "b", "k")), "{insufficient_vnodes,1,need,2}"));
+    wait_until("the server misses two nodes", || {
+        says(&connection.ask(&get("default", "b", "k")), "{insufficient_vnodes,1,need,2}")
+    });
 }
 
 #[test]

@@ -3,8 +3,6 @@
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output};
-use std::thread::sleep;
-use std::time::Duration;
 
 use ombak::message::{Reply, Request};
 use ombak::store::cassandra::session::connect;
@@ -15,7 +13,7 @@ use crate::cluster::cluster_options;
 use crate::contract::CLUSTER;
 use crate::examples::{blocks, expect_output};
 use crate::requests::put;
-use crate::support::{Server, cluster_env, hex, ombak, serve, text};
+use crate::support::{Server, cluster_env, hex, ombak, serve, text, wait_until};
 
 const DOCUMENT: &str = "docs/operating/cassandra.md";
 
@@ -211,12 +209,9 @@ fn a_retired_slot_is_not_taken_again() {
     assert_eq!(text(&keyspace.command(&["slots", "--retire", "0"]).stdout), "Slot 0 is retired\n");
     assert!(!keyspace.command(&["slots", "--retire", "9"]).status.success());
     // The server takes another slot when it wants to renew its lease. It writes nothing until it has that slot.
-    for _ in 0..600 {
-        if slots().contains(" 1: held by ") && server.ombak(&["put", "b", "k", "new"]).status.success() {
-            break;
-        }
-        sleep(Duration::from_millis(100));
-    }
+    wait_until("the server writes with another slot", || {
+        slots().contains(" 1: held by ") && server.ombak(&["put", "b", "k", "new"]).status.success()
+    });
     assert!(slots().contains(" 0: retired\n") && slots().contains(" 1: held by "), "{}", slots());
     assert!(server.printed(&["get", "b", "k"]).contains("new"));
     drop(server);
@@ -352,13 +347,7 @@ fn changes_of_types_and_users_reach_the_other_servers() {
     let (one, other) = (keyspace.start(), keyspace.start());
     // Waits until the other server prints a text.
     let learns = |arguments: &[&str], what: &str| {
-        for _ in 0..600 {
-            if text(&other.ombak(arguments).stdout).contains(what) {
-                return;
-            }
-            sleep(Duration::from_millis(100));
-        }
-        panic!("{arguments:?} does not show {what}");
+        wait_until(&format!("{arguments:?} prints {what}"), || text(&other.ombak(arguments).stdout).contains(what));
     };
     one.create_type("carts", r#"{"datatype":"set"}"#);
     learns(&["bucket-type", "list"], "carts (active)");
@@ -379,11 +368,7 @@ fn changes_of_types_and_users_reach_the_other_servers() {
     }
     learns(&["security", "print-user", "eve"], "eve");
     one.printed(&["security", "revoke", "riak_kv.get", "on", "default", "b", "from", "bob"]);
-    for _ in 0..600 {
-        if !text(&other.ombak(&["security", "print-grants", "bob"]).stdout).contains("riak_kv.get") {
-            return;
-        }
-        sleep(Duration::from_millis(100));
-    }
-    panic!("the other server still has a grant that was revoked");
+    wait_until("the other server has revoked the grant", || {
+        !text(&other.ombak(&["security", "print-grants", "bob"]).stdout).contains("riak_kv.get")
+    });
 }

@@ -4,10 +4,9 @@ use std::thread::scope;
 
 use ombak::message::Reply;
 
-use crate::archives::until;
 use crate::indexing::{ALL, INDEX, attach, create, delete, found, reach, write};
 use crate::requests::{allow_siblings, get, put};
-use crate::support::{Server, text};
+use crate::support::{Server, text, wait_until};
 use crate::v1::Client;
 
 #[test]
@@ -30,11 +29,11 @@ fn each_has_a_whole_search_index(servers @ [one, other]: &[Server; 2], keyspace:
     servers.iter().for_each(|server| reach(server, "*:*", "b"));
     let third =
         Server::start_on(&one.data_dir, &[("OMBAK_CASSANDRA_KEYSPACE", keyspace), ("OMBAK_SEARCH_WAIT_MS", "0")]);
-    until("it keeps away", || Client::of(&third).text("GET", ALL, "").1.contains("another server keeps"));
+    wait_until("it keeps away", || Client::of(&third).text("GET", ALL, "").1.contains("another server keeps"));
     attach(one, "maps/b", "_dont_index_");
     assert_eq!(Client::of(other).text("DELETE", INDEX, "").0, 204);
     assert_eq!(Client::of(one).text("GET", ALL, "").0, 404);
-    until("the folders are gone", || servers.iter().all(|server| !server.data_dir.join("search").exists()));
+    wait_until("the folders are gone", || servers.iter().all(|server| !server.data_dir.join("search").exists()));
 }
 
 fn commands_see_those_of_the_other([one, other]: &[Server; 2]) {

@@ -12,13 +12,13 @@ use futures_util::future::join_all;
 use tokio::runtime::Runtime;
 
 use crate::check;
-use crate::cluster::{Cluster, NAMES, until};
+use crate::cluster::{Cluster, NAMES};
 use crate::disk::Disk;
 use crate::grpc_client::{Everything, everything, listed};
 use crate::journal::{Journal, build_library, preload};
 use crate::load::{COUNTERS, Load, Outcome, Request};
 use crate::proxy::{Mode, Proxy};
-use crate::support::{Env, Server};
+use crate::support::{Env, Server, wait_until};
 
 const ORDERS: [[usize; 3]; 6] = [[2, 1, 0], [0, 1, 2], [1, 0, 2], [0, 2, 1], [1, 2, 0], [2, 0, 1]];
 
@@ -89,7 +89,7 @@ impl Run {
     fn work_in(&self, group: usize) {
         let acknowledged = || self.load.acknowledged[group].load(Ordering::Relaxed);
         let goal = acknowledged() + fastrand::u64(30..90);
-        until("writes are acknowledged", || (acknowledged() >= goal).then_some(()));
+        wait_until("writes are acknowledged", || acknowledged() >= goal);
     }
 
     /// The primary, and then the others.
@@ -143,13 +143,11 @@ impl Run {
         }
         self.work();
         self.load.is_paused.store(true, Ordering::Relaxed);
-        until("the calls end", || {
-            self.load.calls.lock().unwrap().iter().all(|call| call.ended < u64::MAX).then_some(())
-        });
+        wait_until("the calls end", || self.load.calls.lock().unwrap().iter().all(|call| call.ended < u64::MAX));
         let keys: BTreeSet<_> = self.load.calls.lock().unwrap().iter().map(|call| call.key.clone()).collect();
         self.insist(&Vec::from_iter(keys), |_| Request::Get);
         for group in [&mut self.cluster].into_iter().chain(&mut self.neighbour) {
-            until("all members have everything", || {
+            wait_until("all members have everything", || {
                 let (_, status) = group.whole_primary()?;
                 let members = status["members"].as_array()?;
                 members.iter().all(|member| member["behind"].as_u64().unwrap_or(0) == 0).then_some(())
@@ -215,7 +213,7 @@ fn crash_at(round: usize, point: &str) -> Result<(), String> {
     let fault = format!("{point}:{}", if point == "mid-round" { 40 } else { 300 } + round);
     let plant = |member, command: &mut Command| _ = command.env("PLANTED_FAULT", if member == 0 { &fault } else { "" });
     let mut run = Run::prepared(round, Cluster::new(&[]), 3, plant);
-    until("the primary crashes", || {
+    wait_until("the primary crashes", || {
         // On a busy machine, another member may have taken over.
         for other in
             [1, 2].into_iter().filter(|other| run.cluster.status(*other)["role"] == "primary").collect::<Vec<_>>()
@@ -392,9 +390,9 @@ fn a_member_catches_up_on_forgotten_removals_while_either_end_is_killed() {
         run.cluster.kill(away);
         run.insist(&keys[..80], |_| Request::Remove);
         run.insist(&keys[60..], |load| load.put(64 * 1024));
-        until("removals are forgotten", || {
+        wait_until("removals are forgotten", || {
             let listed = run.runtime.block_on(listed(run.cluster.grpc(primary)));
-            listed.iter().all(|(_, _, found)| !keys[..60].contains(&found.key)).then_some(())
+            listed.iter().all(|(_, _, found)| !keys[..60].contains(&found.key))
         });
         run.proxies[away].set(Mode::Slow);
         for killed in [away, primary] {

@@ -18,22 +18,23 @@ use tonic::{Code, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::cluster::{Cluster, NAMES, Process, until};
+use crate::cluster::{Cluster, NAMES, Process};
 use crate::grpc_client::{PATIENCE, Stream, connect, entry, get, put, request};
-use crate::support::{Server, after_shell, http_get, ombak, text};
+use crate::support::{Server, after_shell, http_get, ombak, text, wait_until};
 
 /// Runs a command at the primary. A busy machine may cause a takeover at any time.
 #[track_caller]
 pub fn at_primary(cluster: &Cluster, arguments: &str) -> Json {
-    let printed =
-        until(arguments, || cluster.running().into_iter().find_map(|member| cluster.printed(member, arguments).ok()));
+    let printed = wait_until(arguments, || {
+        cluster.running().into_iter().find_map(|member| cluster.printed(member, arguments).ok())
+    });
     serde_json::from_str(&printed).unwrap()
 }
 
 /// The command must fail each time. Until the member has heard of the last change, it may give another reason.
 #[track_caller]
 pub fn expect_refusal(cluster: &Cluster, member: usize, arguments: &str, reason: &str) -> String {
-    until(reason, || Some(cluster.printed(member, arguments).unwrap_err()).filter(|error| error.contains(reason)))
+    wait_until(reason, || Some(cluster.printed(member, arguments).unwrap_err()).filter(|error| error.contains(reason)))
 }
 
 #[track_caller]
@@ -267,7 +268,7 @@ fn a_group_has_five_members_until_one_is_removed() {
     expect_refusal(&cluster, 0, "map group remove x", "has no member x");
     expect_refusal(&cluster, 0, "map group remove e", "e runs: stop it first");
     cluster.kill(4);
-    assert_eq!(until("a member is removed", || cluster.printed(0, "map group remove e").ok()), "e is removed\n");
+    assert_eq!(wait_until("a member is removed", || cluster.printed(0, "map group remove e").ok()), "e is removed\n");
     cluster.start(5);
     let status = cluster.status(cluster.wait_until_whole());
     assert_eq!(status["members"].as_array().unwrap().len(), 5);
@@ -315,7 +316,7 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     assert!(told.contains("The data that a had") && told.contains("Every write that b lacks is lost"), "{told}");
     assert!(told.contains("was last in sync in term") && !told.contains("in term 0"), "{told}");
     assert_eq!(cluster.status(1)["role"], "learner");
-    until("a recovery is made", || cluster.printed(1, "map group recover --force").ok());
+    wait_until("a recovery is made", || cluster.printed(1, "map group recover --force").ok());
     cluster.start(0);
     cluster.wait_until_whole();
     cluster.kill(1);
@@ -342,7 +343,7 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     std::thread::sleep(Duration::from_secs(2));
     expect_refusal(&cluster, 2, "map get m k", "not the primary");
     (0..2).for_each(|member| cluster.start(member));
-    until("a recovery is made", || cluster.printed(0, "map group recover --force").ok());
+    wait_until("a recovery is made", || cluster.printed(0, "map group recover --force").ok());
     cluster.wait_until_whole();
     cluster.kill(0);
     assert_eq!(at_primary(&cluster, "map get m k")["value"], "next");
@@ -367,7 +368,7 @@ async fn a_primary_whose_disk_is_full_hands_over() {
         assert!(written.len() < 100, "the disk does not fill");
     };
     cluster.primary_among(&[1]);
-    until("the member says why it leaves", || cluster.log(0).contains("leaves its group").then_some(()));
+    wait_until("the member says why it leaves", || cluster.log(0).contains("leaves its group"));
     cluster.wait_for_problem(0, "has left the group until it is restarted: ");
     let mut client = connect(cluster.grpc(1)).await;
     let failed = get(&mut client, &written.len().to_string()).await.unwrap();
@@ -433,7 +434,7 @@ fn run_script(flags: &[&str], members: usize) {
     }
     let log = cluster.dir.path().join("script.log");
     let mut script = Process::start(script, &log);
-    until("the script is ready", || fs::read_to_string(&log).unwrap().contains("Ctrl-C").then_some(()));
+    wait_until("the script is ready", || fs::read_to_string(&log).unwrap().contains("Ctrl-C"));
     let ask = |member: &str, arguments: &str| {
         ombak()
             .arg("--data-dir")
@@ -443,7 +444,7 @@ fn run_script(flags: &[&str], members: usize) {
             .unwrap()
     };
     for (member, key) in NAMES[..members].iter().zip(["k", "l", "m", "n", "o", "p"]) {
-        until("a put", || ask(member, &format!("map put m {key} v")).status.success().then_some(()));
+        wait_until("a put", || ask(member, &format!("map put m {key} v")).status.success());
     }
     script.signal("TERM");
     script.0.wait().unwrap();
@@ -463,7 +464,7 @@ fn etcd_counts_no_renewal_as_a_failed_request() {
         line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap())
     };
     let failed = || renewals("Unavailable") + renewals("Canceled");
-    until("three renewals", || (renewals("OK") + failed() >= 3).then_some(()));
+    wait_until("three renewals", || renewals("OK") + failed() >= 3);
     assert_eq!(failed(), 0);
 }
 

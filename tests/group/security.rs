@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use crate::cluster::{Cluster, NAMES, until};
+use crate::cluster::{Cluster, NAMES};
 use crate::operations::at_primary;
+use crate::support::wait_until;
 
 /// Makes an authority, and certificates for the address of the cluster.
 fn certificates(cluster: &Cluster) {
@@ -123,6 +124,6 @@ fn with_security_a_primary_must_show_the_certificate_of_its_name() {
         let primary = cluster.wait_until_whole();
         cluster.printed(cluster.running().into_iter().find(|member| *member != primary).unwrap(), arguments)
     };
-    until("a refusal", || at_replica(&get).err().filter(|error| error.contains("please authenticate")));
-    until("a value", || at_replica(&as_user).ok().filter(|printed| printed.contains(r#""v""#)));
+    wait_until("a refusal", || at_replica(&get).err().filter(|error| error.contains("please authenticate")));
+    wait_until("a value", || at_replica(&as_user).ok().filter(|printed| printed.contains(r#""v""#)));
 }

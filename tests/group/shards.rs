@@ -9,10 +9,10 @@ use ombak::grpc::generated::atomix::partition::partition_service_client::Partiti
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::Cluster;
 use crate::grpc_client::{PATIENCE, connect, get, home, listed, put};
 use crate::operations::{at_primary, expect_no_member, expect_refusal};
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 
 /// No failover comes from a busy machine.
 const CALM: [(&str, &str); 2] = [("OMBAK_GROUP_LEASE_MS", "10m"), ("OMBAK_GROUP_LAG_MS_MAX", "10s")];
@@ -109,7 +109,7 @@ fn a_command_that_reads_goes_on_to_the_successor_of_a_primary_that_hangs() {
     lower.form(1, |_, _| ());
     let (mut upper, key) = (lower.neighbour("upper", "5-8"), key_in(5));
     upper.form(2, |_, _| ());
-    until("a put", || lower.printed(0, &format!("map put m {key} v")).ok());
+    wait_until("a put", || lower.printed(0, &format!("map put m {key} v")).ok());
     upper.signal(upper.wait_until_whole(), "STOP");
     let printed = lower.printed(0, &format!("map get m {key}")).unwrap();
     assert!(printed.contains(r#""v""#), "{printed}");
@@ -137,7 +137,7 @@ fn a_claim_that_overlaps_or_changes_is_refused_and_leaves_nothing() {
     assert_eq!(serde_json::from_str::<serde_json::Value>(&view).unwrap().get("term"), None);
     // A group that runs does not lose its partitions.
     lower.etcdctl(&["del", claimed[0]]);
-    until("the claim is back", || keys().contains(claimed[0]).then_some(()));
+    wait_until("the claim is back", || keys().contains(claimed[0]));
 }
 
 #[tokio::test]
@@ -177,7 +177,7 @@ async fn a_group_is_split_as_the_runbook_says() {
         let stored: BTreeSet<_> = listed(half.grpc(1)).await.into_iter().map(|(.., found)| found.key).collect();
         assert_eq!(stored, keys.iter().filter(|key| partitions.contains(&home(key))).cloned().collect());
         assert!((80..=120).contains(&stored.len()), "{}", stored.len());
-        let all = until("a listing", || half.printed(1, "map keys app/m --protocol default/test").ok());
+        let all = wait_until("a listing", || half.printed(1, "map keys app/m --protocol default/test").ok());
         assert_eq!(all.lines().collect::<BTreeSet<_>>(), keys.iter().map(String::as_str).collect());
         assert_eq!(half.printed(0, "map list").unwrap(), "app/m\tdefault/test\t200\n");
         assert_eq!(at_primary(half, "map get app/m k7 --protocol default/test")["value"], "k7");

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use ombak::domain::context::{CausalContext, ObjectIdentity};
 use ombak::domain::dot::ActorId;
@@ -21,7 +20,7 @@ use crate::dumps::{backup, embedded, expect_refusal, restore, succeeded};
 use crate::grpc_client;
 use crate::grpc_client::everything;
 use crate::requests::{counter, fetch, get, put, update};
-use crate::support::{Connection, PATIENCE, Server, after_shell, ombak, serve, text};
+use crate::support::{Connection, Server, after_shell, ombak, serve, text, wait_until};
 
 /// A directory, and the places of a data directory and of its copy in it.
 fn places() -> (TempDir, PathBuf, PathBuf) {
@@ -366,19 +365,16 @@ fn a_started_checkpoint_repeats_no_version_and_refuses_a_standby_that_is_ahead()
     assert_eq!(json(&copy, &["map", "get", "m", "k"])["value"], "late");
 }
 
-#[tokio::test]
-async fn a_copy_feeds_a_standby_that_has_missed_a_forgotten_removal() {
+#[test]
+fn a_copy_feeds_a_standby_that_has_missed_a_forgotten_removal() {
     let (dir, data, copy) = places();
     let (original, standby) =
         (Server::start_on(&data, &[("OMBAK_MAP_TOMBSTONE_RETENTION_MS", "100")]), Server::start());
     original.printed(&["map", "put", "m", "k", "v"]);
     succeeded(feed(&original, &standby));
     original.printed(&["map", "remove", "m", "k"]);
-    let began = Instant::now();
-    while !everything(original.grpc.unwrap()).await.is_empty() {
-        assert!(began.elapsed() < PATIENCE, "the removal is not forgotten");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    wait_until("the tombstone is removed", || runtime.block_on(everything(original.grpc.unwrap())).is_empty());
     checkpoint(&data, &copy);
     let restored = dir.path().join("restored");
     succeeded(restore(embedded(&restored), &backup(embedded(&data), &[]), &[]));

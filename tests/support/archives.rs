@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
 use ombak::message::generated::map_field::MapFieldType;
 use ombak::message::generated::rpb_index_req::IndexQueryType;
@@ -11,16 +11,7 @@ use ombak::message::generated::{MapEntry, RpbIndexReq, RpbPair};
 use ombak::message::{Reply, Request};
 
 use crate::requests::*;
-use crate::support::{PATIENCE, Server, http_get, text};
-
-#[track_caller]
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
+use crate::support::{Server, http_get, text, wait_until};
 
 /// A metric, without `ombak_archive_` before its name.
 pub fn metric(server: &Server, name: &str) -> Option<f64> {
@@ -30,14 +21,14 @@ pub fn metric(server: &Server, name: &str) -> Option<f64> {
 
 #[track_caller]
 pub fn wait_until_shipped(server: &Server) {
-    until("the archive has all writes", || metric(server, "lag_seconds") == Some(0.0));
+    wait_until("the archive has all writes", || metric(server, "lag_seconds") == Some(0.0));
 }
 
 #[track_caller]
 pub fn wait_until_followed(primary: &Server, standby: &Server) {
     wait_until_shipped(primary);
     let shipped = Instant::now();
-    until("the standby has all writes", || {
+    wait_until("the standby has all writes", || {
         let waited = shipped.elapsed().as_secs_f64();
         metric(standby, "standby_lag_seconds").unwrap() < waited
     });
@@ -45,14 +36,11 @@ pub fn wait_until_followed(primary: &Server, standby: &Server) {
 
 #[track_caller]
 pub fn history_of(server: &Server) -> String {
-    let mut history = None;
-    until("the server has a history", || {
+    wait_until("the server has a history", || {
         let status = text(&server.ombak(&["status"]).stdout);
         let line = status.lines().find(|line| line.starts_with("archive: ")).unwrap();
-        history = line.split_once(", history ").map(|(_, rest)| rest[..16].to_owned());
-        history.is_some()
-    });
-    history.unwrap()
+        line.split_once(", history ").map(|(_, rest)| rest[..16].to_owned())
+    })
 }
 
 pub fn now() -> String {

@@ -6,12 +6,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::support::{Env, PATIENCE, ombak, text};
+use crate::support::{Env, ombak, text, wait_until};
 
 pub const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ETCD_PORT: u16 = 23790;
@@ -47,19 +46,6 @@ pub struct Cluster {
     /// Whether members reach each other at [`Self::proxy`].
     pub has_proxies: bool,
     pub dir: TempDir,
-}
-
-/// Waits until there is a result.
-#[track_caller]
-pub fn until<T>(what: &str, mut result: impl FnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(result) = result() {
-            return result;
-        }
-        assert!(began.elapsed() < PATIENCE, "it does not happen: {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 impl Cluster {
@@ -169,7 +155,7 @@ impl Cluster {
     /// Runs `etcdctl` until it succeeds, since etcd may still be starting.
     #[track_caller]
     pub fn etcdctl(&self, arguments: &[&str]) -> String {
-        until("etcdctl succeeds", || {
+        wait_until("etcdctl succeeds", || {
             let mut command = Command::new("etcdctl");
             if !arguments.iter().any(|argument| argument.starts_with("--endpoints")) {
                 command.arg(format!("--endpoints={}", self.etcd_address()));
@@ -214,7 +200,7 @@ impl Cluster {
 
     #[track_caller]
     pub fn wait_for_end(&mut self, member: usize) -> ExitStatus {
-        let ended = until("a member ends", || self.members[member].as_mut().unwrap().0.try_wait().unwrap());
+        let ended = wait_until("a member ends", || self.members[member].as_mut().unwrap().0.try_wait().unwrap());
         self.kill(member);
         ended
     }
@@ -240,7 +226,7 @@ impl Cluster {
 
     #[track_caller]
     pub fn wait_for(&self, member: usize, what: &str, holds: impl Fn(&Json) -> bool) -> Json {
-        until(what, || Some(self.status(member)).filter(|status| !status.is_null() && holds(status)))
+        wait_until(what, || Some(self.status(member)).filter(|status| !status.is_null() && holds(status)))
     }
 
     #[track_caller]
@@ -251,13 +237,13 @@ impl Cluster {
     /// Waits until one of some members serves, and returns it.
     #[track_caller]
     pub fn primary_among(&self, members: &[usize]) -> usize {
-        until("a primary serves", || members.iter().copied().find(|member| serves(&self.status(*member))))
+        wait_until("a primary serves", || members.iter().copied().find(|member| serves(&self.status(*member))))
     }
 
     /// Waits until the running members are those in sync, and returns the primary.
     #[track_caller]
     pub fn wait_until_whole(&self) -> usize {
-        until("all members are in sync", || self.whole_primary().map(|(primary, _)| primary))
+        wait_until("all members are in sync", || self.whole_primary().map(|(primary, _)| primary))
     }
 
     /// The primary and its status, if the running members are those in sync.

@@ -1,6 +1,8 @@
 //! Runs the program as a server for a test, and sends raw frames to it.
 #![allow(dead_code, reason = "each test binary uses its part")]
 
+mod wait;
+
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -11,6 +13,9 @@ use std::time::{Duration, Instant};
 
 use ombak::message::{Reply, Request};
 use tempfile::TempDir;
+
+#[allow(unused_imports, reason = "each test binary uses its part")]
+pub use self::wait::{block_on, wait_until};
 
 /// After this time, a server that does not answer fails the test.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -183,6 +188,13 @@ impl Server {
     pub fn create_type(&self, name: &str, props: &str) {
         self.printed(&["bucket-type", "create", name, &format!(r#"{{"props":{props}}}"#)]);
         self.printed(&["bucket-type", "activate", name]);
+    }
+
+    /// The current value of a metric. `name` includes the labels, as `/metrics` prints them.
+    #[track_caller]
+    pub fn metric(&self, name: &str) -> f64 {
+        let (_, metrics) = http_get(self.report.or(self.http).unwrap(), "/metrics", &[]);
+        metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).expect(name)
     }
 
     pub fn pid(&self) -> u32 {

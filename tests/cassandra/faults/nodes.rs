@@ -6,8 +6,8 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cluster::until;
 use crate::network::{Host, NAMESPACES, NET};
+use crate::support::wait_until;
 use crate::{succeed, work_dir};
 
 /// A node is marked down after 7 s of silence, in place of 20 s. The tests see the time before and the time after that.
@@ -51,7 +51,7 @@ impl Nodes {
     /// Waits until the failure detector of a node has marked another one down.
     pub fn wait_until_missed(&self, missed: usize, by: usize) {
         let about = format!("/{}:7000 is now ", Host::Node(missed).address());
-        until("a node is marked down", || {
+        wait_until("a node is marked down", || {
             self.read(by, "out.log").rsplit_once(&about)?.1.starts_with("DOWN").then_some(())
         });
     }

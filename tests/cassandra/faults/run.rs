@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use crate::cluster::until;
 use crate::history::{self, Call, Outcome};
 use crate::load::Load;
 use crate::marks::SIBLINGS;
 use crate::network::Network;
 use crate::nodes::Nodes;
 use crate::servers::{Build, Servers};
+use crate::support::wait_until;
 use crate::work_dir;
 
 pub const ALL: [usize; 3] = [0, 1, 2];
@@ -79,7 +79,7 @@ impl<'a> Run<'a> {
         for server in ALL {
             let servers = &site.servers;
             let is_whole = || servers.is_ready(server) && servers.metric(server, "ombak_cassandra_nodes") == 3.0;
-            until("a server reaches all nodes", || is_whole().then_some(()));
+            wait_until("a server reaches all nodes", is_whole);
         }
         site.histories += 1;
         let load = Load::start(format!("h{}", site.histories), &ALL.map(Servers::address), CLIENTS);
@@ -99,9 +99,9 @@ impl<'a> Run<'a> {
     fn wait_for_writes(&self, servers: &[usize], count: usize, what: &str, counts: impl Fn(&Outcome) -> bool) {
         let since = self.load.now();
         for &server in servers {
-            until(&format!("server {server} {what}"), || {
+            wait_until(&format!("server {server} {what}"), || {
                 let calls = self.calls(&[server], since..u64::MAX);
-                (calls.iter().filter(|call| !call.is_read() && counts(&call.outcome)).count() >= count).then_some(())
+                calls.iter().filter(|call| !call.is_read() && counts(&call.outcome)).count() >= count
             });
         }
     }
@@ -120,7 +120,7 @@ impl<'a> Run<'a> {
     pub fn strike(&mut self, fault: impl FnOnce(&mut Site)) -> u64 {
         self.load.hurries.store(true, SeqCst);
         let goal = self.load.calls.lock().unwrap().len() + 4 * CLIENTS;
-        until("the clients hurry", || (self.load.calls.lock().unwrap().len() >= goal).then_some(()));
+        wait_until("the clients hurry", || self.load.calls.lock().unwrap().len() >= goal);
         fault(self.site);
         self.load.hurries.store(false, SeqCst);
         self.load.now()
@@ -129,7 +129,7 @@ impl<'a> Run<'a> {
     /// Takes the clients off a server, and ends it with SIGTERM.
     pub fn retire(&mut self, server: usize) {
         self.load.direct(server, None);
-        until("a server has answered all requests", || self.load.is_idle(server).then_some(()));
+        wait_until("a server has answered all requests", || self.load.is_idle(server));
         let mut ending = self.site.servers.running[server].take().unwrap();
         ending.signal("TERM");
         assert!(ending.wait().success());

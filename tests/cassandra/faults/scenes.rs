@@ -6,12 +6,12 @@ use std::time::Duration;
 use ombak::store::cassandra::CassandraOptions;
 use rustix::process::Signal;
 
-use crate::cluster::until;
 use crate::dumps::{contents, expect_contents, fill};
 use crate::marks::Shape;
 use crate::network::{Host, NODES, SERVERS};
 use crate::run::{ALL, Run, Site, first_server, one_and_others, rounds};
 use crate::servers::Build;
+use crate::support::wait_until;
 
 /// One node goes away. A server starts at once, and no request fails: neither before the others miss the node, nor
 /// afterwards, nor when it returns.
@@ -63,7 +63,7 @@ fn a_server_is_cut_from_two_nodes() {
         let mut run = Run::new(site);
         run.strike(|site| site.network.cut(&[Host::Server(server)], &others.map(Host::Node)));
         let nodes = || run.site.servers.metric(server, "ombak_cassandra_nodes");
-        until("the server misses two nodes", || (nodes() == 1.0).then_some(()));
+        wait_until("the server misses two nodes", || nodes() == 1.0);
         run.work(&ALL);
         run.finish(&others);
     });
@@ -90,7 +90,7 @@ fn two_nodes_are_away() {
         let (_, nodes) = one_and_others(round);
         let mut run = Run::new(site);
         let since = run.strike(|site| site.nodes.signal(&nodes, [Signal::STOP, Signal::KILL][round % 2]));
-        until("no server is ready", || ALL.iter().all(|server| !run.site.servers.is_ready(*server)).then_some(()));
+        wait_until("no server is ready", || ALL.iter().all(|server| !run.site.servers.is_ready(*server)));
         run.wait_for_refusals(&ALL);
         run.expect_no_writes(&ALL, since);
         run.finish(&[]);
@@ -128,7 +128,7 @@ fn all_nodes_are_killed_at_once() {
             }
         });
         let is_down = |node: &usize| run.site.nodes.ask("status", *node, &[]) == "down\n";
-        until("the nodes have ended", || ALL.iter().all(is_down).then_some(()));
+        wait_until("the nodes have ended", || ALL.iter().all(is_down));
         run.finish(&[]);
     });
 }
@@ -179,7 +179,7 @@ fn a_clock_is_off(by_ms: i32) {
 
         let logged = run.site.servers.log(server).len();
         let since = run.strike(|site| site.servers.set_clock(server, ahead_ms));
-        until("the server logs it", || run.site.servers.log(server)[logged..].find("the clock is off: nothing"));
+        wait_until("the server logs it", || run.site.servers.log(server)[logged..].find("the clock is off: nothing"));
         run.wait_for_refusals(&[server]);
         run.expect_no_writes(&[server], since);
         assert!(!run.site.servers.is_ready(server));

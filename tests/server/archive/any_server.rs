@@ -11,7 +11,7 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, expect_contents, expect_refusal, fill, succeeded};
 use crate::requests::get;
-use crate::support::{frame, text};
+use crate::support::{frame, text, wait_until};
 
 /// Sends writes from `first` on without waiting, until the server is gone. Returns when each was acknowledged.
 fn load(mut stream: TcpStream, first: u64) -> Vec<Instant> {
@@ -95,7 +95,7 @@ fn each_earlier_moment_comes_back_across_bases_and_restarts() {
                 stop(server);
                 server = site.primary("data", &env);
             }
-            5 => until("there is a new base", || last_base(&site) > sent),
+            5 => wait_until("there is a new base", || last_base(&site) > sent),
             _ => {}
         }
     }
@@ -151,7 +151,7 @@ fn the_retention_keeps_the_archive_bounded_and_each_moment_within_it() {
         site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "2000"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
     wait_until_shipped(&server);
     let (first, mut count, mut largest) = (now(), 0, 0);
-    until("old segments are deleted", || {
+    wait_until("old segments are deleted", || {
         make(&server, count..count + 5);
         count += 5;
         let history = site.histories().remove(0);
@@ -181,7 +181,7 @@ fn a_standby_follows_segments_of_several_pieces() {
     for (seed, size_bytes) in [(1, 10 << 20), (2, 100), (3, 35 << 20)] {
         let value = noise(seed, size_bytes);
         put_bytes(&primary, ("default", "b", "k"), value.clone());
-        until("the standby has the value", || {
+        wait_until("the standby has the value", || {
             let answer = standby.connect().ask(&get("default", "b", "k"));
             matches!(answer, Reply::Get(got) if got.content.iter().any(|it| it.value == value))
         });

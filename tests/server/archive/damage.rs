@@ -10,7 +10,7 @@ use super::Site;
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{expect_refusal, restore, succeeded};
-use crate::support::{Server, serve, text};
+use crate::support::{Server, serve, text, wait_until};
 
 #[test]
 fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
@@ -73,7 +73,7 @@ fn whichever_piece_is_damaged_verify_prints_just_the_moments_that_can_be_restore
         let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", interval)]);
         wait_until_shipped(&server);
         make(&server, step..step + 1);
-        until("it has its bases", || site.times_of_bases().len() >= bases);
+        wait_until("it has its bases", || site.times_of_bases().len() >= bases);
         stop(server);
     }
     let shifted = |time: &str, micros: i64| {
@@ -137,7 +137,7 @@ fn a_large_segment_counts_from_its_first_piece_on_and_then_needs_all() {
     let mut server = site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "1s")]);
     wait_until_shipped(&server);
     server.expect_warning("has a gap");
-    until("the pieces are deleted", || !first.exists() && !third.exists());
+    wait_until("the pieces are deleted", || !first.exists() && !third.exists());
     assert_eq!(site.restored(&[]), State::after(10));
 }
 

@@ -11,11 +11,11 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{done, expect_refusal, succeeded};
 use crate::requests::{counter, get, put, update};
-use crate::support::{Server, after_shell, http_get, serve, text};
+use crate::support::{Server, after_shell, http_get, serve, text, wait_until};
 
 fn wait_for_problem(server: &Server, problem: &str) {
     let has_it = |line: &str| line.starts_with("archive: PROBLEM: ") && line.contains(problem);
-    until(problem, || server.printed(&["status"]).lines().any(has_it));
+    wait_until(problem, || server.printed(&["status"]).lines().any(has_it));
 }
 
 #[test]
@@ -33,12 +33,12 @@ fn a_restore_that_has_begun_outlasts_the_retention() {
     let restore = restore.args(["restore", "--from-archive", &site.url, "--at", &moment]).stdout(Stdio::null());
     site.s3.set(Fault::HangsFor("GET", "/parts/"));
     let mut restore = restore.spawn().unwrap();
-    until("the base is withdrawn", || !manifest.exists());
+    wait_until("the base is withdrawn", || !manifest.exists());
     assert!(part.exists());
     site.s3.set(Fault::None);
     assert!(restore.wait().unwrap().success());
     assert_eq!(State::of(&site.start("restored", &[])), State::after(20));
-    until("its parts are deleted", || !part.exists());
+    wait_until("its parts are deleted", || !part.exists());
     let deletes = site.s3.requests(&["POST", "delete"]);
     assert!(deletes[1..].iter().any(|at| *at - deletes[0] >= Duration::from_secs(3)));
 }
@@ -88,7 +88,7 @@ fn a_clone_that_passes_for_its_original_does_not_spoil_its_history() {
     let mut late = site.primary("late", &[]);
     make(&late, 30..35);
     for clone in [&mut early, &mut late] {
-        until("the clone has its own history", || history_of(clone) != history);
+        wait_until("the clone has its own history", || history_of(clone) != history);
         wait_until_shipped(clone);
         assert_eq!(site.restored_of(clone), State::of(clone));
         clone.expect_warning("another data directory writes this history");
@@ -170,12 +170,12 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
     make(&server, 10..30);
     let on_disk =
         || files(&site.path("data/backlog")).iter().flat_map(|file| file.metadata()).map(|it| it.len()).sum::<u64>();
-    until("the backlog is small", || on_disk() < 1100 * 1024);
+    wait_until("the backlog is small", || on_disk() < 1100 * 1024);
     wait_for_problem(&server, "it has a gap until its next base is complete");
     assert!(metric(&server, "gaps_total") == Some(1.0) && metric(&server, "lag_seconds") > Some(0.0));
     assert!(server.warnings()[0].contains("it has reached archive_backlog_bytes_max"));
     let puts = site.s3.requests(&["PUT", "/log/"]).len();
-    until("the upload is given up, and tried again", || site.s3.requests(&["PUT", "/log/"]).len() > puts);
+    wait_until("the upload is given up, and tried again", || site.s3.requests(&["PUT", "/log/"]).len() > puts);
     site.s3.set(Fault::None);
     wait_until_shipped(&server);
     succeeded(site.restore("restored", &[]));
@@ -233,10 +233,10 @@ fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval_without_con
         let name = files(&history.join(folder)).pop().unwrap().file_name().unwrap().to_owned();
         u64::from_str_radix(&name.to_str().unwrap()[..16], 16).unwrap()
     };
-    until("a base has all writes", || last_position("bases") >= last_position("log"));
+    wait_until("a base has all writes", || last_position("bases") >= last_position("log"));
     let (puts, looks) = (site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/promoted"]).len());
     State::of(&server);
-    until("fifty intervals have passed", || site.s3.requests(&["/promoted"]).len() > looks + 50);
+    wait_until("fifty intervals have passed", || site.s3.requests(&["/promoted"]).len() > looks + 50);
     assert_eq!((site.s3.requests(&["PUT"]).len(), site.s3.requests(&["\"if-"]).len()), (puts, 0));
     assert!(metric(&server, "lag_seconds") == Some(0.0) && metric(&server, "restorable_age_seconds") > Some(1.0));
     assert!(server.printed(&["status"]).contains("restores all writes; the last was "));
@@ -250,7 +250,7 @@ fn a_server_notices_that_its_archive_has_lost_a_piece() {
     make(&server, 0..30);
     wait_until_shipped(&server);
     std::fs::remove_file(files(&site.pieces.join(history_of(&server)).join("log")).pop().unwrap()).unwrap();
-    until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
+    wait_until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
     wait_until_shipped(&server);
     server.expect_warning("writes are missing there");
     assert_eq!(site.restored(&[]), State::after(30));
@@ -285,11 +285,11 @@ fn a_backlog_that_is_lost_during_a_base_leaves_a_gap_and_no_fault() {
     site.s3.set(Fault::HangsFor("PUT", "/log/"));
     let segments = puts("/log/");
     make(&server, 10..20);
-    until("a segment hangs", || puts("/log/") > segments);
+    wait_until("a segment hangs", || puts("/log/") > segments);
     make(&server, 20..30);
-    until("the next base has begun", || puts("/parts/") > parts);
+    wait_until("the next base has begun", || puts("/parts/") > parts);
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
-    until("the gap is reported", || metric(&server, "gaps_total") > Some(0.0));
+    wait_until("the gap is reported", || metric(&server, "gaps_total") > Some(0.0));
     site.s3.set(Fault::None);
     wait_until_shipped(&server);
     assert!(server.warnings().iter().any(|line| line.contains("it has reached archive_backlog_bytes_max")));
@@ -304,7 +304,7 @@ fn a_base_alone_has_the_writes_up_to_its_time() {
     let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
     wait_until_shipped(&server);
     let (history, mut connection, mut acknowledged) = (history_of(&server), server.connect(), Vec::new());
-    until("there are some bases", || {
+    wait_until("there are some bases", || {
         for _ in 0..300 {
             done(&mut connection, &update("counters", "n", counter(1)));
             acknowledged.push(now());
@@ -329,7 +329,7 @@ fn the_idle_time_before_the_last_base_before_a_gap_can_be_restored() {
     stop(server);
     let env = [("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "2s")];
     let mut server = site.primary("data", &env);
-    until("there is a second base", || site.times_of_bases().len() > 1);
+    wait_until("there is a second base", || site.times_of_bases().len() > 1);
     let just_before = humantime::parse_rfc3339(&site.times_of_bases()[1]).unwrap() - Duration::from_micros(1);
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
     wait_until_shipped(&server);
@@ -395,7 +395,7 @@ fn the_base_after_a_gap_does_not_wait_for_a_long_interval() {
     wait_until_shipped(&server);
     make(&server, 0..10);
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
-    until("a base follows", || site.times_of_bases().len() > 1);
+    wait_until("a base follows", || site.times_of_bases().len() > 1);
     server.expect_warning("has a gap");
     assert_eq!(site.restored(&[]), State::after(10));
 }

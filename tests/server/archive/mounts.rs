@@ -4,6 +4,7 @@ use super::Site;
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::expect_refusal;
+use crate::support::wait_until;
 
 const MOUNT: &str = "its last base is gone, as when a mount fails or returns";
 
@@ -15,14 +16,14 @@ fn a_server_notices_at_once_that_the_mount_of_its_archive_has_failed_or_returned
     let (mounted, below) = (site.path("mounted"), site.path("below"));
     std::fs::rename(&site.pieces, &mounted).unwrap();
     make(&server, 0..10);
-    until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
+    wait_until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
     wait_until_shipped(&server);
     assert_eq!(site.restored(&[]), State::after(10));
     // Between the two steps, the server would make the directory again.
     server.signal("STOP");
     std::fs::rename(&site.pieces, below).and_then(|()| std::fs::rename(mounted, &site.pieces)).unwrap();
     server.signal("CONT");
-    until("the next gap is counted", || metric(&server, "gaps_total") == Some(2.0));
+    wait_until("the next gap is counted", || metric(&server, "gaps_total") == Some(2.0));
     wait_until_shipped(&server);
     assert_eq!(site.restored(&[]), State::after(10));
     assert_eq!(server.warnings().iter().filter(|line| line.contains(MOUNT)).count(), 2);
@@ -71,7 +72,7 @@ fn a_server_with_writes_in_each_interval_notices_it_too_and_blames_no_earlier_ga
     wait_until_shipped(&server);
     make(&server, 0..1);
     std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
-    until("the gap is counted", || {
+    wait_until("the gap is counted", || {
         make(&server, 1..2);
         metric(&server, "gaps_total") == Some(2.0)
     });
@@ -87,7 +88,7 @@ fn a_directory_that_cannot_be_read_is_told_without_a_write() {
     // A link to itself fails each read, also one of root.
     std::os::unix::fs::symlink(&manifest, site.path("link")).unwrap();
     std::fs::rename(site.path("link"), &manifest).unwrap();
-    until("it fails", || metric(&server, "failing") == Some(1.0));
+    wait_until("it fails", || metric(&server, "failing") == Some(1.0));
     server.expect_warning("symbolic links");
 }
 
@@ -98,7 +99,7 @@ fn a_server_that_cannot_remember_its_last_base_says_so_and_goes_on() {
     wait_until_shipped(&server);
     std::fs::create_dir(site.path("data/backlog/HISTORY.new")).unwrap();
     make(&server, 0..10);
-    until("it warns", || server.warnings().iter().any(|line| line.contains("the next start may not notice")));
+    wait_until("it warns", || server.warnings().iter().any(|line| line.contains("the next start may not notice")));
     make(&server, 10..20);
     wait_until_shipped(&server);
     assert_eq!(site.restored(&[]), State::after(20));
@@ -112,7 +113,7 @@ fn a_backlog_that_overflows_while_the_directory_cannot_be_read_is_a_gap_at_once(
     server.signal("STOP");
     std::fs::rename(&site.pieces, site.path("mounted")).and_then(|()| std::fs::write(&site.pieces, "")).unwrap();
     server.signal("CONT");
-    until("it no longer knows what the archive has", || metric(&server, "lag_seconds") > Some(0.5));
+    wait_until("it no longer knows what the archive has", || metric(&server, "lag_seconds") > Some(0.5));
     put_bytes(&server, ("default", "large", "k"), noise(0, 2 << 20));
     assert_eq!(metric(&server, "gaps_total"), Some(1.0));
     assert!(server.warnings().last().unwrap().contains("it has reached archive_backlog_bytes_max"));
@@ -130,7 +131,7 @@ fn a_promotion_below_the_mount_point_reaches_the_archive_when_that_returns() {
         make(&primary, 0..10);
         wait_until_shipped(&primary);
         std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
-        until("the gap is counted", || metric(&primary, "gaps_total") == Some(1.0));
+        wait_until("the gap is counted", || metric(&primary, "gaps_total") == Some(1.0));
         make(&primary, 10..20);
         wait_until_shipped(&primary);
         site.standby("first", &[]).printed(&["promote"]);
@@ -144,8 +145,8 @@ fn a_promotion_below_the_mount_point_reaches_the_archive_when_that_returns() {
             primary = site.primary("data", &[]);
         }
         primary.signal("CONT");
-        until("the archive has the end", || site.pieces.join(history_of(&primary)).join("ended").exists());
-        until("it has a new base", || site.times_of_bases().len() > 1);
+        wait_until("the archive has the end", || site.pieces.join(history_of(&primary)).join("ended").exists());
+        wait_until("it has a new base", || site.times_of_bases().len() > 1);
         assert!(promoted_at.is_string() && site.histories()[0]["promoted_at"] == promoted_at);
         let second = site.standby("second", &[]);
         expect_refusal(second.ombak(&["promote"]), "another standby was promoted");
@@ -162,14 +163,14 @@ fn a_former_primary_confirms_no_promotion_that_has_come_first_after_the_return_o
     let mut second = site.standby("second", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
     let note = site.pieces.join(history_of(&primary)).join("promoted");
     std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
-    until("the gap is counted", || metric(&primary, "gaps_total") == Some(1.0));
+    wait_until("the gap is counted", || metric(&primary, "gaps_total") == Some(1.0));
     site.standby("first", &[]).printed(&["promote"]);
     primary.signal("STOP");
     std::fs::rename(&site.pieces, site.path("below")).unwrap();
     std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
     std::thread::scope(|scope| {
         let promoted = scope.spawn(|| site.command("second").arg("promote").output().unwrap());
-        until("it has left its note", || note.exists());
+        wait_until("it has left its note", || note.exists());
         primary.signal("CONT");
         expect_refusal(promoted.join().unwrap(), "another standby was promoted");
     });
@@ -186,13 +187,13 @@ fn a_promotion_that_is_forced_on_an_empty_mount_point_reaches_the_archive_when_t
     drop(primary);
     std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
     standby.printed(&["promote", "--force"]);
-    until("the note is below the mount point", || site.pieces.join(&history).join("promoted").exists());
+    wait_until("the note is below the mount point", || site.pieces.join(&history).join("promoted").exists());
     std::fs::rename(&site.pieces, site.path("below")).unwrap();
     std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
-    until("the archive has the note", || site.histories()[0]["promoted_at"].is_string());
+    wait_until("the archive has the note", || site.histories()[0]["promoted_at"].is_string());
     std::fs::write(site.pieces.join(&history).join("promoted"), "damaged").unwrap();
     let mut primary = site.primary("data", &[]);
-    until("the primary takes no writes", || metric(&primary, "replaced") == Some(1.0));
+    wait_until("the primary takes no writes", || metric(&primary, "replaced") == Some(1.0));
     primary.warnings();
     standby.warnings();
 }
@@ -208,14 +209,14 @@ fn a_promoted_server_stops_and_reports_a_second_promotion_that_has_not_seen_its_
     drop(primary);
     std::fs::rename(&site.pieces, site.path("mounted")).unwrap();
     first.printed(&["promote", "--force"]);
-    until("the note is below the mount point", || note.exists());
+    wait_until("the note is below the mount point", || note.exists());
     assert!(!first.printed(&["status"]).contains("PROBLEM"));
     first.signal("STOP");
     std::fs::rename(&site.pieces, site.path("below")).unwrap();
     std::fs::rename(site.path("mounted"), &site.pieces).unwrap();
     std::thread::scope(|scope| {
         let promoted = scope.spawn(|| site.command("second").arg("promote").output().unwrap());
-        until("it has left its note", || note.exists());
+        wait_until("it has left its note", || note.exists());
         first.signal("CONT");
         expect_refusal(promoted.join().unwrap(), "another standby was promoted");
     });

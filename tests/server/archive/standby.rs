@@ -6,7 +6,7 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, done, expect_contents, expect_refusal, fill, members, succeeded};
 use crate::requests::{set, update, update_with};
-use crate::support::{Env, Server, http_get, serve, text};
+use crate::support::{Env, Server, http_get, serve, text, wait_until};
 use crate::{grpc_client, v1};
 
 const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
@@ -66,7 +66,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     site.s3.set(Fault::HangsFor("PUT", "/log/"));
     let promoted = std::thread::scope(|scope| {
         let promoted = scope.spawn(|| standby.ombak(&["promote"]));
-        until("the standby waits", || promoted.is_finished() || site.s3.requests(&["GET", "/ended"]).len() > 4);
+        wait_until("the standby waits", || promoted.is_finished() || site.s3.requests(&["GET", "/ended"]).len() > 4);
         site.s3.set(Fault::None);
         promoted.join().unwrap()
     });
@@ -107,7 +107,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     expect_refusal(primary.ombak(&["promote"]), "--force");
     primary.printed(&["promote", "--force"]);
     make(&primary, count..count + 5);
-    until("it has another history", || history_of(&primary) != history);
+    wait_until("it has another history", || history_of(&primary) != history);
     wait_until_shipped(&primary);
     assert_eq!(site.restored_of(&primary), State::after(count + 5));
 }
@@ -147,16 +147,18 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     make(&primary, 30..40);
     wait_until_shipped(&primary);
     primary.warnings();
-    until("it tells of the gap", || standby.printed(&["status"]).contains("standby: PROBLEM: the archive has a gap"));
+    wait_until("it tells of the gap", || {
+        standby.printed(&["status"]).contains("standby: PROBLEM: the archive has a gap")
+    });
     assert!(metric(&standby, "failing") == Some(1.0) && State::of(&standby) == State::after(20));
     expect_refusal(standby.ombak(&["promote"]), "--force promotes this server with the writes that it has");
     assert!(site.s3.requests(&["PUT", "promoted"]).is_empty());
     site.s3.set(Fault::Refuses);
     assert!(text(&standby.ombak(&["promote", "--force"]).stderr).contains("SlowDown"));
     make(&standby, 20..25);
-    until("it warns", || !standby.logged("may lack the note of this promotion").is_empty());
+    wait_until("it warns", || !standby.logged("may lack the note of this promotion").is_empty());
     site.s3.set(Fault::None);
-    until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
+    wait_until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
     let warning = text(&other.ombak(&["promote", "--force"]).stderr);
     assert!(warning.contains("another standby was promoted") && !warning.contains("anew"), "{warning}");
 }
@@ -246,7 +248,7 @@ fn a_copy_or_a_repair_of_a_standby_is_none_and_a_restored_primary_is_noticed() {
     wait_until_shipped(&primary);
     let told = format!("writes the history {} now", history_of(&primary));
     expect_refusal(standby.ombak(&["promote"]), &told);
-    until("its status says so", || standby.printed(&["status"]).contains(&told));
+    wait_until("its status says so", || standby.printed(&["status"]).contains(&told));
 }
 
 #[test]
@@ -256,7 +258,7 @@ fn a_promotion_that_was_cut_off_is_told_and_can_be_repeated() {
     let mut standby = site.standby("standby", &[]);
     site.s3.set(Fault::HangsFor("GET", "/ended"));
     let promotion = site.command("standby").arg("promote").stderr(std::process::Stdio::piped()).spawn().unwrap();
-    until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
+    wait_until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
     standby.kill();
     expect_refusal(
         promotion.wait_with_output().unwrap(),
@@ -264,7 +266,7 @@ fn a_promotion_that_was_cut_off_is_told_and_can_be_repeated() {
     );
     site.s3.set(Fault::None);
     let standby = site.standby("standby", &[]);
-    until("its status says so", || standby.printed(&["status"]).contains("run `ombak promote` again"));
+    wait_until("its status says so", || standby.printed(&["status"]).contains("run `ombak promote` again"));
     standby.printed(&["promote"]);
     make(&standby, 0..6);
     primary.warnings();
@@ -313,7 +315,7 @@ fn a_new_standby_logs_how_far_its_restore_is() {
             logged.split_once("base_bytes_left=0 writes_left=")?.1.split_once('\n')?.0.parse::<u64>().ok()
         };
         // The store adds a few writes of its own.
-        until("it logs", || writes_left().is_some_and(|count| (10..20).contains(&count)));
+        wait_until("it logs", || writes_left().is_some_and(|count| (10..20).contains(&count)));
         site.s3.set(Fault::None);
         assert_eq!(State::of(&start.join().unwrap().unwrap()), State::after(10));
     });
@@ -339,7 +341,7 @@ fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
     let looks = || site.s3.requests(&["GET", "/ending"]).len();
     std::thread::scope(|scope| {
         let (before, promoted) = (looks(), scope.spawn(promote));
-        until("it waits longer than for an answer", || looks() > before + 1);
+        wait_until("it waits longer than for an answer", || looks() > before + 1);
         site.s3.set(Fault::None);
         assert!(text(&promoted.join().unwrap().stdout).contains("all that the former primary has acknowledged"));
     });
@@ -354,7 +356,7 @@ fn a_former_primary_waits_at_its_stop_until_the_archive_has_its_end() {
     let _standby = site.standby("standby", &[]);
     site.s3.set(Fault::HangsFor("PUT", "/ended"));
     let mut promote = site.command("standby").arg("promote").spawn().unwrap();
-    until("it has shipped its writes", || !site.s3.requests(&["PUT", "/ended"]).is_empty());
+    wait_until("it has shipped its writes", || !site.s3.requests(&["PUT", "/ended"]).is_empty());
     primary.signal("TERM");
     assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("until the next start")));
     site.s3.set(Fault::None);
@@ -374,9 +376,9 @@ fn a_promotion_that_ends_during_a_stop_is_answered() {
     let mut standby = site.standby("standby", &[]);
     site.s3.set(Fault::HangsFor("GET", "/ended"));
     let mut promote = site.command("standby").arg("promote").spawn().unwrap();
-    until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
+    wait_until("the primary has stopped", || metric(&primary, "replaced") == Some(1.0));
     standby.signal("TERM");
-    until("the standby takes no connections", || std::net::TcpStream::connect(standby.address).is_err());
+    wait_until("the standby takes no connections", || std::net::TcpStream::connect(standby.address).is_err());
     site.s3.set(Fault::None);
     assert!(promote.wait().unwrap().success() && standby.wait().success());
     make(&site.standby("standby", &[]), 0..6);
@@ -393,7 +395,7 @@ fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
     put_bytes(&primary, ("default", "large", "k"), noise(0, 2 << 20));
     // The text differs if a write of the store itself has followed the gap.
     expect_refusal(standby.ombak(&["promote"]), "anew");
-    until("its status has a problem", || standby.printed(&["status"]).contains("PROBLEM"));
+    wait_until("its status has a problem", || standby.printed(&["status"]).contains("PROBLEM"));
     assert!(standby.printed(&["status"]).contains("anew"), "{}", standby.printed(&["status"]));
     primary.signal("TERM");
     assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("until the next start")));
@@ -402,7 +404,7 @@ fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
     let too_early = refusal_to_start(&site, "anew", &[("OMBAK_STANDBY_OF_ARCHIVE", &site.url)]);
     assert!(too_early.contains("has a gap after") && too_early.contains("need a new base"), "{too_early}");
     let mut primary = site.primary("data", &[]);
-    until("a base follows the gap", || site.times_of_bases().len() > 1);
+    wait_until("a base follows the gap", || site.times_of_bases().len() > 1);
     let anew = site.standby("anew", &[]);
     anew.printed(&["promote", "--force"]);
     assert_eq!(anew.printed(&["keys", "large"]), "k\n");
@@ -427,9 +429,9 @@ fn the_snapshot_of_a_former_primary_takes_no_writes_in_its_own_history_either() 
     // It sees the promotion before the later writes of its original.
     site.s3.set(Fault::HangsFor("GET", "list-type"));
     let mut clone = site.primary("snapshot", &[]);
-    until("it sees the promotion", || metric(&clone, "replaced") == Some(1.0));
+    wait_until("it sees the promotion", || metric(&clone, "replaced") == Some(1.0));
     site.s3.set(Fault::None);
-    until("it has its own history", || history_of(&clone) != history);
+    wait_until("it has its own history", || history_of(&clone) != history);
     clone.warnings();
     stop(clone);
     let mut clone = site.primary("snapshot", &[]);
@@ -448,7 +450,7 @@ fn of_two_standbys_that_are_promoted_at_once_only_one_takes_writes() {
         }
         site.s3.set(Fault::HangsFor("PUT", "/promoted"));
         let promotions = ["first", "second"].map(|name| site.command(name).arg("promote").spawn().unwrap());
-        until("neither has seen the other", || site.s3.requests(&["PUT", "/promoted"]).len() >= 2);
+        wait_until("neither has seen the other", || site.s3.requests(&["PUT", "/promoted"]).len() >= 2);
         site.s3.set(Fault::None);
         let promoted = promotions.map(|mut promotion| promotion.wait().unwrap().success());
         assert_eq!(promoted.iter().filter(|is_promoted| **is_promoted).count(), 1, "{primary_runs}");

@@ -3,21 +3,11 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use super::format::fixture;
 use crate::dumps::*;
 use crate::requests::put;
-use crate::support::{PATIENCE, Server, after_shell, serve};
-
-#[track_caller]
-fn wait_until(is_so: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
+use crate::support::{Server, after_shell, serve, wait_until};
 
 #[test]
 fn a_store_with_data_is_refused_and_one_that_was_only_started_is_filled() {
@@ -68,7 +58,7 @@ fn a_restore_that_was_cut_off_is_never_served_and_can_be_repeated() {
     }
     let mut killed = embedded(&data).args(["restore", "--from", "-"]).stdin(Stdio::piped()).spawn().unwrap();
     killed.stdin.as_mut().unwrap().write_all(most).unwrap();
-    wait_until(|| data.join("restoring/scratch").exists());
+    wait_until("the restore has begun", || data.join("restoring/scratch").exists());
     killed.kill().unwrap();
     killed.wait().unwrap();
     expect_unusable();
@@ -94,7 +84,7 @@ fn a_backup_that_fails_leaves_the_older_file_and_nothing_else() {
     expect_refusal(after_shell("trap '' XFSZ; ulimit -f 1", &backup()).output().unwrap(), "cannot write the dump");
 
     let slow = backup().args(["--rate-limit", "1"]).spawn().unwrap();
-    wait_until(|| sizes().filter(|size| *size > 0).count() == 2);
+    wait_until("the backup has written some bytes", || sizes().filter(|size| *size > 0).count() == 2);
     assert!(Command::new("kill").arg(slow.id().to_string()).status().unwrap().success());
     expect_refusal(slow.wait_with_output().unwrap(), "interrupted");
 

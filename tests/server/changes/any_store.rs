@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 
-use crate::archives::until;
 use crate::dumps::{backup, embedded, restored};
 use crate::requests::{in_register, map, update};
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 use crate::v1::{Client, key};
 
 pub const HOUR: u64 = 3_600_000;
@@ -54,7 +53,7 @@ impl Mirror {
     }
 
     pub fn reach(&mut self, server: &Server, expected: Json) {
-        until("the mirror is complete", || !self.step(server, 3) && json!(self.values) == expected);
+        wait_until("the mirror is complete", || !self.step(server, 3) && json!(self.values) == expected);
     }
 }
 

@@ -11,9 +11,9 @@ use serde_json::{Value as Json, json};
 
 pub use self::any_store::retain;
 use self::any_store::{FEED, HOUR, Mirror, now, status, write};
-use crate::archives::{stop, until, wait_until_followed};
+use crate::archives::{stop, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{PATIENCE, Server, ombak, text};
+use crate::support::{PATIENCE, Server, ombak, text, wait_until};
 use crate::v1::{Client, key};
 
 fn metric(server: &Server, name: &str) -> Option<f64> {
@@ -73,8 +73,8 @@ fn old_entries_go_and_a_longer_retention_does_not_hide_that() {
     (0..300).for_each(|number| write(&server, &format!("{number:600}"), "v"));
     let caught_up = now(&server);
     retain(&server, "maps/b", 500);
-    until("it is too old", || status(&server, &caught_up) == 410);
-    until("all are deleted", || metric(&server, "ombak_store_rows_deleted_total") == Some(300.0));
+    wait_until("it is too old", || status(&server, &caught_up) == 410);
+    wait_until("all are deleted", || metric(&server, "ombak_store_rows_deleted_total") == Some(300.0));
     retain(&server, "maps/b", HOUR);
     server.kill();
     let server = Server::start_on(&dir.path().join("data"), &[]);
@@ -112,7 +112,7 @@ fn a_copy_a_failover_and_a_repair_each_begin_another_history() {
     standby.printed(&["promote"]);
     write(&standby, "b", "v");
     mirror.reach(&standby, json!({ "a": "v", "b": "v" }));
-    until("the primary has heard of it", || status(&primary, &token) == 410);
+    wait_until("the primary has heard of it", || status(&primary, &token) == 410);
     assert_eq!(status(&primary, "now"), 503);
     let mut copy = Server::start_on(&checkpoint, &[]);
     assert_eq!([status(&standby, &token), status(&copy, &token)], [410; 2]);

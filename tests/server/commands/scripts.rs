@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use super::{fails, printed, run};
-use crate::support::{Server, http_get, ombak, text};
+use crate::support::{Server, http_get, ombak, text, wait_until};
 
 #[test]
 fn a_script_for_riak_waits_for_the_server_sets_it_up_and_stops_it() {
@@ -64,7 +64,7 @@ fn probes_fail_when_the_server_does() {
     fails(&server, "ping --timeout 100ms", "has not answered");
     server.signal("CONT");
     server.signal("TERM");
-    while run(&server, "ringready", b"").status.success() {}
+    wait_until("the server is no longer ready", || !run(&server, "ringready", b"").status.success());
     fails(&server, "ringready", "FALSE 'riak@127.0.0.1' is not ready");
     fails(&server, "wait-for-service --timeout 200ms", "riak_kv is not up");
     server.kill();

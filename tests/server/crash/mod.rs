@@ -9,13 +9,13 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ombak::message::generated::{DtOp, MapEntry};
 use ombak::message::{Reply, Request};
 
 use crate::requests::*;
-use crate::support::{Connection, Server, frame, text};
+use crate::support::{Connection, Server, frame, text, wait_until};
 
 const ROUNDS: usize = 5;
 const CONNECTIONS: usize = 16;
@@ -144,7 +144,6 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
     for round in 1..=ROUNDS {
         let replies = AtomicU64::new(0);
         let address = server.address;
-        let started = Instant::now();
         thread::scope(|scope| {
             let clients: Vec<_> = (0..CONNECTIONS)
                 .map(|connection| {
@@ -152,9 +151,8 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
                     scope.spawn(move || increment_until_killed(address, connection, replies))
                 })
                 .collect();
-            while started.elapsed() < ROUND || replies.load(Ordering::Relaxed) < REPLIES_MIN {
-                thread::sleep(Duration::from_millis(1));
-            }
+            thread::sleep(ROUND);
+            wait_until("the clients have received enough responses", || replies.load(Ordering::Relaxed) >= REPLIES_MIN);
             server.kill();
             for (client, total) in clients.into_iter().zip(&mut totals) {
                 let counts = client.join().unwrap();
@@ -229,7 +227,6 @@ fn no_acknowledged_member_of_one_set_is_lost() {
     for round in 1..=rounds {
         let replies = AtomicU64::new(0);
         let address = server.address;
-        let started = Instant::now();
         let sent: Vec<(u64, u64)> = thread::scope(|scope| {
             let clients: Vec<_> = (0..SET_CONNECTIONS)
                 .map(|connection| {
@@ -237,9 +234,8 @@ fn no_acknowledged_member_of_one_set_is_lost() {
                     scope.spawn(move || add_until_killed(address, connection, first, replies))
                 })
                 .collect();
-            while started.elapsed() < round_length || replies.load(Ordering::Relaxed) < REPLIES_MIN {
-                thread::sleep(Duration::from_millis(1));
-            }
+            thread::sleep(round_length);
+            wait_until("the clients have received enough responses", || replies.load(Ordering::Relaxed) >= REPLIES_MIN);
             server.kill();
             clients.into_iter().map(|client| client.join().unwrap()).collect()
         });

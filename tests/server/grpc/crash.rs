@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::standby::Follower;
 use crate::grpc_client::*;
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 
 const WRITERS: usize = 8;
 const INCREMENTERS: usize = 4;
@@ -225,7 +225,6 @@ async fn the_invariants_hold_over_crashes_and_a_standby_is_equal() {
     for round in 1..=rounds {
         let address = primary.grpc.unwrap();
         let before = log.answers.load(Ordering::Relaxed);
-        let began = Instant::now();
         let follower = Follower::start(&primary, standby_at);
         let writers: Vec<_> = own
             .drain(..)
@@ -236,9 +235,8 @@ async fn the_invariants_hold_over_crashes_and_a_standby_is_equal() {
             (0..INCREMENTERS).map(|n| tokio::spawn(increment(address, n, round, log.clone()))).collect();
         let readers: Vec<_> = (0..READERS).map(|_| tokio::spawn(read(address, floors.clone()))).collect();
         let answers = || log.answers.load(Ordering::Relaxed) - before;
-        while began.elapsed() < length || answers() < ANSWERS_MIN {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        tokio::time::sleep(length).await;
+        wait_until("the clients have received enough responses", || answers() >= ANSWERS_MIN);
         // In every second round, the standby is killed together with the primary.
         if round % 2 == 0 {
             standby.kill();

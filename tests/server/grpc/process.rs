@@ -23,7 +23,7 @@ use tonic_health::pb::health_client::HealthClient;
 use tonic_prost::ProstCodec;
 
 use crate::grpc_client::*;
-use crate::support::{Server, http_get, serve};
+use crate::support::{Server, block_on, http_get, serve, wait_until};
 
 #[tokio::test]
 async fn a_port_in_use_is_one_clear_line() {
@@ -137,7 +137,7 @@ async fn streams_that_stay_open_end_when_the_server_stops() {
     assert!(server.wait().success());
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn streams_are_counted() {
     let server = Server::start_with(&[("OMBAK_GRPC_OPEN_STREAMS_MAX", "1")]);
     let mut client = connect(server.grpc.unwrap()).await;
@@ -146,15 +146,10 @@ async fn streams_are_counted() {
     let second = client.backup(tokio_stream::wrappers::ReceiverStream::new(sent)).await;
     assert_eq!(second.unwrap_err().code(), Code::ResourceExhausted);
     drop(stream);
-    let deadline = tokio::time::Instant::now() + PATIENCE;
-    loop {
+    wait_until("another stream is accepted", || {
         let (_requests, sent) = tokio::sync::mpsc::channel(1);
-        if client.backup(tokio_stream::wrappers::ReceiverStream::new(sent)).await.is_ok() {
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "the place is not given back");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+        block_on(client.backup(tokio_stream::wrappers::ReceiverStream::new(sent)))
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,25 +2,19 @@
 
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use ombak::grpc::generated::atomix::pb::map::PutRequest;
-use tokio::time::{Instant, sleep};
 
 use crate::grpc_client::*;
-use crate::support::{Server, ombak};
+use crate::support::{Server, block_on, ombak, wait_until};
 
 /// Waits until the standby has the same data as the primary.
-async fn expect_same(primary: SocketAddr, standby: SocketAddr) -> Everything {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let (here, there) = (everything(primary).await, everything(standby).await);
-        if here == there {
-            return here;
-        }
-        assert!(Instant::now() < deadline, "the standby does not follow:\n{here:?}\n{there:?}");
-        sleep(Duration::from_millis(20)).await;
-    }
+#[track_caller]
+fn expect_same(primary: SocketAddr, standby: SocketAddr) -> Everything {
+    wait_until("the standby has the primary's data", || {
+        let (here, there) = (block_on(everything(primary)), block_on(everything(standby)));
+        if here == there { Ok(here) } else { Err(format!("{here:?}\n{there:?}")) }
+    })
 }
 
 /// A running `ombak map backup`. It is killed when this is dropped.
@@ -50,7 +44,7 @@ async fn fill(client: &mut Client, keys: std::ops::Range<u32>) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standby_gets_everything_and_follows() {
     let (primary, standby) = (Server::start(), Server::start());
     let (here, there) = (primary.grpc.unwrap(), standby.grpc.unwrap());
@@ -60,16 +54,16 @@ async fn a_standby_gets_everything_and_follows() {
     put(&mut client, "gone", "x", 0).await.unwrap();
     remove(&mut client, "gone", 0).await.unwrap();
     let _follower = Follower::start(&primary, there);
-    assert_eq!(expect_same(here, there).await.len(), 302);
+    assert_eq!(expect_same(here, there).len(), 302);
     // From here on, the standby follows each change.
     fill(&mut client, 200..400).await;
     remove(&mut client, "", 0).await.unwrap();
-    let all = expect_same(here, there).await;
+    let all = expect_same(here, there);
     assert_eq!(all.len(), 402);
     assert!(all.values().any(|(_, value)| value.is_none()));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_feed_goes_on_where_it_was() {
     let (primary, standby) = (Server::start(), Server::start());
     let (here, there) = (primary.grpc.unwrap(), standby.grpc.unwrap());
@@ -78,16 +72,16 @@ async fn a_feed_goes_on_where_it_was() {
     let to = there.to_string();
     let backup = ["map", "backup", "--to", &to, "--once"];
     assert_eq!(primary.printed(&backup), format!("{to} has everything: 100 entries were sent\n"));
-    expect_same(here, there).await;
+    expect_same(here, there);
     fill(&mut client, 90..110).await;
     assert_eq!(primary.printed(&backup), format!("{to} has everything: 20 entries were sent\n"));
-    expect_same(here, there).await;
+    expect_same(here, there);
     assert_eq!(primary.printed(&backup), format!("{to} has everything: 0 entries were sent\n"));
     let all = ["map", "backup", "--to", &to, "--once", "--compare-all"];
     assert_eq!(primary.printed(&all), format!("{to} has everything: 0 entries were sent\n"));
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_standby_that_was_emptied_is_filled_again_and_one_that_comes_back_goes_on() {
     let primary = Server::start();
     let here = primary.grpc.unwrap();
@@ -98,19 +92,19 @@ async fn a_standby_that_was_emptied_is_filled_again_and_one_that_comes_back_goes
     let address = standby.grpc.unwrap();
     let at = address.to_string();
     let _follower = Follower::start(&primary, address);
-    expect_same(here, address).await;
+    expect_same(here, address);
 
     standby.kill();
     fill(&mut client, 40..60).await;
     let mut standby = Server::start_on(&dir.path().join("one"), &[("OMBAK_GRPC_LISTEN", &at)]);
-    expect_same(here, address).await;
+    expect_same(here, address);
 
     standby.kill();
     let _standby = Server::start_on(&dir.path().join("another"), &[("OMBAK_GRPC_LISTEN", &at)]);
-    assert_eq!(expect_same(here, address).await.len(), 60);
+    assert_eq!(expect_same(here, address).len(), 60);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_gap_longer_than_the_retention_all_keys_are_compared() {
     let primary = Server::start_with(&[("OMBAK_MAP_TOMBSTONE_RETENTION_MS", "300")]);
     let standby = Server::start();
@@ -120,14 +114,10 @@ async fn after_a_gap_longer_than_the_retention_all_keys_are_compared() {
     put(&mut client, "gone", "x", 0).await.unwrap();
     let to = there.to_string();
     primary.printed(&["map", "backup", "--to", &to, "--once"]);
-    assert_eq!(expect_same(here, there).await.len(), 21);
+    assert_eq!(expect_same(here, there).len(), 21);
 
     remove(&mut client, "gone", 0).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while everything(here).await.len() == 21 {
-        assert!(Instant::now() < deadline, "the removal is not forgotten");
-        sleep(Duration::from_millis(20)).await;
-    }
+    wait_until("the tombstone is removed", || block_on(everything(here)).len() != 21);
     put(&mut client, "key-7", "new", 0).await.unwrap();
     primary.printed(&["map", "backup", "--to", &to, "--once"]);
     let mut there = connect(there).await;

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::archives::until;
 use crate::dumps::{backup, embedded, restored};
 use crate::requests::{counter, idempotency_key, update};
-use crate::support::{PATIENCE, Server, cluster_env, error_frame};
+use crate::support::{PATIENCE, Server, cluster_env, error_frame, wait_until};
 use crate::v1::{Client, key};
 
 pub fn status(server: &Server, method: &str, path: &str, idempotency_key: &str, body: &str) -> u16 {
@@ -207,7 +206,7 @@ fn sixteen_clients_that_retry_count_exactly_through_lost_answers_and_kills() {
         for kill in 1..=kills {
             while next.load(SeqCst) < total * kill / (kills + 1) {
                 let before = next.load(SeqCst);
-                until("the clients go on", || next.load(SeqCst) > before || before >= total);
+                wait_until("the clients go on", || next.load(SeqCst) > before || before >= total);
             }
             let at = kill as usize % servers_count;
             addresses.lock().unwrap()[at] = None;

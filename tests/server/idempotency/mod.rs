@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value as Json;
 
 use self::any_store::{increment, status};
-use crate::archives::{stop, until, wait_until_shipped};
+use crate::archives::{stop, wait_until_shipped};
 use crate::dumps::{embedded, succeeded};
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 use crate::v1::key;
 
 fn keys_in(server: &Server) -> Json {
@@ -30,13 +30,13 @@ fn keys_are_counted_after_a_start_and_deleted_after_their_retention() {
     );
     stop(server);
     let server = start("1h");
-    until("all are counted", || keys_in(&server) == 600);
+    wait_until("all are counted", || keys_in(&server) == 600);
     stop(server);
 
     let (server, began) = (start("2s"), Instant::now());
-    until("the key is free again", || increment(&server, "a") == 2);
+    wait_until("the key is free again", || increment(&server, "a") == 2);
     assert!(began.elapsed() >= Duration::from_secs(2), "it was forgotten early");
-    until("all are deleted", || keys_in(&server) == 0);
+    wait_until("all are deleted", || keys_in(&server) == 0);
     stop(server);
     assert_eq!(increment(&start("1h"), "a"), 3);
 }

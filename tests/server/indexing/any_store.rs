@@ -5,9 +5,9 @@ use std::path::Path;
 
 use serde_json::{Value as Json, json};
 
-use crate::archives::{files, stop, until};
+use crate::archives::{files, stop};
 use crate::dumps::{backup, on_cluster, restored};
-use crate::support::{Server, text};
+use crate::support::{Server, text, wait_until};
 use crate::v1::Client;
 
 pub const INDEX: &str = "/search/index/i";
@@ -66,7 +66,7 @@ pub fn found(server: &Server, query: &str) -> String {
 
 #[track_caller]
 pub fn reach(server: &Server, query: &str, keys: &str) {
-    until(&format!("{query} finds {keys:?}"), || found(server, query) == keys);
+    wait_until(&format!("{query} finds {keys:?}"), || found(server, query) == keys);
 }
 
 /// A metric of the first index, without `ombak_search_` before its name.
@@ -182,7 +182,7 @@ fn rejected_and_expired_objects_leave_the_index() {
     attach(server, "maps/b", "i");
     assert_eq!(set_props(server, "maps/timed", json!({ "search_index": "i", "expire_after_ms": 8000 })).0, 204);
     write(server, "maps/b", "wide%0A", "v");
-    until("both are found", || {
+    wait_until("both are found", || {
         write(server, "maps/timed", "old", "v");
         found(server, "*:*") == "old wide\n"
     });

@@ -8,10 +8,10 @@ use std::fs;
 use serde_json::{Value as Json, json};
 
 use self::any_store::*;
-use crate::archives::{stop, until, wait_until_followed};
+use crate::archives::{stop, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
 use crate::export::any_store::imported;
-use crate::support::Server;
+use crate::support::{Server, wait_until};
 use crate::v1::Client;
 
 const OFF: (&str, &str) = ("OMBAK_SEARCH", "false");
@@ -69,7 +69,7 @@ fn the_property_is_checked_once_there_is_an_index_and_an_earlier_one_does_no_har
         attach(server, bucket, "_dont_index_");
         Client::of(server).write("DELETE", index, Json::Null);
     }
-    until("the folder is gone", || !data.join("search").exists());
+    wait_until("the folder is gone", || !data.join("search").exists());
     create(server, "i");
     assert_eq!(found(server, "*:*"), "");
 }
@@ -121,7 +121,9 @@ fn only_an_index_that_has_missed_writes_is_behind_a_gap() {
     for (env, bucket, expected) in [(&[short][..], "maps/other", ("", 0.0)), (&[short, OFF], "maps/b", ("k", 1.0))] {
         let server = Server::start_on(data, env);
         write(&server, bucket, "k", "v");
-        until("the entry is deleted", || server.printed(&["status", "--json"]).contains("rows_deleted_total\": 1"));
+        wait_until("the entry is deleted", || {
+            server.printed(&["status", "--json"]).contains("rows_deleted_total\": 1")
+        });
         stop(server);
         let server = Server::start_on(data, &[]);
         assert_eq!((&found(&server, "*:*")[..], metric(&server, "builds_total")), expected);
@@ -141,7 +143,9 @@ fn a_build_of_thousands_of_buckets_goes_on_after_a_crash_and_never_shows_a_part(
     server = indexing(server, "maps");
     assert!(!server.wait().success());
     let (server, mut refusals) = (&Server::start_on(data, &[IMPATIENT]), Vec::new());
-    until("it is built", || count(server).map(|all| assert_eq!(all, 30_000)).map_err(|it| refusals.push(it)).is_ok());
+    wait_until("it is built", || {
+        count(server).map(|all| assert_eq!(all, 30_000)).map_err(|it| refusals.push(it)).is_ok()
+    });
     assert!(refusals.iter().any(|text| text.contains("is being built: objects read: ")), "{refusals:?}");
     assert_eq!(metric(server, "builds_total"), 0.0);
     load(server, 30_000..35_000, 5000);
@@ -200,7 +204,7 @@ fn large_sets_are_part_of_a_build_and_are_not_lost_in_a_crash() {
     let mut server = indexing(server, "sets/b");
     assert_eq!(found(&server, &having(0)), "large medium small");
     ["large", "small"].iter().for_each(|key| add(&server, key, 70_000..70_001));
-    until("the small one is there", || found(&server, &having(70_000)).contains("small"));
+    wait_until("the small one is there", || found(&server, &having(70_000)).contains("small"));
     server.warnings();
     server.kill();
     assert_eq!(found(&start(), &having(70_000)), "large small");
@@ -227,11 +231,11 @@ fn an_index_that_cannot_be_written_says_so_holds_up_no_write_and_recovers() {
     assert_eq!(Client::of(server).text("PUT", &format!("{INDEX}?timeout=100"), "{}").0, 202);
     attach(server, "maps/b", "i");
     write(server, "maps/b", "k", "v");
-    until("it has failed", || count(server).unwrap_err().contains("cannot be updated"));
+    wait_until("it has failed", || count(server).unwrap_err().contains("cannot be updated"));
     assert!(server.printed(&["status"]).contains("search index i: PROBLEM: it cannot be updated"));
     assert!(metric(server, "ready") == 0.0 && metric(server, "lag_seconds") > 0.0);
     fs::remove_file(folder).unwrap();
-    until("it has recovered", || count(server) == Ok(1) && metric(server, "lag_seconds") == 0.0);
+    wait_until("it has recovered", || count(server) == Ok(1) && metric(server, "lag_seconds") == 0.0);
     assert_eq!(server.warnings().iter().filter(|line| line.contains("cannot be updated")).count(), 1);
 }
 
@@ -285,7 +289,7 @@ fn indexes_and_schemas_are_limited_and_all_indexes_follow() {
     names.iter().for_each(|name| create(server, name));
     assert!(Client::of(server).text("PUT", INDEX, "{}").1.contains("at most 256 search indexes"));
     load(server, 0..256, 256);
-    names.iter().for_each(|name| until("it has its key", || found_in(server, name, "*:*") == *name));
+    names.iter().for_each(|name| wait_until("it has its key", || found_in(server, name, "*:*") == *name));
     if let Ok(threads) = fs::read_dir(format!("/proc/{}/task", server.pid())) {
         assert!(threads.count() < 256);
     }
@@ -303,7 +307,7 @@ fn an_index_whose_files_are_cut_while_it_is_open_is_built_again() {
     files
         .filter(|file| file.extension().is_some_and(|it| it == "term"))
         .for_each(|file| std::fs::write(file, "").unwrap());
-    until("it answers", || Client::of(&server).text("GET", ALL, "").0 == 200);
+    wait_until("it answers", || Client::of(&server).text("GET", ALL, "").0 == 200);
     assert_eq!(found_in(&server, "i", "r_register:v"), "k");
     server.warnings();
 }

@@ -8,13 +8,12 @@ mod proxies;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use ombak::security::basic_authorization;
 use openssl::ssl::{SslConnector, SslConnectorBuilder, SslMethod, SslStream};
 use tempfile::TempDir;
 
-use crate::support::{Connection, Env, PATIENCE, Server, frame};
+use crate::support::{Connection, Env, Server, frame, wait_until};
 
 /// A server with security. `ops` and `app` have the password `right`, which they need except from 127.0.0.1.
 struct Secured {
@@ -99,11 +98,10 @@ fn log_of(server: &Server) -> String {
 /// Waits for a line of the log with all these parts.
 #[track_caller]
 fn expect_line(server: &Server, parts: &[&str]) {
-    let began = Instant::now();
-    while !log_of(server).lines().any(|line| parts.iter().all(|part| line.contains(part))) {
-        assert!(began.elapsed() < PATIENCE, "no line with {parts:?}:\n{}", log_of(server));
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until(&format!("the log contains a line with {parts:?}"), || {
+        let log = log_of(server);
+        if log.lines().any(|line| parts.iter().all(|part| line.contains(part))) { Ok(()) } else { Err(log) }
+    });
 }
 
 /// Sends bytes, and returns all that the server sends until it ends the connection.

@@ -1,11 +1,8 @@
 //! Tests a server whose standard output and standard error nobody reads. It must work as usual.
 
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
-use crate::support::{broken_pipe, ombak, serve};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{broken_pipe, ombak, serve, wait_until};
 
 #[test]
 fn a_server_whose_greeting_nobody_reads_serves_and_stops() {
@@ -17,12 +14,10 @@ fn a_server_whose_greeting_nobody_reads_serves_and_stops() {
         command.arg("--data-dir").arg(&data).arg("status").stdout(Stdio::null()).stderr(Stdio::null());
         command.status().unwrap().code()
     };
-    let deadline = Instant::now() + PATIENCE;
-    while status() != Some(0) {
+    wait_until("the server has started", || {
         assert_eq!(child.try_wait().unwrap(), None, "the server has ended");
-        assert!(Instant::now() < deadline, "the server does not start");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        status() == Some(0)
+    });
     let pid = child.id().to_string();
     assert!(std::process::Command::new("kill").args(["-s", "TERM", &pid]).status().unwrap().success());
     assert_eq!(child.wait().unwrap().code(), Some(0));

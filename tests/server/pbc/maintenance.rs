@@ -1,14 +1,13 @@
 //! Damage and deletes as an operator meets them: `status`, `check`, `repair` and `compact`, and tombstones that go.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
-use std::{fs, iter, thread};
+use std::{fs, iter};
 
 use ombak::message::generated::RpbGetReq;
 use ombak::message::{Reply, Request};
 
 use crate::requests::{delete, get, put};
-use crate::support::{Connection, Server, http_get, ombak, text};
+use crate::support::{Connection, Server, http_get, ombak, text, wait_until};
 
 const KEYS: u64 = 300;
 
@@ -162,11 +161,7 @@ fn compact_gives_space_back_whether_the_server_runs_or_not() {
 
 /// Waits without a read, which would itself queue the tombstones.
 fn assert_tombstones_go(server: &Server) {
-    let (began, all) = (Instant::now(), format!("\nombak_store_rows_deleted_total {KEYS}\n"));
-    while !http_get(server.http.unwrap(), "/metrics", &[]).1.contains(&all) {
-        assert!(began.elapsed() < Duration::from_secs(120), "the tombstones stay");
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("the tombstones are removed", || server.metric("ombak_store_rows_deleted_total") == KEYS as f64);
     assert_eq!(tombstones(server), 0);
 }
 

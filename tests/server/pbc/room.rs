@@ -4,24 +4,13 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use ombak::message::Reply;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::full_disk::{MIB, assert_status_of_failure, value};
 use crate::requests::{get, put};
-use crate::support::{PATIENCE, Server, http_get, serve, text};
-
-#[track_caller]
-fn until(holds: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < PATIENCE, "it does not come about");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
+use crate::support::{Server, http_get, serve, text, wait_until};
 
 fn limit_files(server: &Server, bytes: Option<u64>) {
     let limit = Rlimit { current: bytes, maximum: None };
@@ -55,7 +44,7 @@ fn assert_refuses(server: &Server) {
 
 #[track_caller]
 fn assert_resumes(server: &Server) {
-    until(|| http_get(server.http.unwrap(), "/readyz", &[]).0 == 200);
+    wait_until("the server is ready", || http_get(server.http.unwrap(), "/readyz", &[]).0 == 200);
     assert!(server.printed(&["status"]).contains("is running") && has_metric(server, "ombak_store_failed 0"));
     assert!(matches!(server.connect().ask(&get("default", "b", "refused")), Reply::Get(got) if got.content.is_empty()));
     server.printed(&["put", "b", "resumed", "v"]);
@@ -100,9 +89,9 @@ fn writes_resume_after_the_log_had_no_room_and_a_change_of_unknown_outcome_takes
     let server = Server::start_on_small_disk(&dir.path().join("data"), 9 * MIB as u64);
     assert!(is_put(&server, 0));
     // The seal of the last frame may be the first to lack room. The change is then refused.
-    until(|| {
+    wait_until("a change fails with an unknown outcome", || {
         limit_files(&server, None);
-        until(|| has_metric(&server, "ombak_store_failed 0"));
+        wait_until("the store accepts writes", || has_metric(&server, "ombak_store_failed 0"));
         limit_files(&server, Some(MIB as u64));
         let failed = server.ombak(&["bucket-type", "create", "late", r#"{"props": {}}"#]);
         assert!(text(&failed.stderr).contains("the commit log"), "{failed:?}");
@@ -112,7 +101,7 @@ fn writes_resume_after_the_log_had_no_room_and_a_change_of_unknown_outcome_takes
     assert_has(&server, [0]);
     limit_files(&server, None);
     assert_resumes(&server);
-    until(|| server.printed(&["bucket-type", "list"]).contains("late"));
+    wait_until("the bucket type exists", || server.printed(&["bucket-type", "list"]).contains("late"));
     assert_kept(server, 1);
 }
 
@@ -134,7 +123,7 @@ fn a_server_that_started_on_a_full_disk_resumes_and_removes_its_tombstones() {
     let before = deleted();
     limit_files(&server, None);
     assert_resumes(&server);
-    until(|| deleted() != before);
+    wait_until("the tombstone is removed", || deleted() != before);
     assert_kept(server, 10);
 }
 

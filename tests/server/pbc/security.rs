@@ -5,11 +5,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use crate::examples::{Block, blocks, expect_output};
 use crate::pbc::documents::SET_UP;
-use crate::support::{Server, serve, text};
+use crate::support::{Server, serve, text, wait_until};
 
 /// The document sets up a server, and then uses it.
 #[test]
@@ -147,14 +146,14 @@ fn a_certificate_is_renewed_without_a_restart() {
     fs::copy(file("selfsigned-key.pem"), file("server-key.pem")).unwrap();
     fs::copy(file("selfsigned.pem"), file("server.pem")).unwrap();
     server.signal("HUP");
-    while is_trusted(&server) {}
+    wait_until("the server uses the new certificate", || !is_trusted(&server));
 
     // The server refuses a file without a certificate, and logs a warning.
     fs::write(file("server.pem"), "nothing").unwrap();
     server.signal("HUP");
-    while !server.warnings().iter().any(|line| line.contains("the certificates stay as they were")) {
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("the server warns about the file", || {
+        server.warnings().iter().any(|line| line.contains("the certificates stay as they were"))
+    });
     assert!(!is_trusted(&server));
 }
 

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use crate::in_process::InProcess;
 use crate::pbc::leave;
 use crate::requests::{get, put};
-use crate::support::{Server, frame};
+use crate::support::{Server, frame, wait_until};
 
 /// Requests usually reach the place where they wait within this time. If they do not, the test checks less, but it does
 /// not fail.
@@ -223,12 +223,8 @@ fn properties_whose_setter_left_take_effect_all_the_same() {
     assert_eq!(other.receive(), (12, vec![]));
     let request = RpbGetBucketReq { bucket: Some("b".into()), ..RpbGetBucketReq::default() };
     let request = ombak::message::Request::GetBucket(request);
-    let holds = (0..100).any(|_| {
-        std::thread::sleep(A_MOMENT / 10);
-        match other.ask(&request) {
-            Reply::Bucket(reply) => reply.props.allow_mult == Some(true),
-            reply => panic!("{reply:?}"),
-        }
+    wait_until("the stored properties take effect", || match other.ask(&request) {
+        Reply::Bucket(reply) => reply.props.allow_mult == Some(true),
+        reply => panic!("{reply:?}"),
     });
-    assert!(holds, "what is stored does not hold");
 }

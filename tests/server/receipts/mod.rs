@@ -16,6 +16,7 @@ use ombak::engine::ReadOptions;
 use ombak::receipt::Receipt;
 
 use crate::in_process::InProcess;
+use crate::support::wait_until;
 
 /// An answer that waits for nothing usually arrives within this time. If it does not, the test checks less, but it does
 /// not fail.
@@ -37,12 +38,11 @@ fn server() -> InProcess {
 /// Returns when readers can see an object, whether it is durable or not.
 fn wait_until_visible(server: &InProcess, bucket: &'static str, key: &'static str) {
     let name = ObjectName { bucket: BucketName::new(None, bucket.into()), key: key.into() };
-    server.runtime.as_ref().unwrap().block_on(async {
-        // This function tells nobody of the object, so it does not wait for the receipt.
-        let mut receipt = Receipt::default();
-        while server.engine.get(&name, ReadOptions::default(), None, &mut receipt).await.unwrap().is_deleted() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        assert!(!receipt.is_durable(), "the disk is not held back");
+    // This function tells nobody of the object, so it does not wait for the receipt.
+    let mut receipt = Receipt::default();
+    wait_until("the object is visible", || {
+        let read = server.engine.get(&name, ReadOptions::default(), None, &mut receipt);
+        !server.runtime.as_ref().unwrap().block_on(read).unwrap().is_deleted()
     });
+    assert!(!receipt.is_durable(), "the disk is not held back");
 }

@@ -1,6 +1,6 @@
 //! Later passes: what they replace, what they remove, and what they leave alone.
 
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use ombak::message::generated::{RpbBucketProps, RpbContent, RpbGetReq, RpbPair};
 use ombak::message::{Reply, Request};
@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use super::recorded::{bytes, fetch, get, list};
 use super::source::{Fault, Source, content, name, raw_set};
 use super::{INCOMPLETE, imported};
-use crate::support::{PATIENCE, Server, text};
+use crate::support::{Server, text, wait_until};
 
 const FOLLOW: &str = "--type default --type sets --follow --passes 1";
 
@@ -28,11 +28,8 @@ fn erase(server: &Server, key: &str) {
     server.printed(&["del", bucket, last]);
     let [r#type, bucket, key] = name(key).map(Some);
     let request = Request::Get(RpbGetReq { r#type, bucket, key, deletedvclock: Some(true), ..RpbGetReq::default() });
-    let (mut connection, began) = (server.connect(), Instant::now());
-    while connection.ask(&request) != Reply::Get(Default::default()) {
-        assert!(began.elapsed() < PATIENCE);
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    let mut connection = server.connect();
+    wait_until("the tombstone is removed", || connection.ask(&request) == Reply::Get(Default::default()));
 }
 
 #[test]
