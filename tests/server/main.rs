@@ -9,6 +9,7 @@ mod company;
 mod consistent;
 mod control;
 mod crash;
+mod documents;
 mod doors;
 mod embedding;
 mod export;
@@ -20,8 +21,10 @@ mod indexing;
 mod logins;
 mod migration;
 mod pbc;
+mod process;
 mod receipts;
 mod releases;
+mod storage;
 
 #[path = "../support/archives.rs"]
 mod archives;

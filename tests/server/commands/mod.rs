@@ -1,9 +1,11 @@
 //! The commands of start scripts and operators.
 
+mod basics;
 mod bench;
 mod bucket_types;
 mod data;
 mod escapes;
+mod inspect;
 mod messages;
 mod monitor;
 mod packaging;

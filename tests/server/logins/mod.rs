@@ -4,6 +4,7 @@ mod commands;
 mod lifetime;
 mod log;
 mod proxies;
+mod security;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use crate::documents::SET_UP;
 use crate::examples::{Block, blocks, expect_output};
-use crate::pbc::documents::SET_UP;
 use crate::support::{Server, serve, text, wait_until};
 
 /// The document sets up a server, and then uses it.

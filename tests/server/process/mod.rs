@@ -1,0 +1,5 @@
+//! The server as a process: startup, shutdown, standard streams and resource limits.
+
+mod broken_pipes;
+mod lifecycle;
+mod open_files;
