@@ -18,7 +18,7 @@ use crate::grpc_client::{Everything, everything, listed};
 use crate::journal::{Journal, build_library, preload};
 use crate::load::{COUNTERS, Load, Outcome, Request};
 use crate::proxy::{Mode, Proxy};
-use crate::support::{Env, Server, wait_until};
+use crate::support::{Env, Server, skip, wait_until};
 
 const ORDERS: [[usize; 3]; 6] = [[2, 1, 0], [0, 1, 2], [1, 0, 2], [0, 2, 1], [1, 2, 0], [2, 0, 1]];
 
@@ -478,7 +478,7 @@ fn an_answer_before_the_disk_is_found() {
 #[test]
 fn members_of_an_earlier_release_are_upgraded() {
     let Some(program) = std::env::var_os("OMBAK_EARLIER_PROGRAM") else {
-        return println!("skipped: the upgrade, since OMBAK_EARLIER_PROGRAM names no program");
+        return skip("OMBAK_EARLIER_PROGRAM is not set");
     };
     let as_earlier = |_, command: &mut Command| {
         let mut earlier = Command::new(&program);

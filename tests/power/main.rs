@@ -30,5 +30,7 @@ fn setting(name: &str, default: u64) -> u64 {
 
 /// The place for temporary directories. It is in memory if possible, since their content does not have to survive.
 fn scratch() -> TempDir {
-    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+    // In a container, /dev/shm often has only 64 MiB.
+    let has_space = |dir: &TempDir| rustix::fs::statvfs(dir.path()).is_ok_and(|fs| fs.f_bavail * fs.f_frsize > 1 << 30);
+    tempfile::tempdir_in("/dev/shm").ok().filter(has_space).unwrap_or_else(|| tempfile::tempdir().unwrap())
 }

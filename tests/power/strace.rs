@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::journal::{Journal, Record, Target, build_library};
 use crate::load::{NoWitness, Progresses, work};
 use crate::run::{CONNECTIONS, ENV, Run};
-use crate::support::serve;
+use crate::support::{can_trace, serve, skip};
 
 /// Calls that need no place in the journal: they change no file, or only its times or permissions.
 const HARMLESS: &str = "access chmod close connect epoll_ctl epoll_pwait2 epoll_wait execve faccessat faccessat2 fadvise64 fchmod \
@@ -259,9 +259,10 @@ fn trace(dir: &Path, run: &Run, library: &Path) -> String {
 }
 
 #[test]
-fn no_call_that_changes_a_file_is_missing_from_the_journal() {
-    let has_strace = Command::new("strace").arg("-V").output().is_ok_and(|output| output.status.success());
-    assert!(has_strace, "this test needs strace");
+fn privileged_no_call_that_changes_a_file_is_missing_from_the_journal() {
+    if !can_trace() {
+        return skip("strace needs permission to use ptrace");
+    }
     let dir = tempfile::tempdir().unwrap();
     let library = build_library(dir.path());
     let run = Run::new(dir.path());

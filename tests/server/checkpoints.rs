@@ -16,11 +16,12 @@ use ombak::message::Reply;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
+use crate::company::{noise, put_bytes};
 use crate::dumps::{backup, embedded, expect_refusal, restore, succeeded};
 use crate::grpc_client;
 use crate::grpc_client::everything;
 use crate::requests::{counter, fetch, get, put, update};
-use crate::support::{Connection, Server, after_shell, ombak, serve, text, wait_until};
+use crate::support::{Connection, Env, Server, after_shell, ombak, reserved_address, serve, skip, text, wait_until};
 
 /// A directory, and the places of a data directory and of its copy in it.
 fn places() -> (TempDir, PathBuf, PathBuf) {
@@ -204,11 +205,26 @@ fn a_start_refuses_a_table_of_another_copy_and_changes_nothing() {
     fs::write(&table, own).unwrap();
     stop(Server::start_on(&data, &[]));
     let server = Server::start_on(&data, &[]);
-    if let Ok(io) = fs::read_to_string(format!("/proc/{}/io", server.pid())) {
-        let read_bytes: usize = io.split_whitespace().nth(1).unwrap().parse().unwrap();
-        assert!(read_bytes < other.len(), "the start has read {read_bytes} bytes");
-    }
     assert!(value(&mut server.connect(), "0").unwrap().starts_with('a'));
+}
+
+#[test]
+fn privileged_startup_reads_a_whole_table_only_until_it_is_verified() {
+    const VALUE_BYTES: usize = 3 << 20;
+    let (_dir, data, _) = places();
+    let server = Server::start_on(&data, &[]);
+    put_bytes(&server, ("default", "b", "k"), noise(0, VALUE_BYTES));
+    stop(server);
+    fs::remove_file(data.join("rows/VERIFIED")).unwrap();
+    for is_verified in [false, true] {
+        let server = Server::start_on(&data, &[]);
+        let Ok(io) = fs::read_to_string(format!("/proc/{}/io", server.pid())) else {
+            return skip("reading the server's /proc/PID/io needs root with CAP_SYS_PTRACE");
+        };
+        let read_bytes: usize = io.split_whitespace().nth(1).unwrap().parse().unwrap();
+        assert_eq!(read_bytes < VALUE_BYTES, is_verified, "startup has read {read_bytes} bytes");
+        stop(server);
+    }
 }
 
 #[test]
@@ -261,7 +277,7 @@ fn a_checkpoint_on_another_file_system_is_copied_with_a_warning() {
     let server = Server::start();
     let is_other = |dir: &TempDir| dir.path().metadata().unwrap().dev() != server.data_dir.metadata().unwrap().dev();
     let Some(other) = tempfile::tempdir_in("/dev/shm").ok().filter(is_other) else {
-        return println!("skipped: a checkpoint on another file system, which needs /dev/shm");
+        return skip("it needs /dev/shm as a second file system");
     };
     server.printed(&["put", "b", "k", "v"]);
     let copy = other.path().join("copy");
@@ -417,20 +433,21 @@ fn a_repair_changes_neither_an_original_nor_a_copy_into_the_other() {
 }
 
 /// A server with the key `k`, and one on its checkpoint.
-fn original_and_copy() -> (TempDir, Server, Server) {
+fn original_and_copy(copy_env: Env) -> (TempDir, Server, Server) {
     let (dir, data, copy) = places();
     let original = Server::start_on(&data, &[]);
     original.printed(&["map", "put", "m", "k", "v"]);
     checkpoint(&data, &copy);
-    (dir, original, Server::start_on(&copy, &[]))
+    (dir, original, Server::start_on(&copy, copy_env))
 }
 
 #[test]
 fn a_standby_that_began_as_a_copy_refuses_the_old_primary_after_it_took_over() {
-    let (_dir, original, mut standby) = original_and_copy();
+    let env = [("OMBAK_GRPC_LISTEN", &reserved_address()[..])];
+    let (_dir, original, mut standby) = original_and_copy(&env);
     assert!(succeeded(feed(&original, &standby)).contains(" 0 entries"));
     standby.kill();
-    let standby = Server::start_on(&standby.data_dir, &[("OMBAK_GRPC_LISTEN", &standby.grpc.unwrap().to_string())]);
+    let standby = Server::start_on(&standby.data_dir, &env);
     standby.printed(&["map", "put", "m", "k", "taken over"]);
     original.printed(&["map", "remove", "m", "k"]);
     expect_refusal(feed(&original, &standby), "stale term");
@@ -438,7 +455,7 @@ fn a_standby_that_began_as_a_copy_refuses_the_old_primary_after_it_took_over() {
 
 #[test]
 fn a_copy_that_was_written_to_is_refused_as_a_standby() {
-    let (_dir, original, copy) = original_and_copy();
+    let (_dir, original, copy) = original_and_copy(&[]);
     copy.printed(&["map", "put", "m", "k", "drill"]);
     original.printed(&["map", "put", "m", "k", "real"]);
     expect_refusal(feed(&original, &copy), "use an empty standby");

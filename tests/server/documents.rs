@@ -22,7 +22,7 @@ use crate::support::{Server, ombak, text};
 const RUN_ELSEWHERE: [&str; 8] =
     ["deploy/release.sh", "nodetool ", "grpcurl ", "cargo ", ".ci/", "benches/", "tests/", "openssl "];
 
-/// This document sets up a server step by step. `security.rs` runs all of it.
+/// This document sets up a server step by step. `logins/security.rs` runs all of it.
 pub const SET_UP: &str = "docs/operating/security.md";
 
 /// The document about Cassandra. `tests/cassandra` runs its commands, because they need a cluster.

@@ -1,6 +1,7 @@
 //! Runs the program as a server for a test, and sends raw frames to it.
 #![allow(dead_code, reason = "each test binary uses its part")]
 
+mod host;
 mod wait;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,14 +16,23 @@ use ombak::message::{Reply, Request};
 use tempfile::TempDir;
 
 #[allow(unused_imports, reason = "each test binary uses its part")]
-pub use self::wait::{block_on, wait_until};
+pub use self::{host::*, wait::*};
 
 /// After this time, a server that does not answer fails the test.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The module that warns about small clusters.
-const SMALL_CLUSTER: &str = "ombak::store::cassandra::setup";
 pub const GUESSED: &str = "the layout of a MapOp was guessed";
+pub const FEW_FILES: &str = "fewer connections are served";
+/// Warnings that fail no test.
+const IGNORED_WARNINGS: [&str; 4] = [
+    // Many tests remove fields without a context.
+    GUESSED,
+    // The machine may allow few open files, or be busy.
+    FEW_FILES,
+    "a request was slow",
+    // A test cluster may have a single node.
+    "ombak::store::cassandra::setup",
+];
 
 pub type Env<'a> = &'a [(&'a str, &'a str)];
 
@@ -211,8 +221,7 @@ impl Server {
         self.warns = true;
         let log = std::fs::read_to_string(&self.log).unwrap();
         let warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR "));
-        // A test cluster may have a single node, and many tests remove fields without a context.
-        warnings.filter(|line| !line.contains(SMALL_CLUSTER) && !line.contains(GUESSED)).map(str::to_owned).collect()
+        warnings.filter(|line| !IGNORED_WARNINGS.iter().any(|text| line.contains(text))).map(str::to_owned).collect()
     }
 
     /// The lines of the log that have this text.
@@ -241,7 +250,7 @@ impl Server {
     /// A number of `/proc/PID/status`, in bytes. Only Linux has this file.
     pub fn memory(&self, key: &str) -> Option<u64> {
         if !cfg!(target_os = "linux") {
-            println!("skipped: a check of memory, which needs /proc");
+            skip("the memory check needs /proc");
             return None;
         }
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
@@ -289,6 +298,8 @@ pub fn broken_pipe() -> Stdio {
 
 /// The command `ombak serve` on a data directory and free ports. It does not run yet.
 pub fn serve(data_dir: &Path) -> Command {
+    // On macOS, the default of 256 is too low for the clients of concurrent tests.
+    raise_open_files_limit();
     // The server warns if others can read its data directory, and this is often the case for a copy.
     if data_dir.is_dir() {
         std::fs::set_permissions(data_dir, std::fs::Permissions::from_mode(0o700)).unwrap();

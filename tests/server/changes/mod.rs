@@ -13,7 +13,7 @@ pub use self::any_store::retain;
 use self::any_store::{FEED, HOUR, Mirror, now, status, write};
 use crate::archives::{stop, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{PATIENCE, Server, ombak, text, wait_until};
+use crate::support::{PATIENCE, Server, many_sockets, ombak, reserved_address, text, wait_until};
 use crate::v1::{Client, key};
 
 fn metric(server: &Server, name: &str) -> Option<f64> {
@@ -198,6 +198,7 @@ fn readers_that_take_nothing_do_not_hold_up_others() {
     retain(&server, "maps/b", HOUR);
     write(&server, "large", &"v".repeat(8_000_000));
     let mut mirror = Mirror { token: Some(now(&server)), ..Mirror::default() };
+    let _sockets = many_sockets();
     let stalled: Vec<_> = (0..150).map(|_| begin_request(&server, "values=true", "text/event-stream")).collect();
     (0..200).for_each(|number| write(&server, &format!("k{number}"), "v"));
     while mirror.step(&server, 1000) {}
@@ -211,8 +212,7 @@ fn readers_that_take_nothing_do_not_hold_up_others() {
 fn the_command_keeps_its_token_and_connects_again() {
     let dir = tempfile::tempdir().unwrap();
     let [data, file] = ["data", "token"].map(|name| dir.path().join(name));
-    // Another test could take a port of 127.0.0.1 between the two servers.
-    let mut server = Server::start_on(&data, &[("OMBAK_HTTP_LISTEN", "127.0.0.55:0")]);
+    let mut server = Server::start_on(&data, &[("OMBAK_HTTP_LISTEN", &reserved_address())]);
     let address = server.http.unwrap().to_string();
     let changes = || {
         let mut command = ombak();

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{MIB, Paused, noise, put_bytes, start};
+use ombak::message::generated::{RpbContent, RpbPair};
+
+use super::{MIB, Paused, bytes_read, noise, put_bytes, put_content, restart, start};
 use crate::support::{Server, http_get};
 use crate::v1::{Watcher, key};
 
@@ -39,12 +41,7 @@ fn a_watch_follows_a_change_of_the_age_limit() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn an_age_costs_no_value_and_no_index_entries() {
-    use ombak::message::generated::{RpbContent, RpbPair};
-
-    use super::{bytes_read, put_content, restart};
-
     let env = [("OMBAK_CACHE_SIZE_BYTES", "1048576")];
     let mut first = start(&env);
     first.create_type("aging", r#"{"expire_after_ms":3600000}"#);

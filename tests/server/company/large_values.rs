@@ -18,7 +18,6 @@ fn value_of(server: &Server, name: &str) -> Vec<u8> {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn a_small_object_shares_no_block_with_a_large_one() {
     let env = [("OMBAK_CACHE_SIZE_BYTES", "1048576")];
     let mut first = start(&env);
@@ -31,6 +30,8 @@ fn a_small_object_shares_no_block_with_a_large_one() {
         let read = super::bytes_read(&server, || assert_eq!(value_of(&server, name), name.as_bytes()));
         assert!(read < MIB / 4, "{read}");
     }
+    let read = super::bytes_read(&server, || drop(value_of(&server, "large")));
+    assert!(read >= 3 * MIB, "the metric misses reads of large values: {read}");
 }
 
 #[test]

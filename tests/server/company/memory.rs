@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{MIB, QUIET, bytes_of, noise, put_bytes};
 use crate::export::any_store::{import, imported};
 use crate::requests::{fetch, in_register, map, update};
-use crate::support::{Connection, Server, after_shell, ombak, serve, text};
+use crate::support::{Connection, Server, after_shell, many_sockets, ombak, serve, text};
 use crate::v1::{Client, key};
 
 const CAP: &str = "ulimit -d 1048576";
@@ -60,6 +60,7 @@ fn pages_with_values_read_ahead_only_within_the_budget() {
         reader.write_all(b"GET /v1/types/sets/buckets/b/keys?values=true HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         reader
     };
+    let _sockets = many_sockets();
     let _readers: Vec<_> = (0..400).map(ask).collect();
     // These come after the first turn of each reader.
     (0..50).for_each(|_| drop(Client::patient(&server).get(&key("sets", "0"))));

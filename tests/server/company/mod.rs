@@ -57,13 +57,9 @@ fn restart(server: &mut Server, env: Env) -> Server {
     Server::start_on(&server.data_dir, &[env, &QUIET].concat())
 }
 
-/// The bytes that a server reads from files during some work. Only Linux counts them.
-#[cfg(target_os = "linux")]
+/// The bytes that a server reads from its tables during some work.
 fn bytes_read(server: &Server, work: impl FnOnce()) -> usize {
-    let read = || {
-        let counts = std::fs::read_to_string(format!("/proc/{}/io", server.pid())).unwrap();
-        counts.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse::<usize>().ok()).unwrap()
-    };
+    let read = || server.metric("ombak_store_read_bytes_total") as usize;
     let before = read();
     work();
     read() - before

@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::standby::Follower;
 use crate::grpc_client::*;
-use crate::support::{Server, wait_until};
+use crate::support::{Server, reserved_address, wait_until};
 
 const WRITERS: usize = 8;
 const INCREMENTERS: usize = 4;
@@ -210,7 +210,7 @@ async fn the_invariants_hold_over_crashes_and_a_standby_is_equal() {
     let data = dir.path().join("primary");
     let standby_data = dir.path().join("standby");
     let mut primary = Server::start_on(&data, &[]);
-    let mut standby = Server::start_on(&standby_data, &[]);
+    let mut standby = Server::start_on(&standby_data, &[("OMBAK_GRPC_LISTEN", &reserved_address())]);
     let standby_at = standby.grpc.unwrap();
     let mut client = connect(primary.grpc.unwrap()).await;
     for counter in 0..COUNTERS {

@@ -26,6 +26,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::grpc_client::*;
+use crate::support::reserved_address;
 
 async fn maps() -> (Arc<MemoryStore>, Maps) {
     let store = Arc::new(MemoryStore::new(ActorId(1)));
@@ -173,8 +174,7 @@ async fn a_backup_that_is_no_ombak_is_sent_everything() {
 #[tokio::test]
 async fn a_backup_that_is_not_there_is_a_problem_that_passes() {
     let (_store, maps) = maps().await;
-    let free = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let to = FeedOptions { to: free.to_string(), compare_all: false, tls: None, login: FeedLogin::default() };
+    let to = FeedOptions { to: reserved_address(), compare_all: false, tls: None, login: FeedLogin::default() };
     let (progress, mut told) = watch::channel(FeedProgress::default());
     let feeding = tokio::spawn(feed(maps, to, tell(progress)));
     let lost = told.wait_for(|now| now.problem.is_some());

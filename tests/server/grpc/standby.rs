@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use ombak::grpc::generated::atomix::pb::map::PutRequest;
 
 use crate::grpc_client::*;
-use crate::support::{Server, block_on, ombak, wait_until};
+use crate::support::{Server, block_on, ombak, reserved_address, wait_until};
 
 /// Waits until the standby has the same data as the primary.
 #[track_caller]
@@ -88,7 +88,7 @@ async fn a_standby_that_was_emptied_is_filled_again_and_one_that_comes_back_goes
     let mut client = connect(here).await;
     fill(&mut client, 0..50).await;
     let dir = tempfile::tempdir().unwrap();
-    let mut standby = Server::start_on(&dir.path().join("one"), &[]);
+    let mut standby = Server::start_on(&dir.path().join("one"), &[("OMBAK_GRPC_LISTEN", &reserved_address())]);
     let address = standby.grpc.unwrap();
     let at = address.to_string();
     let _follower = Follower::start(&primary, address);

@@ -8,7 +8,7 @@ use std::thread;
 use ombak::message::Request;
 
 use crate::requests::{put, set, update};
-use crate::support::{Server, http_get, serve};
+use crate::support::{Server, can_trace, http_get, serve, skip};
 
 /// The metrics of the causes.
 const LOCK: &str = "ombak_lock_wait_seconds_count";
@@ -52,7 +52,10 @@ fn send(server: &Server, connections: usize, requests: usize, request: impl Fn(u
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "it needs strace")]
-fn a_slow_disk() {
+fn privileged_a_slow_disk() {
+    if !can_trace() {
+        return skip("strace needs permission to use ptrace");
+    }
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let server = serve(&data);

@@ -100,6 +100,7 @@ fn curl_trusting(dir: &Path, arguments: &[&str]) -> String {
 const TEXT: &str = "Content-Type: text/plain";
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn a_connection_with_tls_does_not_keep_the_memory_of_its_answers() {
     use openssl::ssl::{SslConnector, SslMethod};
 

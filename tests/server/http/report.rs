@@ -49,7 +49,7 @@ const ABSENT: [&str; 19] = [
     "ombak_standby_acknowledged_total",
     "ombak_standby_changes_behind",
     "ombak_standby_connected",
-    // It has a value for each damaged file: see `tests/server/pbc/maintenance.rs`.
+    // It has a value for each damaged file: see `tests/server/storage/maintenance.rs`.
     "ombak_store_damaged",
     "ombak_last_backup_timestamp_seconds",
     "ombak_tls_certificate_expiration_timestamp_seconds",

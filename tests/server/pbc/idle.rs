@@ -1,7 +1,7 @@
 //! The memory of a connection that waits for its next request.
 
 use crate::requests::{get, put};
-use crate::support::{Connection, Server};
+use crate::support::{Connection, Server, many_sockets};
 
 const CONNECTIONS_WANTED: usize = 1_000;
 const BYTES_EACH_MAX: u64 = 32 * 1024;
@@ -16,10 +16,10 @@ fn use_it(connection: &mut Connection) {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn idle_connections_are_cheap() {
-    let count = CONNECTIONS_WANTED;
-    // Other tests have files open too.
-    rlimit::increase_nofile_limit(4 * count as u64).unwrap();
+    let _sockets = many_sockets();
     let server = Server::start();
+    // A low limit on open files lowers the server's limit too.
+    let count = CONNECTIONS_WANTED.min(server.metric(r#"ombak_connections_max{door="pbc"}"#) as usize / 2);
     let mut first = server.connect();
     first.ask(&put("default", "b", "k", &"v".repeat(4096)));
     // This warms up what the server needs only once: caches, stacks and the arenas of the allocator.

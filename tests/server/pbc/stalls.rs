@@ -59,12 +59,11 @@ fn those_who_wait_for_a_permit_let_their_replies_leave() {
 
 #[test]
 fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
-    const CONNECTIONS: usize = 400;
+    const CONNECTIONS: usize = 50;
     /// All connections together send nearly twice as many requests as may be in progress.
     const PUTS: usize = 300;
-    // Both ends of each connection are in this process.
-    let _ = rlimit::increase_nofile_limit(4096);
-    let server = InProcess::start(&Config::default());
+    const IN_FLIGHT_MAX: usize = 8192;
+    let server = InProcess::start(&Config { requests_in_flight_max: IN_FLIGHT_MAX, ..Config::default() });
     server.disk.stall();
     let runtime = server.runtime.as_ref().unwrap();
     // The connections are made one by one, because the listener's backlog is short.

@@ -8,7 +8,7 @@ use std::process::Command;
 use ombak::message::Reply;
 
 use crate::requests::{counter, fetch, in_counter, map, put, update};
-use crate::support::{Server, frame, ombak, serve, text};
+use crate::support::{FEW_FILES, Server, frame, ombak, reserved_address, serve, text};
 
 /// Runs a server that must not start. Returns its one line on standard error.
 #[track_caller]
@@ -17,7 +17,7 @@ fn refused_start(command: &mut Command) -> String {
     assert!(!output.status.success(), "{output:?}");
     assert!(output.stdout.is_empty(), "nothing is promised: {output:?}");
     let lines = text(&output.stderr);
-    let lines: Vec<_> = lines.lines().collect();
+    let lines: Vec<_> = lines.lines().filter(|line| !line.contains(FEW_FILES)).collect();
     let [line] = lines[..] else { panic!("not one line: {lines:#?}") };
     assert!(line.starts_with("ombak: "), "{line}");
     line.to_owned()
@@ -117,7 +117,7 @@ fn a_refused_start_does_not_convert_the_directory() {
     for key in ["http_listen", "https_listen", "metrics_listen", "grpc_listen"] {
         expect_refusal(&[&format!("{}={busy}", key.to_uppercase())], key);
     }
-    let twice = &busy.replace("127.0.0.1", "127.0.0.2");
+    let twice = &reserved_address();
     expect_refusal(&["--pbc", twice, "--http", twice], "--http");
     for file in ["absent", "wrong"] {
         for key in ["TLS_CERTIFICATE_FILE", "TLS_KEY_FILE", "TLS_CA_FILE", "SECURITY_FILE", "METRICS_TOKEN_FILE"] {
@@ -213,6 +213,7 @@ fn what_was_stored_is_there_after_a_restart() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn a_data_directory_with_a_long_path() {
     let (dir, _) = dir();
     // The path of a unix socket can have at most 107 bytes.
@@ -241,7 +242,7 @@ fn several_addresses() {
     let server = Server::start_on(&data, &[]);
     drop(server);
     let mut command = serve(&data);
-    command.args(["--pbc", "127.0.0.2:0"]).stdout(std::process::Stdio::piped());
+    command.args(["--pbc", &reserved_address()]).stdout(std::process::Stdio::piped());
     let mut child = command.stderr(std::process::Stdio::null()).spawn().unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
     for _ in 0..2 {
@@ -257,7 +258,7 @@ fn several_addresses() {
 fn a_listener_to_which_nobody_comes_keeps_no_connection_from_another() {
     let (_dir, data) = dir();
     let mut command = serve(&data);
-    command.args(["--pbc", "127.0.0.2:0"]).env("OMBAK_CONNECTIONS_MAX", "1").stdout(std::process::Stdio::piped());
+    command.args(["--pbc", &reserved_address()]).env("OMBAK_CONNECTIONS_MAX", "1").stdout(std::process::Stdio::piped());
     let mut child = command.stderr(std::process::Stdio::null()).spawn().unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
     let addresses = [(); 2].map(|()| {

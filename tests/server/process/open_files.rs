@@ -7,7 +7,7 @@ use std::path::Path;
 use ombak::message::Reply;
 
 use crate::requests::put;
-use crate::support::{Server, after_shell, http_get, serve};
+use crate::support::{FEW_FILES, Server, after_shell, http_get, many_sockets, raise_open_files_limit, serve, skip};
 
 fn start(data: &Path, files_max: usize) -> Result<Server, String> {
     let mut command = after_shell(&format!("ulimit -n {files_max}"), &serve(data));
@@ -16,10 +16,13 @@ fn start(data: &Path, files_max: usize) -> Result<Server, String> {
 }
 
 #[test]
-fn idle_connections_leave_the_store_its_files() {
+fn privileged_idle_connections_leave_the_store_its_files() {
     // This many fit into the system's queue of a listener.
     const WAITING: usize = 120;
-    rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    if raise_open_files_limit() < 2048 {
+        return skip("it needs a hard limit of at least 2048 open files (`ulimit -Hn`)");
+    }
+    let _sockets = many_sockets();
     for files_max in [256, 1024] {
         let dir = tempfile::tempdir().unwrap();
         let mut server = start(&dir.path().join("data"), files_max).unwrap();
@@ -43,9 +46,9 @@ fn idle_connections_leave_the_store_its_files() {
         }
         drop((served, idle, control));
         server.printed(&["status"]);
-        let mut warnings = server.warnings();
-        warnings.retain(|line| line.contains("open files"));
-        assert!(matches!(&warnings[..], [only] if only.contains("fewer connections")), "{warnings:?}");
+        server.warnings();
+        let warnings = server.logged("open files");
+        assert!(matches!(&warnings[..], [only] if only.contains(FEW_FILES)), "{warnings:?}");
     }
 }
 

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::full_disk::{MIB, assert_status_of_failure, value};
 use crate::requests::{get, put};
-use crate::support::{Server, http_get, serve, text, wait_until};
+use crate::support::{Server, http_get, serve, skip, text, wait_until};
 
 fn limit_files(server: &Server, bytes: Option<u64>) {
     let limit = Rlimit { current: bytes, maximum: None };
@@ -137,7 +137,7 @@ fn on_own_disk(dir: &Path) -> Option<(Server, PathBuf)> {
         command
     };
     if !unshared().arg("true").output().is_ok_and(|output| output.status.success()) {
-        println!("skipped: a disk that is really full, which needs `unshare -rm`");
+        skip("mounting a small file system needs user namespaces (`unshare -rm`)");
         return None;
     }
     let (mut command, serve) = (unshared(), serve(&disk.join("data")));
@@ -158,7 +158,7 @@ fn leave_free(ballast: &Path, bytes: usize) {
 }
 
 #[test]
-fn a_disk_that_is_really_full_refuses_writes_until_there_is_room() {
+fn privileged_a_disk_that_is_really_full_refuses_writes_until_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let Some((server, ballast)) = on_own_disk(dir.path()) else { return };
     let (mut numbers, mut acknowledged) = (0.., Vec::new());
@@ -179,7 +179,7 @@ fn a_disk_that_is_really_full_refuses_writes_until_there_is_room() {
 }
 
 #[test]
-fn a_compaction_that_cannot_fit_changes_nothing_and_one_that_can_needs_no_fixed_reserve() {
+fn privileged_a_compaction_that_cannot_fit_changes_nothing_and_one_that_can_needs_no_fixed_reserve() {
     let dir = tempfile::tempdir().unwrap();
     let Some((server, ballast)) = on_own_disk(dir.path()) else { return };
     assert!((0..30).all(|number| is_put(&server, number)));

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use serde_json::{Value as Json, json};
 
 use crate::http::{TEXT, ask, expect_status};
-use crate::support::{Server, ombak};
+use crate::support::{Server, ombak, reserved_address};
 use crate::v1::{Client, Watcher, key};
 
 #[test]
@@ -104,8 +104,7 @@ fn watchers_have_a_limit_and_do_not_delay_a_stop() {
 fn the_command_prints_events_and_outlives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    // No other test takes the port of this address while the server is away.
-    let mut server = Server::start_on(&data, &[("OMBAK_HTTP_LISTEN", "127.0.40.1:0")]);
+    let mut server = Server::start_on(&data, &[("OMBAK_HTTP_LISTEN", &reserved_address())]);
     let host = server.http.unwrap().to_string();
     let refused = server.ombak(&["watch", "none/b", "k", "--host", &host]);
     assert_eq!((refused.status.code(), &refused.stderr[..]), (Some(1), &b"ombak: there is no such bucket type\n"[..]));
