@@ -10,6 +10,7 @@ use ombak::grpc::generated::atomix::cluster::JoinClusterRequest;
 use ombak::grpc::generated::atomix::cluster::cluster_service_client::ClusterServiceClient;
 use ombak::grpc::generated::atomix::partition::JoinPartitionGroupRequest;
 use ombak::grpc::generated::atomix::partition::partition_service_client::PartitionServiceClient;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -398,7 +399,9 @@ async fn a_primary_whose_disk_stalls_gives_way() {
     cluster.primary_among(&[1]);
     assert!(last > 0 && get(&mut connect(cluster.grpc(1)).await, "k").await.unwrap().unwrap().1 >= last);
     // The stalled call would keep the process.
-    Command::new("pkill").args(["-KILL", "-f", &format!("^strace .*{}", cluster.data(0).display())]).status().unwrap();
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.members[0].as_ref().unwrap().0.id())).unwrap();
+    let tracer = status.lines().find_map(|line| line.strip_prefix("TracerPid:")?.trim().parse().ok());
+    kill_process(tracer.and_then(Pid::from_raw).expect("strace is attached"), Signal::KILL).unwrap();
 }
 
 #[test]

@@ -6,12 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
 
 use crate::journal::{Journal, Record, Target, build_library};
 use crate::load::{NoWitness, Progresses, work};
 use crate::run::{CONNECTIONS, ENV, Run};
-use crate::support::{can_trace, serve, skip};
+use crate::support::{can_trace, serve, skip, wait_until};
 
 /// Calls that need no place in the journal: they change no file, or only its times or permissions.
 const HARMLESS: &str = "access chmod close connect epoll_ctl epoll_pwait2 epoll_wait execve faccessat faccessat2 fadvise64 fchmod \
@@ -212,7 +211,7 @@ fn trace(dir: &Path, run: &Run, library: &Path) -> String {
             "-D",
             "-f",
             "-y",
-            "-qq",
+            "-q",
             "-s",
             "16",
             "-A",
@@ -245,17 +244,15 @@ fn trace(dir: &Path, run: &Run, library: &Path) -> String {
         });
         server.signal("TERM");
         assert!(server.wait().success());
+        let pid = format!("{} ", server.pid());
+        wait_until("strace has recorded the server's exit", || {
+            fs::read_to_string(&trace)
+                .unwrap()
+                .lines()
+                .any(|line| line.starts_with(&pid) && line.contains("+++ exited"))
+        });
     }
-    // strace ends after the server.
-    let mut last = 0;
-    loop {
-        thread::sleep(Duration::from_millis(200));
-        let length = fs::metadata(&trace).unwrap().len();
-        if length == last {
-            return fs::read_to_string(&trace).unwrap();
-        }
-        last = length;
-    }
+    fs::read_to_string(&trace).unwrap()
 }
 
 #[test]

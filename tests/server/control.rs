@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ombak::config::Config;
 use ombak::control::*;
@@ -17,10 +17,13 @@ use ombak::store::memory::MemoryStore;
 use ombak::telemetry::report::Report;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Reports its progress once, and ends.
+static END_OF_FEED: Notify = Notify::const_new();
+
+/// Reports its progress once, and ends at [`END_OF_FEED`].
 struct ShortFeed;
 
 impl StandbyFeeder for ShortFeed {
@@ -31,7 +34,7 @@ impl StandbyFeeder for ShortFeed {
     ) -> Pin<Box<dyn Future<Output = String> + Send + 'a>> {
         Box::pin(async move {
             tell(StandbyProgress { keys: 7, ..StandbyProgress::default() });
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            END_OF_FEED.notified().await;
             format!("no way to {}", standby.to)
         })
     }
@@ -145,6 +148,7 @@ async fn a_feed_is_told_about_until_it_ends() {
     let mut replies = request_stream(dir.path(), &ControlRequest::MapBackup { standby }).await.unwrap();
     let progress = StandbyProgress { keys: 7, ..StandbyProgress::default() };
     assert_eq!(replies.next().await.unwrap(), ControlReply::MapBackup { progress });
+    END_OF_FEED.notify_one();
     assert_eq!(replies.next().await.unwrap(), ControlReply::Failed { reason: "no way to h:1".to_owned() });
     assert!(replies.next().await.is_err());
 }

@@ -19,8 +19,10 @@ use ombak::riak::{IndexQueries, Listings};
 use ombak::security::{Algorithm, Audit, Directory, LoginLimits, Logins, Names, RoleChange, Security, Source};
 use ombak::service::{Service, ServiceOptions};
 use ombak::session::{self, SessionOptions};
+use ombak::store::Store;
 use ombak::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore};
 use ombak::store::memory::MemoryStore;
+use ombak::telemetry::measure::Value;
 use ombak::tls::Entrance;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
@@ -96,6 +98,8 @@ pub struct InProcess {
     pub engine: Engine,
     /// The runtime of the server. Tasks of the test may run there too.
     pub runtime: Option<Runtime>,
+    budget: Budget,
+    permits: Arc<Semaphore>,
     serving: Option<JoinHandle<()>>,
     stopping: CancellationToken,
     dir: tempfile::TempDir,
@@ -128,23 +132,44 @@ impl InProcess {
         let (listener, engine) = runtime.block_on(listener);
         let service = Service::new(engine.clone(), service_options(config));
         let address = listener.address();
-        let accepting = Accepting {
-            permits: Arc::new(Semaphore::new(config.connections_max)),
-            drain_timeout: Duration::from_millis(config.drain_timeout_ms),
-        };
+        let permits = Arc::new(Semaphore::new(config.connections_max));
+        let accepting =
+            Accepting { permits: permits.clone(), drain_timeout: Duration::from_millis(config.drain_timeout_ms) };
         let budget = Budget::new(config.requests_in_flight_max, config.buffered_bytes_max);
         let stopping = CancellationToken::new();
         let options = session_options(config);
-        let serving =
-            session::serve(listener, Entrance::default(), accepting, service, budget, options, stopping.clone());
+        let serving = session::serve(
+            listener,
+            Entrance::default(),
+            accepting,
+            service,
+            budget.clone(),
+            options,
+            stopping.clone(),
+        );
         let serving = Some(runtime.spawn(serving));
         let runtime = Some(runtime);
-        InProcess { address, disk, store, engine, runtime, serving, stopping, dir }
+        InProcess { address, disk, store, engine, runtime, budget, permits, serving, stopping, dir }
     }
 
     /// The data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")
+    }
+
+    /// The current value of a counter or gauge of the store or the request budget.
+    #[track_caller]
+    pub fn metric(&self, name: &str) -> usize {
+        let mut measures = self.store.measures().into_iter().chain(self.budget.measures());
+        match measures.find(|measure| measure.metric.name == name).expect(name).value {
+            Value::Number(number) => number as usize,
+            other => panic!("{name} is {other:?}"),
+        }
+    }
+
+    /// How many more connections the server would accept.
+    pub fn free_connections(&self) -> usize {
+        self.permits.available_permits()
     }
 
     pub fn connect(&self) -> Connection {

@@ -207,6 +207,19 @@ impl Server {
         metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).expect(name)
     }
 
+    /// The bytes that the server has read from its `pbc` or `http` clients. This asks the control socket, because a
+    /// request for `/metrics` would be counted too.
+    pub fn received_bytes(&self, protocol: &str) -> usize {
+        let status: serde_json::Value = serde_json::from_str(&self.printed(&["status", "--json"])).unwrap();
+        let mut samples = status["metrics"]["ombak_received_bytes_total"].as_array().unwrap().iter();
+        samples.find(|sample| sample["door"] == protocol).unwrap()["value"].as_u64().unwrap() as usize
+    }
+
+    /// Whether a job has taken a JavaScript engine. The first job that does so starts a child process.
+    pub fn has_javascript_worker(&self) -> bool {
+        Command::new("pgrep").args(["-P", &self.pid().to_string()]).output().unwrap().status.success()
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
     }

@@ -1,5 +1,7 @@
 //! A standby with the embedded store.
 
+use std::time::Instant;
+
 use super::Site;
 use super::s3::Fault;
 use crate::archives::*;
@@ -196,23 +198,27 @@ fn a_standby_that_applies_its_segments_again_ends_with_the_same_data() {
     let site = Site::in_directory();
     let primary = site.primary("primary", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
     wait_until_shipped(&primary);
-    stop(site.standby("standby", &[]));
+    ["standby", "twin"].into_iter().for_each(|name| stop(site.standby(name, &[])));
     make(&primary, 0..3000);
     stop(primary);
-    // It is killed inside the one segment.
-    for pause_ms in [150, 250, 350, 450] {
+    // The twin shows how long this machine takes to apply the one segment. The standby is killed within that time.
+    let (expected, began) = (State::after(3000), Instant::now());
+    let twin = site.standby("twin", &[]);
+    wait_until("the twin has applied the segment", || State::of(&twin) == expected);
+    let duration = began.elapsed();
+    for fraction in [0.3, 0.45, 0.6, 0.75] {
         let mut command = serve(&site.path("standby"));
         command
             .env("OMBAK_STANDBY_OF_ARCHIVE", &site.url)
             .stdout(std::process::Stdio::null())
             .stderr(std::process::Stdio::null());
         let mut child = command.spawn().unwrap();
-        std::thread::sleep(std::time::Duration::from_millis(pause_ms));
+        std::thread::sleep(duration.mul_f64(fraction));
         child.kill().and_then(|()| child.wait()).unwrap();
     }
     let standby = site.standby("standby", &[]);
     standby.printed(&["promote"]);
-    assert_eq!(State::of(&standby), State::after(3000));
+    assert_eq!(State::of(&standby), expected);
     stop(standby);
     succeeded(site.command("standby").arg("check").output().unwrap());
 }

@@ -57,7 +57,7 @@ fn options() -> GrpcOptions {
         entries_per_request_max: 256,
         backup_requests_in_flight_max: 8,
         request_timeout: Duration::from_secs(60),
-        drain_timeout: Duration::from_secs(5),
+        drain_timeout: 2 * PATIENCE,
         slow_request: None,
         access_log: false,
     }
@@ -88,7 +88,7 @@ async fn the_health_service_says_when_no_writes_are_taken_any_more() {
     stopping.cancel();
     assert!(matches!(watched.message().await, Ok(None) | Err(_)), "a watch does not keep the server from stopping");
     drop((client, health, watched));
-    tokio::time::timeout(Duration::from_secs(4), served).await.expect("it stops before its patience ends").unwrap();
+    tokio::time::timeout(PATIENCE, served).await.expect("it stops before the drain timeout").unwrap();
 }
 
 /// A standby that is no Ombak server. It only keeps the entries that it receives, and answers.

@@ -298,14 +298,12 @@ async fn a_request_that_does_not_arrive_gives_its_place_back() {
     let server = Server::start_with(&env);
     let url = format!("http://{}", server.grpc.unwrap());
     let mut slow = tonic::client::Grpc::new(Endpoint::from_shared(url).unwrap().connect().await.unwrap());
-    let asked = tokio::spawn(async move {
-        slow.ready().await.unwrap();
-        let path = "/atomix.pb.map.MapService/Get".parse().unwrap();
-        let never = Request::new(tokio_stream::pending::<GetRequest>());
-        slow.client_streaming::<_, GetRequest, GetResponse, _>(never, path, ProstCodec::default()).await.map(|_| ())
-    });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    slow.ready().await.unwrap();
+    let path = "/atomix.pb.map.MapService/Get".parse().unwrap();
+    let never = Request::new(tokio_stream::pending::<GetRequest>());
+    // No other request competes for the only permit, so this one holds it until its deadline. Its connection stays open.
+    let asked = slow.client_streaming::<_, GetRequest, GetResponse, _>(never, path, ProstCodec::default());
+    assert_eq!(tokio::time::timeout(PATIENCE, asked).await.unwrap().unwrap_err().code(), Code::DeadlineExceeded);
     let found = tokio::time::timeout(PATIENCE, get(&mut connect(server.grpc.unwrap()).await, "foo")).await;
     assert_eq!(found.expect("the place is not given back").unwrap(), None);
-    assert_eq!(asked.await.unwrap().unwrap_err().code(), Code::DeadlineExceeded);
 }

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
-use crate::support::{Connection, Server, text};
+use crate::support::{Connection, Server, text, wait_until};
 use crate::{requests, support};
 
 /// Sends bytes over a new connection, and returns everything until it closes.
@@ -38,6 +38,15 @@ fn exchange(server: &Server, bytes: &[u8]) -> String {
 fn begin(server: &Server, bytes: &[u8]) -> TcpStream {
     let mut stream: TcpStream = Connection::open(server.http.unwrap()).stream;
     stream.write_all(bytes).unwrap();
+    stream
+}
+
+/// Like [`begin`], but also waits until the server has read the bytes.
+#[track_caller]
+fn begin_and_wait(server: &Server, bytes: &[u8]) -> TcpStream {
+    let expected = server.received_bytes("http") + bytes.len();
+    let stream = begin(server, bytes);
+    wait_until("the server has read the request", || server.received_bytes("http") >= expected);
     stream
 }
 
@@ -137,8 +146,7 @@ fn an_unclear_length_in_the_last_header_is_refused_at_once() {
 fn who_is_refused_may_send_the_body_first() {
     let server = Server::start();
     let mut stream =
-        begin(&server, b"PUT /types/none/buckets/b/keys/k HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 1\r\n\r\n");
-    std::thread::sleep(Duration::from_millis(100));
+        begin_and_wait(&server, b"PUT /types/none/buckets/b/keys/k HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 1\r\n\r\n");
     stream.write_all(b"vGET /ping HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
     let answers = rest(stream);
     expect_status(404, &answers);
@@ -150,8 +158,7 @@ fn who_is_refused_and_sends_no_body_keeps_nobody_waiting() {
     let server =
         Server::start_with(&[("OMBAK_REQUESTS_IN_FLIGHT_MAX", "1"), ("OMBAK_AUTHENTICATION_TIMEOUT_MS", "3600000")]);
     let head = format!("PUT /types/none/buckets/b/keys/k HTTP/1.1\r\nHost: x\r\n{TEXT}\r\nContent-Length: 1\r\n\r\n");
-    let _refused = begin(&server, head.as_bytes());
-    std::thread::sleep(Duration::from_millis(100));
+    let _refused = begin_and_wait(&server, head.as_bytes());
     expect_status(404, &ask(&server, "GET /buckets/b/keys/k", &[], ""));
 }
 
@@ -295,7 +302,7 @@ fn a_job_ends_when_its_client_leaves() {
     let for_ever = job("function() { for (;;) {} }");
     let headers = "POST /mapred HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length:";
     let first = begin(&server, format!("{headers} {}\r\n\r\n{for_ever}", for_ever.len()).as_bytes());
-    std::thread::sleep(Duration::from_millis(500));
+    wait_until("the first job holds the engine", || server.has_javascript_worker());
     SockRef::from(&first).set_linger(Some(Duration::ZERO)).unwrap();
     drop(first);
     let answer = ask(&server, "POST /mapred", &["Content-Type: application/json"], &job("function() { return [1] }"));
@@ -308,20 +315,20 @@ fn who_is_slow_keeps_nobody_waiting() {
     let head = format!(
         "PUT /buckets/b/keys/slow HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{TEXT}\r\nContent-Length: 9\r\n\r\n"
     );
-    let mut slow = begin(&server, head.as_bytes());
+    let mut slow = begin_and_wait(&server, head.as_bytes());
     // This value takes the whole budget for large values.
     let large = "v".repeat(1 << 20);
     expect_status(204, &ask(&server, "PUT /buckets/b/keys/large", &[TEXT], &large));
 
+    wait_until("the budget is free", || server.metric("ombak_buffered_bytes") == 0.0);
     // The writer has all the bytes, and then waits for its request. The reader has its request, and waits for the
     // bytes.
     let mut writer = server.connect();
     let put = requests::put("default", "b", "other", &large);
     let frame = support::frame(put.code().number(), &put.encode());
     writer.stream.write_all(&frame[..100_000]).unwrap();
-    std::thread::sleep(Duration::from_millis(300));
-    let reader = begin(&server, b"GET /buckets/b/keys/large HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    std::thread::sleep(Duration::from_millis(300));
+    wait_until("the writer holds the budget", || server.metric("ombak_buffered_bytes") > 0.0);
+    let reader = begin_and_wait(&server, b"GET /buckets/b/keys/large HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     writer.stream.write_all(&frame[100_000..]).unwrap();
     assert_eq!(writer.receive().0, 12);
     assert!(rest(reader).ends_with(&large));

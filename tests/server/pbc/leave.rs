@@ -7,7 +7,7 @@ use ombak::message::{Reply, Request};
 use socket2::SockRef;
 
 use crate::requests::put;
-use crate::support::{Connection, Server};
+use crate::support::{Connection, Server, wait_until};
 
 /// Resets the connection. This also happens when the client is killed with unread replies, or when its machine
 /// restarts.
@@ -71,9 +71,10 @@ fn expect_end_of_job_when_its_client_leaves(leave: fn(Connection)) {
     let server = server();
     let mut first = server.connect();
     send_job(&mut first, FOR_EVER);
-    std::thread::sleep(Duration::from_millis(500));
+    wait_until("the first job holds the engine", || server.has_javascript_worker());
     let mut second = server.connect();
     send_job(&mut second, ONE);
+    wait_until("the second job has begun", || server.metric("ombak_mapreduce_jobs_running") == 2.0);
     leave(first);
     expect_job_answered(&mut second);
 }
@@ -94,9 +95,10 @@ fn a_job_goes_on_for_a_client_that_closes_its_sending_side() {
     let server = server();
     let mut first = server.connect();
     send_job(&mut first, FOR_EVER);
-    std::thread::sleep(Duration::from_millis(500));
+    wait_until("the first job holds the engine", || server.has_javascript_worker());
     let mut second = server.connect();
     send_job(&mut second, ONE);
+    wait_until("the second job has begun", || server.metric("ombak_mapreduce_jobs_running") == 2.0);
     second.half_close();
     // Meanwhile the server's system asks several times whether the client is still there.
     std::thread::sleep(Duration::from_secs(4));

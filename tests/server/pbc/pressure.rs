@@ -3,13 +3,12 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use ombak::message::generated::DtUpdateReq;
 use ombak::message::{Reply, Request};
 
 use crate::requests::{counter, fetch, get, put, update, update_req};
-use crate::support::{Connection, Server, frame};
+use crate::support::{Connection, Server, frame, wait_until};
 
 const MIB: usize = 1024 * 1024;
 
@@ -79,9 +78,10 @@ fn slow_readers_share_a_bounded_memory_and_stall_nobody_else() {
 
     let request = bytes_of(&[get("default", "b", "large")]);
     let mut readers: Vec<TcpStream> = (0..READERS).map(|_| TcpStream::connect(server.address).unwrap()).collect();
+    let expected = server.received_bytes("pbc") + READERS * 10 * request.len();
     // Each client asks for ten values, and reads none of them.
     readers.iter_mut().for_each(|reader| reader.write_all(&request.repeat(10)).unwrap());
-    std::thread::sleep(Duration::from_millis(500));
+    wait_until("the server has read all requests", || server.received_bytes("pbc") >= expected);
     for _ in 0..20 {
         assert_eq!(value_of(connection.ask(&get("default", "b", "small"))), "y");
         assert!(matches!(connection.ask(&put("default", "b", "other", "z")), Reply::Put(_)));
@@ -123,8 +123,14 @@ fn a_slow_writer_stalls_nobody_and_is_cut() {
 #[test]
 fn an_idle_connection_is_closed_where_that_is_wanted() {
     let server = Server::start_with(&[("OMBAK_IDLE_TIMEOUT_MS", "300")]);
-    let mut connection = server.connect();
-    connection.expect_alive();
+    // On a busy machine, the timeout can expire before the ping is sent.
+    let mut connection = wait_until("a ping is answered", || {
+        let (mut connection, mut reply) = (server.connect(), [0; 5]);
+        connection.stream.write_all(&frame(1, b""))?;
+        connection.stream.read_exact(&mut reply)?;
+        assert_eq!(reply[..], frame(2, b""));
+        std::io::Result::Ok(connection)
+    });
     connection.expect_end();
 }
 
@@ -135,7 +141,8 @@ fn a_reader_that_takes_nothing_is_cut() {
     server.connect().ask(&put("default", "b", "k", &"x".repeat(16 * MIB)));
     let mut connection = TcpStream::connect(server.address).unwrap();
     connection.write_all(&bytes_of(&[get("default", "b", "k")])).unwrap();
-    std::thread::sleep(Duration::from_millis(1500));
+    assert_eq!(connection.peek(&mut [0]).unwrap(), 1, "the reply has begun");
+    wait_until("the server closes the connection", || server.metric(r#"ombak_connections{door="pbc"}"#) == 0.0);
     let mut received = Vec::new();
     match connection.read_to_end(&mut received) {
         Ok(_) => {}

@@ -14,9 +14,6 @@ use crate::pbc::leave;
 use crate::requests::{get, put};
 use crate::support::{Server, frame, wait_until};
 
-/// Requests usually reach the place where they wait within this time. If they do not, the test checks less, but it does
-/// not fail.
-const A_MOMENT: Duration = Duration::from_millis(300);
 /// The system asks several times within this time whether a peer is still there.
 const SEVERAL_PROBES: Duration = Duration::from_secs(4);
 
@@ -77,16 +74,7 @@ fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
     let streams: Vec<_> = (0..CONNECTIONS).map(|_| connect()).collect();
     let puts = streams.into_iter().enumerate();
     let puts: Vec<_> = puts.map(|(number, stream)| runtime.spawn(pipeline_puts(stream, number, PUTS))).collect();
-    // Once nobody else gets an answer, as many requests are in progress as allowed.
-    let is_answered = || {
-        let mut other = server.connect();
-        other.stream.set_read_timeout(Some(Duration::from_secs(3))).unwrap();
-        other.send_frame(1, b"");
-        other.stream.read_exact(&mut [0; 5]).is_ok()
-    };
-    while is_answered() {
-        std::thread::sleep(A_MOMENT);
-    }
+    wait_until("the limit on requests is reached", || server.metric("ombak_requests_in_flight") == IN_FLIGHT_MAX);
     server.disk.go_on();
     let patience = tokio::time::Duration::from_secs(300);
     runtime.block_on(async {
@@ -110,8 +98,14 @@ fn requests_that_wait_for_bytes_hold_up_no_others() {
     let requests = frame(request.code().number(), &request.encode()).repeat(40);
     // One client has the whole budget for replies and reads nothing. The others wait for it.
     let mut readers: Vec<_> = (0..8).map(|_| server.connect()).collect();
+    let expected = server.received_bytes("pbc") + readers.len() * requests.len();
     readers.iter_mut().for_each(|reader| reader.send(&requests));
-    std::thread::sleep(A_MOMENT * 3);
+    wait_until("the server has read all requests", || server.received_bytes("pbc") >= expected);
+    let mut sent = 0.0;
+    wait_until("the socket buffers are full", || {
+        let before = std::mem::replace(&mut sent, server.metric(r#"ombak_sent_bytes_total{door="pbc"}"#));
+        sent > 900_000.0 && sent == before && server.metric("ombak_buffered_bytes") > 0.0
+    });
     server.connect().expect_alive();
 }
 
@@ -123,9 +117,9 @@ fn a_peer_that_left_while_its_large_frame_waited_for_bytes_is_gone() {
     let large = frame(request.code().number(), &request.encode());
     let (mut first, mut second) = (server.connect(), server.connect());
     first.send(&large[..100_000]);
-    std::thread::sleep(A_MOMENT);
+    wait_until("the first frame holds the budget", || server.received_bytes("pbc") == 100_000);
     second.send(&large[..100_000]);
-    std::thread::sleep(A_MOMENT);
+    wait_until("the server has read the second header", || server.received_bytes("pbc") > 100_000);
     leave::by_reset(second);
     // The second client has left, so its share of the budget is free.
     server.connect().expect_alive();
@@ -148,7 +142,7 @@ fn a_writer_that_left_while_it_waited_for_room_gives_its_place_back() {
     first.send(&put_frame("first"));
     server.disk.wait_until_asked();
     second.send(&put_frame("second"));
-    std::thread::sleep(A_MOMENT);
+    wait_until("the second put waits for memory", || server.metric("ombak_store_writers_waiting") == 1);
     leave::by_reset(second);
     server.connect().expect_alive();
     server.disk.go_on();
@@ -164,6 +158,7 @@ fn a_client_that_closed_its_side_is_answered_however_long_that_takes() {
     server.disk.wait_until_asked();
     second.send(&[put_frame("second"), put_frame("third")].concat());
     second.half_close();
+    wait_until("the second put waits for memory", || server.metric("ombak_store_writers_waiting") == 1);
     std::thread::sleep(SEVERAL_PROBES);
     server.disk.go_on();
     assert_eq!((second.receive(), second.receive()), ((12, vec![]), (12, vec![])));
@@ -183,7 +178,7 @@ fn what_is_sent_ahead_is_neither_lost_nor_read_without_bound() {
     // No object has this key, so replies are small.
     let request = get("default", "b", &"k".repeat(4096));
     let ahead = frame(request.code().number(), &request.encode());
-    second.stream.set_write_timeout(Some(A_MOMENT * 3)).unwrap();
+    second.stream.set_write_timeout(Some(Duration::from_millis(900))).unwrap();
     let mut sent = 0;
     while sent < BUFFERED_BYTES_MAX {
         match second.stream.write(&ahead[sent % ahead.len()..]) {
@@ -213,8 +208,9 @@ fn properties_whose_setter_left_take_effect_all_the_same() {
     let set = ombak::message::Request::SetBucket(Box::new(set));
     setter.send_frame(set.code().number(), &set.encode());
     server.disk.wait_until_asked();
+    let free = server.free_connections();
     leave::by_reset(setter);
-    std::thread::sleep(A_MOMENT);
+    wait_until("the server has dropped the connection", || server.free_connections() > free);
     server.disk.go_on();
     let mut other = server.connect();
     // The record of the properties is older than this put. So it is durable before the put has its answer.

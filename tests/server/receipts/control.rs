@@ -17,10 +17,10 @@ use ombak::telemetry::report::Report;
 use tokio_util::sync::CancellationToken;
 
 use crate::in_process::InProcess;
-use crate::receipts::grpc::serve_maps;
+use crate::receipts::grpc::{serve_maps, visible_value};
 use crate::receipts::{A_MOMENT, server, wait_until_visible};
 use crate::requests::{field, get, in_set, map, put, set, update};
-use crate::support::frame;
+use crate::support::{frame, wait_until};
 
 /// No standby takes part in these tests. `a_standby_is_fed_what_no_power_failure_takes_back` checks what standbys get.
 struct NoStandbys;
@@ -156,7 +156,7 @@ fn no_request_is_answered_by_what_is_not_synced() {
     });
     wait_until_visible(&server, "last", "k");
     runtime.block_on(async {
-        tokio::time::sleep(A_MOMENT).await;
+        wait_until("the put to the map is visible", || visible_value(&maps, "new"));
         let asked = cases().into_iter().map(|(asked, shows)| {
             let (dir, question) = (dir.clone(), asked.clone());
             (asked, shows, tokio::spawn(async move { request(&dir, &question).await.unwrap() }))

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::pin::Pin;
 use std::time::Duration;
 
-use ombak::domain::atomix::Partitions;
+use ombak::domain::atomix::{self, MapKey, Partitions};
 use ombak::door::{Door, Listener};
 use ombak::engine::atomix::{MapOptions, Maps};
 use ombak::grpc::generated::atomix::cluster::JoinClusterRequest;
@@ -16,12 +16,14 @@ use ombak::grpc::generated::atomix::pb::map::BackupRequest;
 use ombak::grpc::generated::ombak::standby::standby_service_client::StandbyServiceClient;
 use ombak::grpc::generated::ombak::standby::{FindMissingRequest, KeyDigest, ListDigestsRequest, MapName};
 use ombak::grpc::{GrpcOptions, GrpcServer};
+use ombak::receipt::Receipt;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 use crate::grpc_client::*;
 use crate::in_process::InProcess;
 use crate::receipts::{A_MOMENT, server};
+use crate::support::{block_on, text, wait_until};
 
 /// Serves the maps in the server's store. It runs on the runtime of the caller.
 pub async fn serve_maps(server: &InProcess) -> (Maps, SocketAddr) {
@@ -60,6 +62,19 @@ pub async fn serve_maps(server: &InProcess) -> (Maps, SocketAddr) {
     (maps, address)
 }
 
+/// The value of a key in the map `m`, whether it is durable or not.
+pub fn visible_value(maps: &Maps, key: &'static str) -> Option<String> {
+    let map = atomix::MapName {
+        protocol_namespace: "default".into(),
+        protocol_name: "test".into(),
+        primitive_namespace: "app".into(),
+        primitive_name: "m".into(),
+    };
+    let partition = maps.find(home(key), &map).unwrap();
+    let found = block_on(maps.get(partition, &MapKey { map, key: key.into() }, &mut Receipt::default()));
+    found.unwrap().map(|found| text(&found.value))
+}
+
 /// A key in another partition than `foo`. Each partition has its own terms.
 const OTHER: &str = "other";
 
@@ -67,7 +82,7 @@ const OTHER: &str = "other";
 fn no_method_tells_of_what_is_not_synced() {
     let server = server();
     server.runtime.as_ref().unwrap().block_on(async {
-        let (_maps, address) = serve_maps(&server).await;
+        let (maps, address) = serve_maps(&server).await;
         let mut client = connect(address).await;
         let mut standby = StandbyServiceClient::connect(format!("http://{address}")).await.unwrap();
         assert_ne!(home("foo"), home(OTHER));
@@ -87,9 +102,9 @@ fn no_method_tells_of_what_is_not_synced() {
             let mut client = client.clone();
             async move { remove(&mut client, "gone", 0).await.unwrap() }
         });
-        // The writes usually take effect within this time. If they do not, the answers below differ, and the test
-        // fails.
-        tokio::time::sleep(A_MOMENT).await;
+        for (key, value) in [("foo", Some("new")), (OTHER, Some("new")), ("gone", None)] {
+            wait_until("the write is visible", || visible_value(&maps, key).as_deref() == value);
+        }
 
         type Answer = Pin<Box<dyn Future<Output = ()> + Send>>;
         let [mut a, mut b, mut c, mut d, mut e, mut f, mut g] = std::array::from_fn(|_| client.clone());
