@@ -128,6 +128,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs a second loopback address")]
     async fn a_default_gives_way_to_an_address_that_is_set() {
         // No other test gets this port, on any address.
         let held = TcpListener::bind(FREE).unwrap();

@@ -106,6 +106,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs a second loopback address")]
     async fn a_bound_address_is_held_and_refuses_clients_also_after_a_restart() {
         // No other test uses this host.
         let mut address = "127.0.0.3:0".to_owned();

@@ -305,7 +305,7 @@ mod tests {
 
         #[test]
         fn garbage_is_no_delta(garbage in proptest::collection::vec(any::<u8>(), 0..200)) {
-            let _ = decode_delta(garbage.into());
+            prop_assert_eq!(decode_delta(garbage.into()), Err(StoreError::Damaged { what: "map delta" }));
         }
     }
 
