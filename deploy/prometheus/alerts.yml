@@ -1,4 +1,4 @@
-# Alerts that need a person. docs/operating/operations.md says what to do about each of them.
+# Alerts that need a person. docs/operating/monitoring.md says what to do about each of them.
 # The rules expect that the job has the name `ombak`, as in prometheus.yml.
 groups:
   - name: ombak

@@ -1,4 +1,4 @@
-//! How a primary makes a backup equal to itself, and keeps it so (`group-design.md#a-link`).
+//! How a primary makes a backup equal to itself, and keeps it so (`group-design.md#replica-catch-up`).
 //!
 //! The traits stand for everything that does I/O or knows the time.
 

@@ -1,4 +1,4 @@
-//! The limits of docs/operating/cassandra.md. With `OMBAK_TEST_FULL_SIZE`, the tests have the sizes that the document names, and print
+//! The limits of docs/reference/limits.md. With `OMBAK_TEST_FULL_SIZE`, the tests have the sizes that the document names, and print
 //! their times. Every request has a timeout of 60 seconds.
 
 use std::time::Instant;

@@ -67,7 +67,7 @@ pub(crate) fn ahead_of_clock(summary: &Summary) -> Duration {
     Duration::from_micros(summary.latest.0).saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
-/// How long after a write over Cassandra every context covers it (`cassandra-store.md#why-contexts-are-right`).
+/// How long after a write over Cassandra every context covers it (`cassandra-store.md#causal-context-correctness`).
 pub(super) fn settling_time(config: &Config) -> Duration {
     let options = cassandra_options(config, 0);
     options.write_deadline + 2 * options.clock_skew_max

@@ -379,7 +379,7 @@ impl Work {
                 return Err(refused(format!("{error}. --force promotes this server with the writes that it has")));
             }
         };
-        // Until then, a removal might spare cells from the archive (`cassandra-store.md#why-contexts-are-right`).
+        // Until then, a removal might spare cells from the archive (`cassandra-store.md#causal-context-correctness`).
         let latest = self.follower.replay.latest.max(self.follower.following.at.time);
         sleep(self.follower.settling_time.saturating_sub(latest.age())).await;
         if let MapTarget::Store { store, .. } = &self.follower.replay.maps {

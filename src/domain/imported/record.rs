@@ -1,4 +1,4 @@
-//! What the store remembers of an object that an import has met (`disk-format.md#the-ledger-of-imports`).
+//! What the store remembers of an object that an import has met (`disk-format.md#the-import-ledger`).
 
 use bytes::{Buf, BufMut, Bytes};
 

@@ -1,4 +1,4 @@
-//! Whole objects as JSON Lines (`docs/operating/export.md`).
+//! Whole objects as JSON Lines (`docs/reference/json-lines.md`).
 
 mod export;
 mod import;
