@@ -237,7 +237,7 @@ fn compare_integer(integer: i128, float: f64) -> Ordering {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use crate::*;
+    use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
 
