@@ -4,10 +4,11 @@
 pub mod cli;
 pub mod control;
 pub mod maintenance;
+pub mod message;
 mod methods;
 
 pub use crate::admin::{config, server};
-pub use crate::api::pbc::{client, frame, message, session};
+pub use crate::api::pbc::{client, frame, session};
 pub use crate::api::{grpc, http, riak};
 #[cfg(feature = "otlp")]
 pub use crate::support::otlp;

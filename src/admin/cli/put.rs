@@ -61,7 +61,7 @@ pub(crate) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliE
     let may_have_data_type = name.bucket_type != DEFAULT_TYPE;
     let reply = client.put(request(args, name, value)).await?;
     // The user may lack the permission to ask, and the put is made.
-    if may_have_data_type && client.props(&of_type).await.is_ok_and(|props| props.0.datatype.is_some()) {
+    if may_have_data_type && client.props(&of_type).await.is_ok_and(|props| props.datatype.is_some()) {
         warn(
             "this bucket type has a data type, so `ombak fetch` does not show this value: did you mean `ombak update`?",
         );

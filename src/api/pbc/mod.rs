@@ -9,6 +9,6 @@
 
 pub mod client;
 pub mod frame;
-pub mod message;
+pub(crate) mod message;
 pub(crate) mod service;
 pub mod session;

@@ -47,5 +47,5 @@ pub(crate) async fn increment(
     let mut sum = Sum::default();
     let updated =
         engine.update_with(name, bucket, update, guarantees, return_value.then_some(&mut sum as _), receipt).await?;
-    Ok((return_value && updated.is_ok()).then_some(sum.0))
+    Ok((return_value && updated.into_result().is_ok()).then_some(sum.0))
 }

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
+use crate::api::pbc::message::generated::extended::RpbBucketProps;
 use crate::api::pbc::message::generated::rpb_bucket_props::RpbReplMode;
-use crate::api::pbc::message::generated::{RpbBucketProps, RpbCommitHook, RpbModFun};
-use crate::api::pbc::message::later::{LaterProps, Props};
+use crate::api::pbc::message::generated::{RpbCommitHook, RpbModFun};
 use crate::domain::props::{
     AAE_TREE_EXCLUDE, BucketProps, Hook, ModFun, Property, PropsChange, ReplicationMode, SyncOnWrite,
 };
@@ -21,7 +21,7 @@ pub(crate) enum Defect {
 }
 
 /// The changes of properties that a message asks for.
-pub(crate) fn from_message(Props(message, later): Props) -> Result<PropsChange, Defect> {
+pub(crate) fn from_message(message: RpbBucketProps) -> Result<PropsChange, Defect> {
     let mut properties = Vec::new();
     let mut take = |property: Option<Property>| properties.extend(property);
     // The order is that of `Property`. Riak reports errors in the reverse order.
@@ -60,9 +60,9 @@ pub(crate) fn from_message(Props(message, later): Props) -> Result<PropsChange, 
         })));
     }
     take(message.datatype.map(detached).map(Property::Datatype));
-    take(later.node_confirms.map(Quorum).map(Property::NodeConfirms));
-    take(later.sync_on_write.map(|word| Property::from_term("sync_on_write", Term::Binary(word))));
-    take(later.aae_tree_exclude.map(|is_so| Property::Other(AAE_TREE_EXCLUDE.to_owned(), is_so.to_string())));
+    take(message.node_confirms.map(Quorum).map(Property::NodeConfirms));
+    take(message.sync_on_write.map(|word| Property::from_term("sync_on_write", Term::Binary(word))));
+    take(message.aae_tree_exclude.map(|is_so| Property::Other(AAE_TREE_EXCLUDE.to_owned(), is_so.to_string())));
     Ok(PropsChange { properties })
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn detached(bytes: Bytes) -> Bytes {
 }
 
 /// The message with which clients see the properties (`riak-behaviour.md#bucket-properties`).
-pub(crate) fn to_message(props: &BucketProps) -> Props {
+pub(crate) fn to_message(props: &BucketProps) -> RpbBucketProps {
     let mut message =
         RpbBucketProps { has_precommit: Some(true), has_postcommit: Some(true), ..RpbBucketProps::default() };
     for property in props.properties() {
@@ -104,7 +104,7 @@ pub(crate) fn to_message(props: &BucketProps) -> Props {
             Property::Rw(quorum) => message.rw = Some(quorum.0),
             Property::Repl(mode) => message.repl = Some(replication_message(mode).into()),
             Property::Datatype(name) => message.datatype = Some(name),
-            // The released message has no fields for these.
+            // These are set below, or have no field in the message.
             Property::DvvEnabled(_)
             | Property::NodeConfirms(_)
             | Property::SyncOnWrite(_)
@@ -113,17 +113,13 @@ pub(crate) fn to_message(props: &BucketProps) -> Props {
             | Property::Unfit(_) => {}
         }
     }
-    Props(message, later_props(props))
-}
-
-/// Riak 3.2 does not show these. So they appear only once one of them has left its default.
-fn later_props(props: &BucketProps) -> LaterProps {
-    let aae_tree_exclude = props.others.get(AAE_TREE_EXCLUDE).and_then(|value| value.parse().ok());
-    if (props.node_confirms, props.sync_on_write, aae_tree_exclude) == (0, SyncOnWrite::Backend, None) {
-        return LaterProps::default();
+    // Riak 3.2 lacks these three fields, so they are sent only if one of them differs from its default.
+    message.aae_tree_exclude = props.others.get(AAE_TREE_EXCLUDE).and_then(|value| value.parse().ok());
+    if (props.node_confirms, props.sync_on_write, message.aae_tree_exclude) != (0, SyncOnWrite::Backend, None) {
+        message.node_confirms = Some(props.node_confirms);
+        message.sync_on_write = Some(props.sync_on_write.name().into());
     }
-    let sync_on_write = Some(props.sync_on_write.name().into());
-    LaterProps { node_confirms: Some(props.node_confirms), sync_on_write, aae_tree_exclude }
+    message
 }
 
 fn replication_message(mode: ReplicationMode) -> RpbReplMode {
@@ -174,10 +170,6 @@ mod tests {
     use super::*;
     use crate::domain::datatype::DataType;
 
-    fn of_released(message: RpbBucketProps) -> Result<PropsChange, Defect> {
-        from_message(Props(message, LaterProps::default()))
-    }
-
     #[test]
     fn what_get_returns_may_be_set_again() {
         let datatype = Property::Datatype(DataType::Hll.name().into());
@@ -200,16 +192,16 @@ mod tests {
             RpbBucketProps { chash_keyfun: Some(half()), ..RpbBucketProps::default() },
             RpbBucketProps { linkfun: Some(half()), ..RpbBucketProps::default() },
         ] {
-            assert!(of_released(props).is_err());
+            assert!(from_message(props).is_err());
         }
         let precommit = vec![RpbCommitHook { modfun: Some(half()), name: None }];
         let props = RpbBucketProps { precommit, has_precommit: Some(true), ..RpbBucketProps::default() };
         let hook = Hook::ModFun(ModFun { module: "m".into(), function: "undefined".into() });
-        assert_eq!(of_released(props).unwrap().properties, [Property::Precommit(vec![hook])]);
+        assert_eq!(from_message(props).unwrap().properties, [Property::Precommit(vec![hook])]);
     }
 
     #[test]
     fn an_unknown_replication_mode_is_refused() {
-        assert!(of_released(RpbBucketProps { repl: Some(9), ..RpbBucketProps::default() }).is_err());
+        assert!(from_message(RpbBucketProps { repl: Some(9), ..RpbBucketProps::default() }).is_err());
     }
 }

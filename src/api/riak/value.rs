@@ -7,9 +7,8 @@ use bytes::Bytes;
 use super::ServiceOptions;
 use crate::api::pbc::message::generated::DtFetchResp;
 use crate::api::pbc::message::generated::dt_fetch_resp::DataType as TypeNumber;
-use crate::api::pbc::message::generated::map_field::MapFieldType;
+use crate::api::pbc::message::map_op::field_type;
 use crate::api::pbc::message::value::{EncodedReply, EncodedValue, ValueEncoder, ValueReply, ValueTooLarge};
-use crate::domain::cell::FieldKind;
 use crate::domain::content::Content;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::{Full, Part, ValueSink};
@@ -83,7 +82,7 @@ impl ValueSink for ReplyValue {
             Part::Register(value) => encoder.register(value.map(|value| &value[..])),
             Part::Flag(enabled) => encoder.flag(enabled),
             Part::Hll(estimate) => encoder.hll(estimate),
-            Part::FieldStart(field) => encoder.begin_field(&field.name, kind_number(field.kind)),
+            Part::FieldStart(field) => encoder.begin_field(&field.name, field_type(field.kind)),
             Part::FieldEnd => encoder.end_field(),
         };
         taken.map_err(|ValueTooLarge| Full)
@@ -95,15 +94,5 @@ impl ValueSink for ReplyValue {
             _ => self.encoder.set_member(member),
         };
         taken.map_err(|ValueTooLarge| Full)
-    }
-}
-
-fn kind_number(kind: FieldKind) -> MapFieldType {
-    match kind {
-        FieldKind::Counter => MapFieldType::Counter,
-        FieldKind::Set => MapFieldType::Set,
-        FieldKind::Register => MapFieldType::Register,
-        FieldKind::Flag => MapFieldType::Flag,
-        FieldKind::Map => MapFieldType::Map,
     }
 }

@@ -69,7 +69,7 @@ impl Write {
                     check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
                     read_update(&parser, data_type, name, body)
                 })?;
-                engine.update_with(name, &bucket, update, guarantees, None, receipt).await?.map(drop)
+                engine.update_with(name, &bucket, update, guarantees, None, receipt).await?.into_result().map(drop)
             }
             Self::Delete(context) => {
                 let request = decode_aside(body.len(), || read_delete(&parser, body, context))?;

@@ -1,6 +1,7 @@
 //! Reads and updates data types: turns operations into messages, and replies into values.
 
 use bytes::Bytes;
+use prost::Message;
 
 use super::{Client, ClientError, encode_frame, unexpected};
 use crate::api::pbc::frame::Frame;
@@ -9,10 +10,9 @@ use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{
     CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField,
-    MapUpdate, SetOp,
+    MapUpdate, SetOp, extended,
 };
-use crate::api::pbc::message::later::with_idempotency_key;
-use crate::api::pbc::message::map_op::MapOp;
+use crate::api::pbc::message::map_op::{MapOp, field_type};
 use crate::api::pbc::message::{Reply, Request};
 use crate::domain::cell::{FieldKind, FieldName};
 use crate::domain::datatype::{
@@ -56,7 +56,9 @@ impl Client {
     ) -> Result<DataTypeReply, ClientError> {
         let return_body = request.return_body();
         let request = data_type_update(request, operation);
-        let payload = with_idempotency_key(request.encode(), idempotency_key);
+        // In protobuf, concatenating two messages merges their fields.
+        let extension = extended::DtUpdateReq { idempotency_key: idempotency_key.cloned(), ..Default::default() };
+        let payload = [&request.encode()[..], &extension.encode_to_vec()].concat().into();
         self.send_frames(&encode_frame(Frame { code: request.code().number(), payload })?).await?;
         let reply = match self.receive().await? {
             Reply::DtUpdate(reply) => reply,
@@ -71,7 +73,7 @@ impl Client {
 
 /// The value in the bytes that a plain get of an Ombak shows for a data type.
 pub(crate) fn opaque_value(data_type: DataType, bytes: Bytes) -> Option<Value> {
-    let reply = <DtFetchResp as prost::Message>::decode(bytes).ok()?;
+    let reply = DtFetchResp::decode(bytes).ok()?;
     value_of(data_type, reply.value?).ok()
 }
 
@@ -117,14 +119,7 @@ fn map_update(given: &FieldUpdate) -> MapUpdate {
 }
 
 fn map_field(field: &FieldName) -> MapField {
-    let kind = match field.kind {
-        FieldKind::Counter => MapFieldType::Counter,
-        FieldKind::Set => MapFieldType::Set,
-        FieldKind::Register => MapFieldType::Register,
-        FieldKind::Flag => MapFieldType::Flag,
-        FieldKind::Map => MapFieldType::Map,
-    };
-    MapField { name: Some(field.name.clone()), r#type: Some(kind.into()) }
+    MapField { name: Some(field.name.clone()), r#type: Some(field_type(field.kind).into()) }
 }
 
 /// Reads the field of the message that belongs to the data type.
@@ -159,7 +154,6 @@ fn field_of(entry: MapEntry) -> Result<(FieldName, FieldValue), ClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use prost::Message;
 
     fn field(name: &'static str, kind: FieldKind) -> FieldName {
         FieldName { name: name.into(), kind }

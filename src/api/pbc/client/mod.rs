@@ -24,7 +24,8 @@ use zeroize::Zeroizing;
 
 use crate::api::pbc::frame::{Frame, FrameCodec, FrameError};
 use crate::api::pbc::message::generated::RpbAuthReq;
-use crate::api::pbc::message::later::Props;
+use crate::api::pbc::message::generated::extended::{RpbBucketProps, RpbGetBucketResp};
+use crate::api::pbc::message::payload::decode_any;
 use crate::api::pbc::message::{MessageError, Reply};
 use crate::support::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
@@ -245,11 +246,11 @@ impl Client {
     }
 
     /// Sends a request for the properties of a bucket or of a type.
-    pub(crate) async fn props(&mut self, request: &Request) -> Result<Props, ClientError> {
+    pub(crate) async fn props(&mut self, request: &Request) -> Result<RpbBucketProps, ClientError> {
         self.send(request).await?;
         let frame = self.receive_frame().await?;
         match decoded(&frame)? {
-            Reply::Bucket(reply) => Ok(Props::of_reply(*reply, &frame.payload)?),
+            reply @ Reply::Bucket(_) => Ok(decode_any::<RpbGetBucketResp>(reply.code(), frame.payload)?.props),
             reply => Err(unexpected(reply)),
         }
     }

@@ -3,6 +3,12 @@
 
 include!(concat!(env!("OUT_DIR"), "/_.rs"));
 
+/// The complete types of the messages that gained fields after their public types were released.
+#[allow(dead_code, reason = "the generator adds methods to every enum")]
+pub(crate) mod extended {
+    include!(concat!(env!("OUT_DIR"), "/extended.rs"));
+}
+
 /// A field: its number, whether it is repeated, and the index in [`SCHEMA`] of its type if that is a message.
 pub(super) type Field = (u32, bool, Option<usize>);
 

@@ -62,6 +62,16 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// The reply with the properties of a bucket or a bucket type. Programs match on [`Reply::Bucket`], so that variant
+    /// is used whenever its public type can represent the properties.
+    pub(crate) fn bucket(props: extended::RpbBucketProps) -> Self {
+        let payload = encode(&extended::RpbGetBucketResp { props });
+        match Self::decode(Code::RpbGetBucketResp.number(), payload.clone()) {
+            Ok(reply) if reply.encode() == payload => reply,
+            _ => Self::Value(EncodedReply::whole(Code::RpbGetBucketResp, payload)),
+        }
+    }
+
     /// The text, if this is an error.
     pub(crate) fn error_text(&self) -> Option<Bytes> {
         if let Self::Error(error) = self { Some(error.errmsg.clone()) } else { None }

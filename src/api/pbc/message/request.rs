@@ -1,11 +1,50 @@
-//! The requests that Ombak serves.
+//! Decodes a frame into the request that the server executes.
 
 use bytes::Bytes;
 
 use super::code::{Code, Direction};
 use super::error::MessageError;
 use super::generated::*;
-use super::payload::{decode_any, decode_some, encode};
+use super::payload::{decode_any, decode_some};
+
+/// Every request that the server accepts from a logged-in client, with all of its fields.
+///
+/// Fields of type `bytes` are slices of the frame. Large messages are boxed, because a request is moved several times.
+pub(crate) enum DecodedRequest {
+    Ping,
+    GetClientId,
+    SetClientId(RpbSetClientIdReq),
+    GetServerInfo,
+    StartTls,
+
+    DtFetch(DtFetchReq),
+    DtUpdate(Box<extended::DtUpdateReq>),
+    CounterGet(RpbCounterGetReq),
+    CounterUpdate(RpbCounterUpdateReq),
+
+    Get(RpbGetReq),
+    Put(Box<RpbPutReq>),
+    Delete(RpbDelReq),
+    ListBuckets(RpbListBucketsReq),
+    ListKeys(RpbListKeysReq),
+    MapReduce(RpbMapRedReq),
+    Index(Box<RpbIndexReq>),
+    CsBucket(Box<RpbCsBucketReq>),
+
+    GetBucket(RpbGetBucketReq),
+    SetBucket(Box<extended::RpbSetBucketReq>),
+    ResetBucket(RpbResetBucketReq),
+    GetBucketType(RpbGetBucketTypeReq),
+    SetBucketType(Box<extended::RpbSetBucketTypeReq>),
+    Preflist(RpbGetBucketKeyPreflistReq),
+
+    Search(Box<RpbSearchQueryReq>),
+    GetSearchIndex(RpbYokozunaIndexGetReq),
+    PutSearchIndex(RpbYokozunaIndexPutReq),
+    DeleteSearchIndex(RpbYokozunaIndexDeleteReq),
+    GetSchema(RpbYokozunaSchemaGetReq),
+    PutSchema(RpbYokozunaSchemaPutReq),
+}
 
 /// The names in a request. Each is `None` if the request does not have it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,200 +57,88 @@ pub struct Place<'a> {
     pub key: Option<&'a Bytes>,
 }
 
-/// A request that Ombak serves. Large messages are boxed, because requests are moved often.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Request {
-    /// Code 1.
-    Ping,
-    /// Code 3.
-    GetClientId,
-    /// Code 5.
-    SetClientId(RpbSetClientIdReq),
-    /// Code 7.
-    GetServerInfo,
-    /// Code 9.
-    Get(RpbGetReq),
-    /// Code 11.
-    Put(Box<RpbPutReq>),
-    /// Code 13.
-    Delete(RpbDelReq),
-    /// Code 15.
-    ListBuckets(RpbListBucketsReq),
-    /// Code 17.
-    ListKeys(RpbListKeysReq),
-    /// Code 19.
-    GetBucket(RpbGetBucketReq),
-    /// Code 21.
-    SetBucket(Box<RpbSetBucketReq>),
-    /// Code 23.
-    MapReduce(RpbMapRedReq),
-    /// Code 25.
-    Index(Box<RpbIndexReq>),
-    /// Code 29.
-    ResetBucket(RpbResetBucketReq),
-    /// Code 31, answered by [`Reply::Bucket`](super::Reply::Bucket).
-    GetBucketType(RpbGetBucketTypeReq),
-    /// Code 32, answered by [`Reply::SetBucket`](super::Reply::SetBucket).
-    SetBucketType(Box<RpbSetBucketTypeReq>),
-    /// Code 33.
-    Preflist(RpbGetBucketKeyPreflistReq),
-    /// Code 40.
-    CsBucket(Box<RpbCsBucketReq>),
-    /// Code 50.
-    CounterUpdate(RpbCounterUpdateReq),
-    /// Code 52.
-    CounterGet(RpbCounterGetReq),
-    /// Code 80.
-    DtFetch(DtFetchReq),
-    /// Code 82.
-    DtUpdate(Box<DtUpdateReq>),
-    /// Code 253. It is a request only until the client has logged in: see [`Request::decode_auth`].
-    Auth(RpbAuthReq),
-    /// Code 255.
-    StartTls,
-}
-
-impl Request {
-    /// Decodes a request. Its bytes fields are slices of the payload.
-    ///
-    /// Required fields may be missing, unless all fields are. If the request has no fields, its payload is ignored.
-    ///
-    /// # Errors
-    /// - [`MessageError::UnknownCode`] when the code is not that of a request that Ombak serves
-    /// - [`MessageError::NotARequest`] when the code is that of a reply
-    /// - [`MessageError::Malformed`] when the payload does not decode. This includes a known field with a wrong wire
-    ///   type, which Riak skips.
-    pub fn decode(number: u8, payload: Bytes) -> Result<Request, MessageError> {
-        let unknown = MessageError::UnknownCode { code: number };
-        let Some(code) = Code::from_number(number) else {
-            return Err(unknown);
-        };
+impl DecodedRequest {
+    /// Decodes a payload. As in Riak, required fields may be missing, so the handlers check for them. The payload of a
+    /// request without fields is ignored.
+    pub(crate) fn decode(code: Code, payload: Bytes) -> Result<Self, MessageError> {
         Ok(match code {
-            Code::RpbPingReq => Request::Ping,
-            Code::RpbGetClientIdReq => Request::GetClientId,
-            Code::RpbSetClientIdReq => Request::SetClientId(decode_some(code, payload)?),
-            Code::RpbGetServerInfoReq => Request::GetServerInfo,
-            Code::RpbGetReq => Request::Get(decode_some(code, payload)?),
-            Code::RpbPutReq => Request::Put(decode_some(code, payload)?),
-            Code::RpbDelReq => Request::Delete(decode_some(code, payload)?),
-            // All fields of this request are optional.
-            Code::RpbListBucketsReq => Request::ListBuckets(decode_any(code, payload)?),
-            Code::RpbListKeysReq => Request::ListKeys(decode_some(code, payload)?),
-            Code::RpbGetBucketReq => Request::GetBucket(decode_some(code, payload)?),
-            Code::RpbSetBucketReq => Request::SetBucket(decode_some(code, payload)?),
-            Code::RpbMapRedReq => Request::MapReduce(decode_some(code, payload)?),
-            Code::RpbIndexReq => Request::Index(decode_some(code, payload)?),
-            Code::RpbResetBucketReq => Request::ResetBucket(decode_some(code, payload)?),
-            Code::RpbGetBucketTypeReq => Request::GetBucketType(decode_some(code, payload)?),
-            Code::RpbSetBucketTypeReq => Request::SetBucketType(decode_some(code, payload)?),
-            Code::RpbGetBucketKeyPreflistReq => Request::Preflist(decode_some(code, payload)?),
-            Code::RpbCSBucketReq => Request::CsBucket(decode_some(code, payload)?),
-            Code::RpbCounterUpdateReq => Request::CounterUpdate(decode_some(code, payload)?),
-            Code::RpbCounterGetReq => Request::CounterGet(decode_some(code, payload)?),
-            Code::DtFetchReq => Request::DtFetch(decode_some(code, payload)?),
-            Code::DtUpdateReq => Request::DtUpdate(decode_some(code, payload)?),
-            Code::RpbStartTls => Request::StartTls,
-            reply if reply.is_served() && reply.direction() == Direction::Reply => {
-                return Err(MessageError::NotARequest { code: number });
-            }
-            _ => return Err(unknown),
+            Code::RpbPingReq => Self::Ping,
+            Code::RpbGetClientIdReq => Self::GetClientId,
+            Code::RpbSetClientIdReq => Self::SetClientId(decode_some(code, payload)?),
+            Code::RpbGetServerInfoReq => Self::GetServerInfo,
+            Code::RpbStartTls => Self::StartTls,
+
+            Code::DtFetchReq => Self::DtFetch(decode_some(code, payload)?),
+            Code::DtUpdateReq => Self::DtUpdate(decode_some(code, payload)?),
+            Code::RpbCounterGetReq => Self::CounterGet(decode_some(code, payload)?),
+            Code::RpbCounterUpdateReq => Self::CounterUpdate(decode_some(code, payload)?),
+
+            Code::RpbGetReq => Self::Get(decode_some(code, payload)?),
+            Code::RpbPutReq => Self::Put(decode_some(code, payload)?),
+            Code::RpbDelReq => Self::Delete(decode_some(code, payload)?),
+            Code::RpbListBucketsReq => Self::ListBuckets(decode_any(code, payload)?),
+            Code::RpbListKeysReq => Self::ListKeys(decode_some(code, payload)?),
+            Code::RpbMapRedReq => Self::MapReduce(decode_some(code, payload)?),
+            Code::RpbIndexReq => Self::Index(decode_some(code, payload)?),
+            Code::RpbCSBucketReq => Self::CsBucket(decode_some(code, payload)?),
+
+            Code::RpbGetBucketReq => Self::GetBucket(decode_some(code, payload)?),
+            Code::RpbSetBucketReq => Self::SetBucket(decode_some(code, payload)?),
+            Code::RpbResetBucketReq => Self::ResetBucket(decode_some(code, payload)?),
+            Code::RpbGetBucketTypeReq => Self::GetBucketType(decode_some(code, payload)?),
+            Code::RpbSetBucketTypeReq => Self::SetBucketType(decode_some(code, payload)?),
+            Code::RpbGetBucketKeyPreflistReq => Self::Preflist(decode_some(code, payload)?),
+
+            Code::RpbSearchQueryReq => Self::Search(decode_some(code, payload)?),
+            Code::RpbYokozunaIndexGetReq => Self::GetSearchIndex(decode_any(code, payload)?),
+            Code::RpbYokozunaIndexPutReq => Self::PutSearchIndex(decode_some(code, payload)?),
+            Code::RpbYokozunaIndexDeleteReq => Self::DeleteSearchIndex(decode_some(code, payload)?),
+            Code::RpbYokozunaSchemaGetReq => Self::GetSchema(decode_some(code, payload)?),
+            Code::RpbYokozunaSchemaPutReq => Self::PutSchema(decode_some(code, payload)?),
+
+            _ if code.direction() == Direction::Reply => return Err(MessageError::NotARequest { code: code.number() }),
+            _ => return Err(MessageError::UnknownCode { code: code.number() }),
         })
     }
 
-    /// Decodes the login of a client.
-    ///
-    /// # Errors
-    /// [`MessageError::Malformed`] when the payload does not decode.
-    pub fn decode_auth(payload: Bytes) -> Result<RpbAuthReq, MessageError> {
-        decode_some(Code::RpbAuthReq, payload)
-    }
-
-    /// The message code of this request.
-    pub fn code(&self) -> Code {
-        match self {
-            Request::Ping => Code::RpbPingReq,
-            Request::GetClientId => Code::RpbGetClientIdReq,
-            Request::SetClientId(_) => Code::RpbSetClientIdReq,
-            Request::GetServerInfo => Code::RpbGetServerInfoReq,
-            Request::Get(_) => Code::RpbGetReq,
-            Request::Put(_) => Code::RpbPutReq,
-            Request::Delete(_) => Code::RpbDelReq,
-            Request::ListBuckets(_) => Code::RpbListBucketsReq,
-            Request::ListKeys(_) => Code::RpbListKeysReq,
-            Request::GetBucket(_) => Code::RpbGetBucketReq,
-            Request::SetBucket(_) => Code::RpbSetBucketReq,
-            Request::MapReduce(_) => Code::RpbMapRedReq,
-            Request::Index(_) => Code::RpbIndexReq,
-            Request::ResetBucket(_) => Code::RpbResetBucketReq,
-            Request::GetBucketType(_) => Code::RpbGetBucketTypeReq,
-            Request::SetBucketType(_) => Code::RpbSetBucketTypeReq,
-            Request::Preflist(_) => Code::RpbGetBucketKeyPreflistReq,
-            Request::CsBucket(_) => Code::RpbCSBucketReq,
-            Request::CounterUpdate(_) => Code::RpbCounterUpdateReq,
-            Request::CounterGet(_) => Code::RpbCounterGetReq,
-            Request::DtFetch(_) => Code::DtFetchReq,
-            Request::DtUpdate(_) => Code::DtUpdateReq,
-            Request::Auth(_) => Code::RpbAuthReq,
-            Request::StartTls => Code::RpbStartTls,
-        }
-    }
-
-    /// The names in the request.
-    pub fn place(&self) -> Place<'_> {
-        static NONE: Option<Bytes> = None;
+    /// The bucket type, bucket and key that the request names.
+    pub(crate) fn place(&self) -> Place<'_> {
         let (bucket_type, bucket, key) = match self {
-            Request::Ping
-            | Request::GetClientId
-            | Request::SetClientId(_)
-            | Request::GetServerInfo
-            | Request::MapReduce(_)
-            | Request::Auth(_)
-            | Request::StartTls => (&NONE, &NONE, &NONE),
-            Request::Get(message) => (&message.r#type, &message.bucket, &message.key),
-            Request::Put(message) => (&message.r#type, &message.bucket, &message.key),
-            Request::Delete(message) => (&message.r#type, &message.bucket, &message.key),
-            Request::ListBuckets(message) => (&message.r#type, &NONE, &NONE),
-            Request::ListKeys(message) => (&message.r#type, &message.bucket, &NONE),
-            Request::GetBucket(message) => (&message.r#type, &message.bucket, &NONE),
-            Request::SetBucket(message) => (&message.r#type, &message.bucket, &NONE),
-            Request::Index(message) => (&message.r#type, &message.bucket, &NONE),
-            Request::ResetBucket(message) => (&message.r#type, &message.bucket, &NONE),
-            Request::GetBucketType(message) => (&message.r#type, &NONE, &NONE),
-            Request::SetBucketType(message) => (&message.r#type, &NONE, &NONE),
-            Request::Preflist(message) => (&message.r#type, &message.bucket, &message.key),
-            Request::CsBucket(message) => (&message.r#type, &message.bucket, &NONE),
-            Request::CounterUpdate(message) => (&NONE, &message.bucket, &message.key),
-            Request::CounterGet(message) => (&NONE, &message.bucket, &message.key),
-            Request::DtFetch(message) => (&message.r#type, &message.bucket, &message.key),
-            Request::DtUpdate(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::DtFetch(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::DtUpdate(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::CounterGet(message) => (&None, &message.bucket, &message.key),
+            Self::CounterUpdate(message) => (&None, &message.bucket, &message.key),
+            Self::Get(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::Put(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::Delete(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::ListBuckets(message) => (&message.r#type, &None, &None),
+            Self::ListKeys(message) => (&message.r#type, &message.bucket, &None),
+            Self::Index(message) => (&message.r#type, &message.bucket, &None),
+            Self::CsBucket(message) => (&message.r#type, &message.bucket, &None),
+            Self::GetBucket(message) => (&message.r#type, &message.bucket, &None),
+            Self::SetBucket(message) => (&message.r#type, &message.bucket, &None),
+            Self::ResetBucket(message) => (&message.r#type, &message.bucket, &None),
+            Self::GetBucketType(message) => (&message.r#type, &None, &None),
+            Self::SetBucketType(message) => (&message.r#type, &None, &None),
+            Self::Preflist(message) => (&message.r#type, &message.bucket, &message.key),
+            Self::Ping
+            | Self::GetClientId
+            | Self::SetClientId(_)
+            | Self::GetServerInfo
+            | Self::StartTls
+            | Self::MapReduce(_)
+            | Self::Search(_)
+            | Self::GetSearchIndex(_)
+            | Self::PutSearchIndex(_)
+            | Self::DeleteSearchIndex(_)
+            | Self::GetSchema(_)
+            | Self::PutSchema(_) => return Place::default(),
         };
         Place { bucket_type: bucket_type.as_ref(), bucket: bucket.as_ref(), key: key.as_ref() }
     }
+}
 
-    /// Encodes the payload, without the code.
-    pub fn encode(&self) -> Bytes {
-        match self {
-            Request::Ping | Request::GetClientId | Request::GetServerInfo | Request::StartTls => Bytes::new(),
-            Request::SetClientId(message) => encode(message),
-            Request::Get(message) => encode(message),
-            Request::Put(message) => encode(message),
-            Request::Delete(message) => encode(message),
-            Request::ListBuckets(message) => encode(message),
-            Request::ListKeys(message) => encode(message),
-            Request::GetBucket(message) => encode(message),
-            Request::SetBucket(message) => encode(message),
-            Request::MapReduce(message) => encode(message),
-            Request::Index(message) => encode(message),
-            Request::ResetBucket(message) => encode(message),
-            Request::GetBucketType(message) => encode(message),
-            Request::SetBucketType(message) => encode(message),
-            Request::Preflist(message) => encode(message),
-            Request::CsBucket(message) => encode(message),
-            Request::CounterUpdate(message) => encode(message),
-            Request::CounterGet(message) => encode(message),
-            Request::DtFetch(message) => encode(message),
-            Request::DtUpdate(message) => encode(message),
-            Request::Auth(message) => encode(message),
-        }
-    }
+/// Decodes the credentials that a client sends to log in.
+pub(crate) fn decode_login(payload: Bytes) -> Result<RpbAuthReq, MessageError> {
+    decode_some(Code::RpbAuthReq, payload)
 }

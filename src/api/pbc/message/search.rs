@@ -1,40 +1,15 @@
-//! The messages of Riak Search. [`Request`](super::Request) and [`Reply`] are frozen, and have no variants for them.
+//! Encodes the replies of Riak Search. [`Reply`] is public, so it cannot gain variants for them.
 
 use std::io::{self, Write};
 
-use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use super::code::Code;
-use super::error::MessageError;
 use super::generated::*;
-use super::payload::{decode_any, decode_some, encode};
+use super::payload::encode;
 use super::reply::Reply;
 use super::value::EncodedReply;
-
-pub(crate) enum SearchRequest {
-    Query(Box<RpbSearchQueryReq>),
-    GetIndex(RpbYokozunaIndexGetReq),
-    PutIndex(RpbYokozunaIndexPutReq),
-    DeleteIndex(RpbYokozunaIndexDeleteReq),
-    GetSchema(RpbYokozunaSchemaGetReq),
-    PutSchema(RpbYokozunaSchemaPutReq),
-}
-
-impl SearchRequest {
-    pub(crate) fn decode(code: Code, payload: Bytes) -> Result<Self, MessageError> {
-        Ok(match code {
-            Code::RpbSearchQueryReq => Self::Query(decode_some(code, payload)?),
-            Code::RpbYokozunaIndexGetReq => Self::GetIndex(decode_any(code, payload)?),
-            Code::RpbYokozunaIndexPutReq => Self::PutIndex(decode_some(code, payload)?),
-            Code::RpbYokozunaIndexDeleteReq => Self::DeleteIndex(decode_some(code, payload)?),
-            Code::RpbYokozunaSchemaGetReq => Self::GetSchema(decode_some(code, payload)?),
-            Code::RpbYokozunaSchemaPutReq => Self::PutSchema(decode_some(code, payload)?),
-            _ => return Err(MessageError::NotARequest { code: code.number() }),
-        })
-    }
-}
 
 pub(crate) fn indexes_reply(index: Vec<RpbYokozunaIndex>) -> Reply {
     Reply::Value(EncodedReply::whole(Code::RpbYokozunaIndexGetResp, encode(&RpbYokozunaIndexGetResp { index })))

@@ -1,4 +1,4 @@
-//! Answers requests: decodes them, has them carried out, and turns errors into replies.
+//! The entry point for each frame: executes its request, and turns the result or the error into an answer.
 
 use std::pin::pin;
 
@@ -11,10 +11,8 @@ use super::raw_request::RawRequest;
 use super::refusal::Refusal;
 use super::state::{ClientState, Service};
 use super::stream::Replies;
-use super::{error, login, search};
+use super::{error, login, permission};
 use crate::api::pbc::message::Reply;
-use crate::api::pbc::message::code::Code;
-use crate::api::pbc::message::map_op::{MapOpLayout, MapOpLayoutOption};
 use crate::api::riak::job_error;
 use crate::engine::{EngineError, Turn};
 use crate::support::receipt::Receipt;
@@ -46,49 +44,53 @@ pub async fn settled(receipt: &mut Receipt) -> Result<(), Reply> {
 impl Service {
     /// Answers the request with this code and payload.
     pub async fn answer(&self, state: &mut ClientState, code: u8, payload: &Bytes) -> Answer {
-        let raw_request = |caller| RawRequest { caller, code, payload: payload.clone() };
-        let caller = state.caller;
         let mut receipt = Receipt::default();
-        // A refusal can hold much of the request, so the turn lasts until the reply is made.
+        // An error can quote much of a large request, so the request keeps its memory share until the reply is built.
         let mut turn = Turn::default();
-        self.catch_up().await;
-        let answered = if state.login.is_some() {
-            Box::pin(login::answer(self, state, code, payload)).await
-        } else if let Some(code) = Code::from_number(code).filter(|code| code.is_of_search()) {
-            let answering = Box::pin(search::answer(self, &state.access, code, payload, &mut receipt));
-            caught("a request", answering).await.unwrap_or_else(|panicked| Err(panicked.into()))
-        } else {
-            match decode(&self.engine, code, payload, &mut turn).await {
-                Ok(request) => {
-                    // The future is large. Pinned here, it is not moved.
-                    let answering = pin!(dispatch(self, state, (request, payload), &mut receipt));
-                    caught("a request", answering).await.unwrap_or_else(|panicked| Err(panicked.into()))
-                }
-                Err(refusal) => Err(refusal),
-            }
-        };
-        match answered {
+        // Pinning the large future here avoids moving it.
+        let executed = caught("a request", pin!(self.execute(state, code, payload, &mut turn, &mut receipt))).await;
+
+        let raw_request = || RawRequest { caller: state.caller, code, payload: payload.clone() };
+        match executed.unwrap_or_else(|panicked| Err(panicked.into())) {
             Ok(Outcome::Reply(reply)) => Answer::Reply(reply, receipt),
-            Ok(Outcome::Stream(stream)) => Answer::Stream(stream.begin(raw_request(caller))),
+            Ok(Outcome::Stream(stream)) => Answer::Stream(stream.begin(raw_request())),
             Ok(Outcome::Handshake(reply)) => Answer::Handshake(reply),
-            Err(refusal) => {
-                let refusal = if receipt.is_applied() { Refusal::Applied(Box::new(refusal)) } else { refusal };
-                raw_request(caller).log(&refusal);
-                let reply = error::reply(&refusal);
-                if error::closes(&refusal) { Answer::LastReply(reply, receipt) } else { Answer::Reply(reply, receipt) }
-            }
+            Err(refusal) => refuse(&raw_request(), refusal, receipt),
         }
+    }
+
+    /// Decodes a request, checks the client's permission, and runs the handler.
+    async fn execute(
+        &self,
+        state: &mut ClientState,
+        code: u8,
+        payload: &Bytes,
+        turn: &mut Turn,
+        receipt: &mut Receipt,
+    ) -> Result<Outcome, Refusal> {
+        self.catch_up().await;
+        if state.login.is_some() {
+            return Box::pin(login::answer(self, state, code, payload)).await;
+        }
+        let code = self.served_code(code)?;
+        let request = decode(&self.engine, code, payload, turn).await?;
+        permission::check(&state.access, code, &request)?;
+        dispatch(self, state, request, receipt).await
     }
 
     /// Finds the monitors that want to see a request which was answered just now.
     pub(crate) fn sight(&self, state: &ClientState, code: u8, payload: &Bytes, may_fail: bool) -> Sighting {
-        let assumed = match self.options.map_op_layout {
-            MapOpLayoutOption::Auto => state.map_op_layout.unwrap_or(MapOpLayout::Released),
-            MapOpLayoutOption::Released => MapOpLayout::Released,
-            MapOpLayoutOption::Preview => MapOpLayout::Preview,
-        };
+        let assumed = self.map_op_options(state).layout_for(None);
         RawRequest { caller: state.caller, code, payload: payload.clone() }.sight(assumed, may_fail)
     }
+}
+
+/// Logs why a request failed, and builds its error reply.
+fn refuse(request: &RawRequest, refusal: Refusal, receipt: Receipt) -> Answer {
+    let refusal = if receipt.is_applied() { Refusal::Applied(Box::new(refusal)) } else { refusal };
+    request.log(&refusal);
+    let reply = error::reply(&refusal);
+    if error::closes(&refusal) { Answer::LastReply(reply, receipt) } else { Answer::Reply(reply, receipt) }
 }
 
 /// Describes a request for logs and traces.

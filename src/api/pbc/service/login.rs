@@ -11,7 +11,7 @@ use super::outcome::Outcome;
 use super::refusal::Refusal;
 use super::state::{ClientState, Login, Service};
 use crate::api::pbc::message::code::Code;
-use crate::api::pbc::message::{Reply, Request};
+use crate::api::pbc::message::{Reply, decode_login};
 use crate::security::{Access, Credentials};
 
 /// The time from a wrong login to its answer. It is always the same, so it does not reveal what was wrong.
@@ -66,7 +66,7 @@ async fn log_in(
     common_name: Option<String>,
     payload: &Bytes,
 ) -> Result<Option<Access>, Refusal> {
-    let request = Request::decode_auth(payload.clone())?;
+    let request = decode_login(payload.clone())?;
     let Ok(user) = String::from_utf8(required(request.user).to_vec()) else {
         state.caller.log_refused(&"the user's name is not UTF-8");
         return Ok(None);

@@ -12,3 +12,15 @@ pub(super) enum Outcome {
     /// One reply. Then the client begins a TLS handshake.
     Handshake(Reply),
 }
+
+impl From<Reply> for Outcome {
+    fn from(reply: Reply) -> Self {
+        Self::Reply(reply)
+    }
+}
+
+impl From<ReplyStream> for Outcome {
+    fn from(stream: ReplyStream) -> Self {
+        Self::Stream(stream)
+    }
+}

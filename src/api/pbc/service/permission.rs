@@ -1,30 +1,50 @@
-//! Checks whether a client may make a request. The table of message codes lists the permissions.
+//! Checks whether a client may make a request. The table of message codes lists the permissions on buckets and
+//! bucket types.
 
 use super::Service;
 use super::refusal::Refusal;
-use crate::api::pbc::message::Request;
-use crate::api::pbc::message::code::Resource;
+use crate::api::pbc::message::DecodedRequest;
+use crate::api::pbc::message::code::{Code, Resource};
 use crate::api::riak;
+use crate::api::riak::search::{INDEXES, SCHEMAS, index_place};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::mapreduce::{Job, PhaseKind, SearchInput};
-use crate::security::{Access, Place};
+use crate::security::{Access, Permission, Place};
 
-pub(super) fn check(access: &Access, request: &Request) -> Result<(), Refusal> {
-    if access.is_unlimited() {
-        return Ok(());
+pub(super) fn check(access: &Access, code: Code, request: &DecodedRequest) -> Result<(), Refusal> {
+    if !access.is_unlimited()
+        && let Some((permission, place)) = required(code, request)
+    {
+        access.check(permission, place)?;
     }
-    let Some((permission, resource)) = request.code().permission() else { return Ok(()) };
+    Ok(())
+}
+
+/// The permission that a request needs, and the place where it must be granted.
+fn required(code: Code, request: &DecodedRequest) -> Option<(&'static str, Place<'_>)> {
+    use DecodedRequest::{DeleteSearchIndex, GetSchema, GetSearchIndex, PutSchema, PutSearchIndex, Search};
+    Some(match request {
+        Search(query) => (Permission::SEARCH_QUERY.name(), index_place(query.index())),
+        GetSearchIndex(_) | PutSearchIndex(_) | DeleteSearchIndex(_) => (Permission::SEARCH_ADMIN.name(), INDEXES),
+        GetSchema(_) | PutSchema(_) => (Permission::SEARCH_ADMIN.name(), SCHEMAS),
+        _ => {
+            let (permission, resource) = code.permission()?;
+            (permission, bucket_or_type(resource, request)?)
+        }
+    })
+}
+
+fn bucket_or_type(resource: Resource, request: &DecodedRequest) -> Option<Place<'_>> {
     let names = request.place();
     let bucket_type = names.bucket_type.map_or(DEFAULT_TYPE, |name| name);
     let bucket = names.bucket.map_or(&b""[..], |name| name);
-    let place = match resource {
-        Resource::Bucket => Place::Bucket(bucket_type, bucket),
-        Resource::DefaultBucket => Place::Bucket(DEFAULT_TYPE, bucket),
-        Resource::Type => Place::Type(bucket_type),
-        // The permissions of a job depend on its inputs. `check_job` checks them when the job is decoded.
-        Resource::Any => return Ok(()),
-    };
-    Ok(access.check(permission, place)?)
+    match resource {
+        Resource::Bucket => Some(Place::Bucket(bucket_type, bucket)),
+        Resource::DefaultBucket => Some(Place::Bucket(DEFAULT_TYPE, bucket)),
+        Resource::Type => Some(Place::Type(bucket_type)),
+        // The permissions of a MapReduce job depend on its inputs. `check_job` checks them after the job is parsed.
+        Resource::Any => None,
+    }
 }
 
 /// Checks whether a client may run a job. While security is on, nobody may follow links.

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use crate::api::pbc::message::map_op::{MapOpLayout, MapOpLayoutOption};
+use crate::api::pbc::message::MessageError;
+use crate::api::pbc::message::code::Code;
+use crate::api::pbc::message::map_op::{MapOpLayout, MapOpLayoutOption, MapOpOptions};
 use crate::api::riak::ServiceOptions;
 use crate::engine::Engine;
 use crate::search::Search;
@@ -62,6 +64,23 @@ impl Service {
             })
             .await;
         }
+    }
+
+    /// Looks up a message code. As in Riak, the codes of search are unknown while search is disabled.
+    pub(super) fn served_code(&self, number: u8) -> Result<Code, MessageError> {
+        let is_served = |code: &Code| code.is_served() || (code.is_of_search() && self.search.is_some());
+        Code::from_number(number).filter(is_served).ok_or(MessageError::UnknownCode { code: number })
+    }
+
+    /// The search indexes, for the handler of a request with this code.
+    pub(super) fn search(&self, code: Code) -> Result<&Search, MessageError> {
+        self.search.as_ref().ok_or(MessageError::UnknownCode { code: code.number() })
+    }
+
+    /// How to decode the next `MapOp` of a connection.
+    pub(super) fn map_op_options(&self, state: &ClientState) -> MapOpOptions {
+        let (layout, depth_max) = (self.options.map_op_layout, self.options.map_depth_max);
+        MapOpOptions { layout, remembered: state.map_op_layout, depth_max }
     }
 
     /// Whether new clients have to log in.

@@ -1,9 +1,10 @@
 //! Copies and compares bucket types and the properties of buckets, and says what Ombak does not serve of them.
 
 use bytes::Bytes;
+use prost::Message;
 
 use super::source::Answer;
-use crate::api::pbc::message::later::Props;
+use crate::api::pbc::message::generated::extended::RpbBucketProps;
 use crate::api::riak::{props_message, props_reasons};
 use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, Property, PropsChange};
@@ -27,8 +28,8 @@ pub(super) enum Unserved {
 }
 
 impl Settings {
-    pub(super) fn new(message: Props) -> Result<Self, String> {
-        let encoded = message.encode();
+    pub(super) fn new(message: RpbBucketProps) -> Result<Self, String> {
+        let encoded = message.encode_to_vec().into();
         let mut change =
             props_message::from_message(message).map_err(|defect| format!("its properties have {defect}"))?;
         // The message lacks this property, and Riak allows no other value here.
@@ -79,7 +80,7 @@ impl Settings {
     /// property that an operator has changed here stays.
     async fn news(&self, engine: &Engine, topic: Topic<'_>) -> Result<Option<PropsChange>, String> {
         let entry = engine.ledger_entry(topic).await.map_err(|error| error.to_string())?;
-        let copied = entry.and_then(|(_, bytes)| Self::new(Props::decode(bytes)?).ok());
+        let copied = entry.and_then(|(_, bytes)| Self::new(RpbBucketProps::decode(bytes).ok()?).ok());
         Ok(copied.map(|copied| {
             let is_new = |property: &&Property| !copied.change.properties.contains(property);
             PropsChange { properties: self.change.properties.iter().filter(is_new).cloned().collect() }

@@ -14,8 +14,8 @@ use super::plan::Access;
 use super::spool::Spool;
 use super::stop::Stop;
 use crate::api::pbc::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
+use crate::api::pbc::message::generated::extended::RpbBucketProps;
 use crate::api::pbc::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq, RpbYokozunaIndex};
-use crate::api::pbc::message::later::Props;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
 use crate::support::tls::{TlsClient, TlsClientFiles, TlsError};
@@ -175,16 +175,16 @@ impl Link {
         *failures <= self.access.retries && fault.advice().is_none()
     }
 
-    pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<Props>, Stop> {
+    pub(super) async fn type_props(&mut self, name: &Bytes) -> Result<Answer<RpbBucketProps>, Stop> {
         self.props(Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.clone()) })).await
     }
 
-    pub(super) async fn bucket_props(&mut self, name: &BucketName) -> Result<Answer<Props>, Stop> {
+    pub(super) async fn bucket_props(&mut self, name: &BucketName) -> Result<Answer<RpbBucketProps>, Stop> {
         let request = RpbGetBucketReq { r#type: type_field(name), bucket: Some(name.bucket.clone()) };
         self.props(Request::GetBucket(request)).await
     }
 
-    async fn props(&mut self, request: Request) -> Result<Answer<Props>, Stop> {
+    async fn props(&mut self, request: Request) -> Result<Answer<RpbBucketProps>, Stop> {
         self.ask(&request, |client, request| Box::pin(client.props(request))).await
     }
 

@@ -33,3 +33,14 @@ pub struct MapOpOptions {
     /// hundreds do not fit the stack.
     pub depth_max: usize,
 }
+
+impl MapOpOptions {
+    /// The layout in which to read an operation, given the layout that its bytes reveal.
+    pub(crate) fn layout_for(self, detected: Option<MapOpLayout>) -> MapOpLayout {
+        match self.layout {
+            MapOpLayoutOption::Auto => detected.or(self.remembered).unwrap_or(MapOpLayout::Released),
+            MapOpLayoutOption::Released => MapOpLayout::Released,
+            MapOpLayoutOption::Preview => MapOpLayout::Preview,
+        }
+    }
+}

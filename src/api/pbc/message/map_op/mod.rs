@@ -1,8 +1,12 @@
-//! Map operations. They arrive in two layouts, which use the same field numbers.
+//! Decodes a `MapOp` into the domain's `MapOperation`. The message has two layouts with conflicting field numbers:
+//!
+//! | layout | field 1 | field 2 | field 3 |
+//! |---|---|---|---|
+//! | released, which Riak's clients send | removes | updates | |
+//! | preview, which the published specification shows | adds | removes | updates |
 
 mod error;
 mod layout;
-mod operation;
 mod parts;
 mod read;
 mod wire;
@@ -11,11 +15,13 @@ use bytes::Bytes;
 use prost::Message;
 
 use self::read::Reader;
+use super::generated::map_field::MapFieldType;
 use super::generated::{MapField, MapUpdate};
+use crate::domain::cell::FieldKind;
+use crate::domain::datatype::{FieldOperation, MapOperation};
 
 pub use self::error::{MapOpDefect, MapOpError};
 pub use self::layout::{MapOpLayout, MapOpLayoutOption, MapOpOptions};
-pub use self::operation::{FieldName, FieldOperation, FieldUpdate, MapOperation};
 pub use self::wire::MapOp;
 
 impl MapOp {
@@ -28,32 +34,24 @@ impl MapOp {
         }
     }
 
-    /// Detects the layout, and decodes the operation with all nested ones.
+    /// Decodes the operation with all nested operations. Also returns the layout, if the bytes reveal it.
     ///
-    /// A field 3, or a field 2 with a `MapField`, means the preview layout. A field 2 with a `MapUpdate` means the
-    /// released layout. An operation with only field 1 could be either. It is read in the layout that the connection
-    /// has used before, or else in the released one.
-    ///
-    /// # Errors
-    /// When the operation is malformed, is nested too deep, or has a layout that is not accepted.
-    pub fn interpret(&self, options: MapOpOptions) -> Result<MapOpInterpretation, MapOpError> {
+    /// Field 3, or a `MapField` in field 2, identifies the preview layout. A `MapUpdate` in field 2 identifies the
+    /// released layout. An operation with only field 1 could be either, so `options` decides.
+    pub(crate) fn to_operation(
+        &self,
+        options: MapOpOptions,
+    ) -> Result<(MapOperation, Option<MapOpLayout>), MapOpError> {
         let mut reader = Reader { depth_max: options.depth_max, evidence: None };
         let mut operation = reader.map_op(self, 1)?;
-        let evidence = reader.evidence;
-        let accepted = match options.layout {
-            MapOpLayoutOption::Auto => evidence.or(options.remembered).unwrap_or(MapOpLayout::Released),
-            MapOpLayoutOption::Released => MapOpLayout::Released,
-            MapOpLayoutOption::Preview => MapOpLayout::Preview,
-        };
-        if let Some(found) = evidence
-            && found != accepted
-        {
+        let accepted = options.layout_for(reader.evidence);
+        if let Some(found) = reader.evidence.filter(|found| *found != accepted) {
             return Err(MapOpError::LayoutRefused { accepted, found });
         }
         if accepted == MapOpLayout::Released {
-            operation.turn_adds_into_removes();
+            turn_adds_into_removes(&mut operation);
         }
-        Ok(MapOpInterpretation { operation, remember: evidence.or(options.remembered) })
+        Ok((operation, reader.evidence))
     }
 
     /// Whether this removes fields in the released layout, and adds them in the other.
@@ -62,13 +60,25 @@ impl MapOp {
     }
 }
 
-/// The result of [`MapOp::interpret`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MapOpInterpretation {
-    /// The operation.
-    pub operation: MapOperation,
-    /// The value of [`MapOpOptions::remembered`] for the next request of the connection.
-    pub remember: Option<MapOpLayout>,
+/// The protocol's name for a kind of field.
+pub(crate) fn field_type(kind: FieldKind) -> MapFieldType {
+    match kind {
+        FieldKind::Counter => MapFieldType::Counter,
+        FieldKind::Set => MapFieldType::Set,
+        FieldKind::Register => MapFieldType::Register,
+        FieldKind::Flag => MapFieldType::Flag,
+        FieldKind::Map => MapFieldType::Map,
+    }
+}
+
+/// The reader collects field 1 as adds before it knows the layout. In the released layout, field 1 contains removes.
+fn turn_adds_into_removes(operation: &mut MapOperation) {
+    std::mem::swap(&mut operation.adds, &mut operation.removes);
+    for update in &mut operation.updates {
+        if let FieldOperation::Map(nested) = &mut update.operation {
+            turn_adds_into_removes(nested);
+        }
+    }
 }
 
 fn encode(message: &impl Message) -> Bytes {

@@ -5,12 +5,13 @@ use prost::{DecodeError, Message};
 
 use super::error::{MapOpDefect, MapOpError};
 use super::layout::MapOpLayout;
-use super::operation::{FieldName, FieldOperation, FieldUpdate, MapOperation};
 use super::parts::{FieldParts, UpdateParts};
 use super::wire::MapOp;
 use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{MapField, MapUpdate};
+use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::datatype::{FieldOperation, FieldUpdate, MapOperation, SetOperation};
 
 /// Parses an operation, and remembers the layout that its parts reveal.
 pub(super) struct Reader {
@@ -27,10 +28,8 @@ impl Reader {
         }
         let mut operation = MapOperation::default();
         for element in &map_op.first {
-            operation.adds.push(field_name(
-                element,
-                FieldParts::decode(element).map_err(|error| named::<MapField>(element, error))?,
-            )?);
+            let field = FieldParts::decode(element).map_err(|error| named::<MapField>(element, error))?;
+            operation.adds.push(field_name(element, field)?);
         }
         for element in &map_op.second {
             // At number 2, a `MapField` has a varint, and a `MapUpdate` has a message.
@@ -72,13 +71,13 @@ impl Reader {
         depth: usize,
     ) -> Result<FieldUpdate, MapOpError> {
         let field = update.field.ok_or(MapOpDefect::FieldMissing)?;
-        let FieldName { name, kind } = field_name(element, field)?;
+        let (name, kind) = name_and_type(element, field)?;
         let missing = MapOpDefect::OperationMissing { kind };
         let operation = match kind {
-            MapFieldType::Counter => FieldOperation::Counter(update.increment.ok_or(missing)?),
+            MapFieldType::Counter => FieldOperation::Counter(update.increment.ok_or(missing)?.unwrap_or(1)),
             MapFieldType::Set => {
                 let (adds, removes) = update.adds_and_removes.take().ok_or(missing)?;
-                FieldOperation::Set { adds, removes }
+                FieldOperation::Set(SetOperation { adds, removes })
             }
             // Only this operation may be missing: clients leave it out for a null value.
             MapFieldType::Register => FieldOperation::Register(update.register.map(|value| element.slice_ref(value))),
@@ -99,12 +98,24 @@ impl Reader {
     }
 }
 
-#[inline]
 fn field_name(element: &Bytes, field: FieldParts<'_>) -> Result<FieldName, MapOpDefect> {
+    let (name, wire_type) = name_and_type(element, field)?;
+    let kind = match wire_type {
+        MapFieldType::Counter => FieldKind::Counter,
+        MapFieldType::Set => FieldKind::Set,
+        MapFieldType::Register => FieldKind::Register,
+        MapFieldType::Flag => FieldKind::Flag,
+        MapFieldType::Map => FieldKind::Map,
+    };
+    Ok(FieldName { name, kind })
+}
+
+#[inline]
+fn name_and_type(element: &Bytes, field: FieldParts<'_>) -> Result<(Bytes, MapFieldType), MapOpDefect> {
     let name = field.name.ok_or(MapOpDefect::NameMissing)?;
     let number = field.kind.ok_or(MapOpDefect::TypeMissing)?;
     let kind = MapFieldType::try_from(number).map_err(|_| MapOpDefect::TypeUnknown { number })?;
-    Ok(FieldName { name: element.slice_ref(name), kind })
+    Ok((element.slice_ref(name), kind))
 }
 
 /// The error of an element in the words of the generated decoder, which name the field.

@@ -1,7 +1,9 @@
+//! Most tests call the decoder through the public `MapOp::interpret`, and so cover its conversion too.
+
 use super::*;
-use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{CounterOp, SetOp};
+use crate::compat::message::map_op::{FieldName, FieldOperation, FieldUpdate, MapOpInterpretation, MapOperation};
 
 const AUTO: MapOpOptions = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: 8 };
 
@@ -228,16 +230,25 @@ fn depth_is_bounded() {
 }
 
 #[test]
-fn a_cut_operation_is_an_error_or_a_smaller_one() {
+fn a_truncated_operation_is_an_error_unless_it_ends_between_elements() {
     let inner = MapOp::released(&[field("in", MapFieldType::Register)], &[]);
-    for whole in [hex(RELEASED), hex(PREVIEW), nested(3, inner).encode_to_vec().into()] {
-        for cut in 0..whole.len() {
-            let _: Result<_, _> = MapOp::decode(whole.slice(..cut))
-                .map_err(MapOpDefect::from)
-                .map_err(MapOpError::from)
-                .and_then(|map_op| map_op.interpret(AUTO));
-        }
+    let empty = (0, MapOperation::default());
+    let remove = (7, MapOperation { removes: vec![name("f", MapFieldType::Set)], ..MapOperation::default() });
+    for (whole, expected) in [
+        (hex(RELEASED), vec![empty.clone(), remove.clone()]),
+        (hex(PREVIEW), vec![empty.clone(), remove]),
+        (nested(3, inner).encode_to_vec().into(), vec![empty]),
+    ] {
+        let decode =
+            |length| Some((length, MapOp::decode(whole.slice(..length)).ok()?.interpret(AUTO).ok()?.operation));
+        assert_eq!((0..whole.len()).filter_map(decode).collect::<Vec<_>>(), expected);
     }
+}
+
+#[test]
+fn a_counter_update_without_an_amount_adds_one() {
+    let (operation, _) = map_op("1209 0a05 0a0163 1001 1200").to_operation(AUTO).unwrap();
+    assert_eq!(operation.updates[0].operation, super::FieldOperation::Counter(1));
 }
 
 proptest::proptest! {

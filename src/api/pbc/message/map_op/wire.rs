@@ -14,8 +14,8 @@ pub struct MapOp {
     pub(super) first: Vec<Bytes>,
     /// Released layout: updates, which are `MapUpdate`. Preview layout: removes, which are `MapField`.
     #[prost(bytes = "bytes", repeated, tag = "2")]
-    pub(super) second: Vec<Bytes>,
+    pub(crate) second: Vec<Bytes>,
     /// Preview layout: updates, which are `MapUpdate`.
     #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub(super) third: Vec<Bytes>,
+    pub(crate) third: Vec<Bytes>,
 }

@@ -80,7 +80,8 @@ impl AnyMessage {
 
 fn shown_layout(code: Code, payload: &Bytes) -> Option<MapOpLayout> {
     let options = MapOpOptions { layout: MapOpLayoutOption::Auto, remembered: None, depth_max: DEPTH_MAX };
-    map_op(code, payload)?.interpret(options).ok()?.remember
+    let (_, detected) = map_op(code, payload)?.to_operation(options).ok()?;
+    detected
 }
 
 fn map_op(code: Code, payload: &Bytes) -> Option<MapOp> {

@@ -1,11 +1,8 @@
 //! RpbGetBucketReq and RpbSetBucketReq (`riak-behaviour.md#bucket-properties`).
 
-use bytes::Bytes;
-
 use crate::api::pbc::message::Reply;
-use crate::api::pbc::message::code::Code;
-use crate::api::pbc::message::generated::{RpbGetBucketReq, RpbSetBucketReq};
-use crate::api::pbc::message::later::Props;
+use crate::api::pbc::message::generated::RpbGetBucketReq;
+use crate::api::pbc::message::generated::extended::RpbSetBucketReq;
 use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::kv::name::no_bucket_type;
@@ -17,20 +14,15 @@ use crate::engine::EngineError;
 pub(in crate::api::pbc::service) fn get(service: &Service, request: RpbGetBucketReq) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type, required(request.bucket));
     match service.engine.buckets().props(&bucket) {
-        Some(props) => Ok(props_message::to_message(&props).into_reply()),
+        Some(props) => Ok(Reply::bucket(props_message::to_message(&props))),
         None => Err(no_bucket_type(&bucket.bucket_type)),
     }
 }
 
-pub(in crate::api::pbc::service) async fn set(
-    service: &Service,
-    request: RpbSetBucketReq,
-    payload: &Bytes,
-) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) async fn set(service: &Service, request: RpbSetBucketReq) -> Result<Reply, Refusal> {
     let bucket = BucketName::new(request.r#type.map(detached), detached(required(request.bucket)));
     let bucket_type = bucket.bucket_type.clone();
-    let props = Props::of_request(request.props, Code::RpbSetBucketReq, payload)?;
-    let change = props_message::from_message(props).map_err(Defect::Props)?;
+    let change = props_message::from_message(request.props.unwrap_or_default()).map_err(Defect::Props)?;
     match service.engine.buckets().set_props(bucket, change).await {
         Ok(()) => Ok(Reply::SetBucket),
         Err(EngineError::NoSuchType) => Err(no_bucket_type(&bucket_type)),

@@ -2,6 +2,7 @@
 
 pub(super) mod counter;
 pub(super) mod fetch;
+mod operation;
 pub(super) mod update;
 
 use bytes::Bytes;

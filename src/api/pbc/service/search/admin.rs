@@ -3,15 +3,20 @@
 use std::time::Duration;
 
 use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::generated::*;
 use crate::api::pbc::message::search::{indexes_reply, schema_reply};
+use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::refusal::{Refusal, SearchTask};
-use crate::engine::Engine;
-use crate::search::{IndexInfo, Search, SearchError};
+use crate::search::{IndexInfo, SearchError};
 use crate::support::receipt::Receipt;
 
-pub(super) fn get_index(search: &Search, request: RpbYokozunaIndexGetReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) fn get_index(
+    service: &Service,
+    request: RpbYokozunaIndexGetReq,
+) -> Result<Reply, Refusal> {
+    let search = service.search(Code::RpbYokozunaIndexGetReq)?;
     let indexes = match request.name {
         Some(name) => vec![search.index(&name).ok_or_else(|| SearchTask::Find.failed(&name, SearchError::NoIndex))?],
         None => search.indexes(),
@@ -24,7 +29,11 @@ pub(super) fn get_index(search: &Search, request: RpbYokozunaIndexGetReq) -> Res
     Ok(indexes_reply(indexes.into_iter().map(message).collect()))
 }
 
-pub(super) async fn put_index(search: &Search, request: RpbYokozunaIndexPutReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) async fn put_index(
+    service: &Service,
+    request: RpbYokozunaIndexPutReq,
+) -> Result<Reply, Refusal> {
+    let search = service.search(Code::RpbYokozunaIndexPutReq)?;
     let RpbYokozunaIndex { name, schema, n_val } = request.index.unwrap_or_default();
     let (name, timeout) = (required(name), request.timeout.map(|ms| Duration::from_millis(ms.into())));
     search
@@ -34,26 +43,34 @@ pub(super) async fn put_index(search: &Search, request: RpbYokozunaIndexPutReq) 
     Ok(Reply::Put(RpbPutResp::default()))
 }
 
-pub(super) async fn delete_index(search: &Search, request: RpbYokozunaIndexDeleteReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) async fn delete_index(
+    service: &Service,
+    request: RpbYokozunaIndexDeleteReq,
+) -> Result<Reply, Refusal> {
+    let search = service.search(Code::RpbYokozunaIndexDeleteReq)?;
     let name = required(request.name);
     search.delete_index(&name).await.map_err(|error| SearchTask::Find.failed(&name, error))?;
     Ok(Reply::Delete)
 }
 
-pub(super) async fn get_schema(
-    search: &Search,
-    engine: &Engine,
+pub(in crate::api::pbc::service) async fn get_schema(
+    service: &Service,
     request: RpbYokozunaSchemaGetReq,
     receipt: &mut Receipt,
 ) -> Result<Reply, Refusal> {
+    let search = service.search(Code::RpbYokozunaSchemaGetReq)?;
     let name = required(request.name);
     let content =
         search.schema(&name).ok_or_else(|| SearchTask::Find.failed(&name, SearchError::NoSchema(name.clone())))?;
-    engine.afford(content.len(), receipt).await?;
+    service.engine.afford(content.len(), receipt).await?;
     Ok(schema_reply(RpbYokozunaSchema { name: Some(name), content: Some(content) }))
 }
 
-pub(super) async fn put_schema(search: &Search, request: RpbYokozunaSchemaPutReq) -> Result<Reply, Refusal> {
+pub(in crate::api::pbc::service) async fn put_schema(
+    service: &Service,
+    request: RpbYokozunaSchemaPutReq,
+) -> Result<Reply, Refusal> {
+    let search = service.search(Code::RpbYokozunaSchemaPutReq)?;
     let RpbYokozunaSchema { name, content } = request.schema.unwrap_or_default();
     let name = required(name);
     search

@@ -6,22 +6,24 @@ use std::io;
 use bytes::Bytes;
 
 use crate::api::pbc::message::Reply;
+use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::generated::RpbSearchQueryReq;
 use crate::api::pbc::message::search::{query_reply, write_doc, write_totals};
+use crate::api::pbc::service::Service;
 use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::refusal::{Refusal, SearchTask};
+use crate::search::Output;
 use crate::search::solr::answer::StoredField;
 use crate::search::solr::value::{Scalar, print_float};
 use crate::search::solr::{Answer, QueryError, request};
-use crate::search::{Output, Search};
 use crate::support::receipt::Receipt;
 
-pub(super) async fn query(
-    search: &Search,
+pub(in crate::api::pbc::service) async fn query(
+    service: &Service,
     request: &RpbSearchQueryReq,
-    reply_bytes_max: usize,
     receipt: &mut Receipt,
 ) -> Result<Reply, Refusal> {
+    let (search, reply_bytes_max) = (service.search(Code::RpbSearchQueryReq)?, service.options.reply_size_bytes_max);
     if request.q().is_empty() {
         return Err(Refusal::MissingQuery);
     }

@@ -1,0 +1,285 @@
+//! Applies an update to a counter, set, map or HyperLogLog. [`Engine::update_with`] lists the steps in order.
+
+use std::pin::pin;
+
+use bytes::Bytes;
+
+use super::datatypes::DataTypeBucket;
+use super::idempotency::Once;
+use super::import::riak_contexts::Use;
+use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn};
+use super::reads::{send_value, unhurried};
+use super::replicas::nonzero;
+use super::{Engine, EngineError, Guarantees, ObjectPermit, WriteOptions, check_hooks};
+use crate::domain::context::CausalContext;
+use crate::domain::datatype::update::{Request, resolve_with};
+use crate::domain::datatype::value::{Folder, Full, ValueSink};
+use crate::domain::datatype::{DataType, Operation};
+use crate::domain::delta::Delta;
+use crate::domain::key::ObjectName;
+use crate::domain::object;
+use crate::domain::precondition::Unmet;
+use crate::domain::props::BucketProps;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::store::Demand;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::operation::Operation as Timed;
+use crate::support::telemetry::tally;
+
+/// An update, as a front end passes it to the engine.
+#[derive(Debug)]
+pub struct Update {
+    /// The operation.
+    pub operation: Operation,
+    /// The context's bytes, if the client sent any. A context without bytes counts as none.
+    pub context: Option<Bytes>,
+    /// Quorums and timeout.
+    pub options: WriteOptions,
+}
+
+/// The result of a valid update. A retry with a used idempotency key counts as applied.
+#[must_use]
+pub(crate) enum UpdateOutcome {
+    /// The update is applied. There is no context, because no value was requested or the object has since expired.
+    Applied,
+    /// The update is applied, and the sink has received the value that this causal context describes.
+    AppliedAndRead(CausalContext),
+    /// A precondition failed, and nothing was written.
+    Unmet(Unmet),
+}
+
+impl UpdateOutcome {
+    /// The context of the returned value, or the precondition that failed.
+    pub(crate) fn into_result(self) -> Result<Option<CausalContext>, Unmet> {
+        match self {
+            Self::Applied => Ok(None),
+            Self::AppliedAndRead(context) => Ok(Some(context)),
+            Self::Unmet(unmet) => Err(unmet),
+        }
+    }
+}
+
+impl Engine {
+    /// Applies an update atomically, if the preconditions in `guarantees` hold. A sink receives the resulting value.
+    pub(crate) async fn update_with(
+        &self,
+        name: &ObjectName,
+        bucket: &DataTypeBucket,
+        Update { operation, context, options }: Update,
+        guarantees: &Guarantees,
+        sink: Option<&mut (dyn ValueSink + Send)>,
+        receipt: &mut Receipt,
+    ) -> Result<UpdateOutcome, EngineError> {
+        let data_type = bucket.check_accepts(&operation)?;
+        let _timer = tally::begin(timed_update(data_type));
+        let update = ValidUpdate::validate(self, name, &bucket.props, &operation, &options, guarantees)?;
+        // Only data types with removes use a context.
+        let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
+
+        let key = update.reserve_idempotency_key(&operation, &context, receipt).await?;
+        if key.is_repeated() {
+            return update.answer_retry(sink, receipt).await;
+        }
+        let context = update.decode_context(context, receipt).await?;
+        let (turn, permit) = update.admit(&operation).await?;
+        let _sync = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
+        // Pinning the large future here avoids moving it.
+        if let Some(unmet) = turn.run(pin!(update.write(operation, context.as_ref(), key, receipt))).await? {
+            return Ok(UpdateOutcome::Unmet(unmet));
+        }
+        match sink {
+            Some(sink) => update.read_back(permit, sink, receipt).await.map(UpdateOutcome::AppliedAndRead),
+            None => Ok(UpdateOutcome::Applied),
+        }
+    }
+
+    /// Applies an update atomically. If there is a sink, it receives the resulting value, and the causal context of that
+    /// value is returned.
+    ///
+    /// # Errors
+    /// When the update is refused, or the store fails. [`EngineError::ValueTooLarge`] means that the update was
+    /// applied, but its result does not fit into the sink.
+    pub async fn update(
+        &self,
+        name: &ObjectName,
+        bucket: &DataTypeBucket,
+        update: Update,
+        sink: Option<&mut (dyn ValueSink + Send)>,
+        receipt: &mut Receipt,
+    ) -> Result<Option<CausalContext>, EngineError> {
+        let outcome = self.update_with(name, bucket, update, &Guarantees::default(), sink, receipt).await?;
+        // The default guarantees have no precondition that could fail.
+        Ok(outcome.into_result().unwrap_or_default())
+    }
+}
+
+/// The state that the steps of one update share.
+struct ValidUpdate<'a> {
+    engine: &'a Engine,
+    name: &'a ObjectName,
+    props: &'a BucketProps,
+    data_type: DataType,
+    options: &'a WriteOptions,
+    guarantees: &'a Guarantees,
+    demand: Demand,
+    /// The number of members and fields in the operation.
+    elements: usize,
+    /// The total size of the field paths, which the store repeats for each cell.
+    names_bytes: usize,
+}
+
+impl<'a> ValidUpdate<'a> {
+    /// Runs the checks that do not need the stored object.
+    fn validate(
+        engine: &'a Engine,
+        name: &'a ObjectName,
+        props: &'a BucketProps,
+        operation: &Operation,
+        options: &'a WriteOptions,
+        guarantees: &'a Guarantees,
+    ) -> Result<Self, EngineError> {
+        options.check(props)?;
+        check_hooks(props)?;
+        engine.inner.check_name(name)?;
+        let (elements, names_bytes) = engine.inner.options.update_limits.measure(operation)?;
+        // The write depends on the cells that were read, so the read and write quorums must overlap.
+        let demand = engine.inner.demand(options.level(props).at_least_majority(), nonzero(options.timeout));
+        let demand = Demand { is_conditional: guarantees.is_conditional(), ..demand };
+        let data_type = operation.data_type();
+        Ok(Self { engine, name, props, data_type, options, guarantees, demand, elements, names_bytes })
+    }
+
+    /// Reserves the request's idempotency key, if it has one, or finds that the request was already applied.
+    async fn reserve_idempotency_key(
+        &self,
+        operation: &Operation,
+        context: &Option<Bytes>,
+        receipt: &mut Receipt,
+    ) -> Result<Once<'a>, EngineError> {
+        let Some(keyed) = self.guarantees.keyed(self.name, |hash| hash.update(operation).optional(context)) else {
+            return Ok(Once::Unkeyed);
+        };
+        Box::pin(self.engine.inner.once(keyed, (self.props, self.guarantees), self.options.timeout, receipt)).await
+    }
+
+    /// Answers a request that was already applied. The sink receives the current value.
+    async fn answer_retry(
+        &self,
+        sink: Option<&mut (dyn ValueSink + Send)>,
+        receipt: &mut Receipt,
+    ) -> Result<UpdateOutcome, EngineError> {
+        let Some(sink) = sink else { return Ok(UpdateOutcome::Applied) };
+        let object = self.engine.inner.open_whole(self.name, self.demand, receipt).await?;
+        if self.engine.inner.has_expired(self.props, &object.values) {
+            Folder::new(self.data_type, sink).finish().map_err(|Full| EngineError::ValueTooLarge)?;
+            return Ok(UpdateOutcome::Applied);
+        }
+        send_value(self.data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
+    }
+
+    /// Decodes the client's causal context. For an imported object, the context may have been issued by Riak.
+    async fn decode_context(
+        &self,
+        mut context: Option<Bytes>,
+        receipt: &mut Receipt,
+    ) -> Result<Option<CausalContext>, EngineError> {
+        self.engine.inner.adopt(self.name, &mut context, Use::DataType, receipt).await?;
+        context.map(|bytes| self.engine.inner.context(self.name, &bytes)).transpose()
+    }
+
+    /// Waits for write memory and the object's lock. A large update first queues behind other large updates.
+    async fn admit(&self, operation: &Operation) -> Result<(Turn, ObjectPermit<'a>), EngineError> {
+        let inner = &self.engine.inner;
+        let is_large = self.elements > LARGE_ELEMENTS_MIN || self.names_bytes > LARGE_BYTES_MIN;
+        let turn = inner.large.permit(is_large, self.names_bytes, self.demand.timeout).await?;
+        let size_bytes = operation.size_bytes().saturating_add(self.names_bytes);
+        Ok((turn, inner.permit(self.name, self.props, size_bytes, self.demand).await?))
+    }
+
+    /// Reads the cells that the operation needs, and commits its delta together with the idempotency key. If a
+    /// precondition fails, nothing is written and the precondition is returned.
+    async fn write(
+        &self,
+        operation: Operation,
+        context: Option<&CausalContext>,
+        mut key: Once<'a>,
+        receipt: &mut Receipt,
+    ) -> Result<Option<Unmet>, EngineError> {
+        let inner = &self.engine.inner;
+        // Removing elements from a missing object must not create the object.
+        let needs_object = self.guarantees.ignores_absent && context.is_none() && operation.only_removes();
+        let selections = self.plan(&operation, context.is_some(), needs_object);
+        let mut unmet = None;
+        let resolve = |seen: LiveCells| {
+            unmet = self.engine.unmet(self.name, self.props, &seen, self.guarantees, false)?;
+            if unmet.is_some() || (needs_object && !object::exists(&seen)) {
+                return Ok(None);
+            }
+            self.resolve(operation, context, seen).map(Some)
+        };
+        let written = inner.update_once(self.name, selections, self.demand, key.attempt(), receipt, resolve).await;
+        let is_written = written.map_err(|error| self.options.failure(self.props, error))?;
+        if !is_written && unmet.is_none() {
+            Box::pin(inner.use_key(&mut key, receipt)).await?;
+        }
+        Ok(unmet)
+    }
+
+    /// Selects the cells to read.
+    fn plan(&self, operation: &Operation, has_context: bool, needs_object: bool) -> Vec<Selection> {
+        let mut selections = operation.plan(has_context);
+        if self.demand.is_conditional || needs_object {
+            selections.extend(Selection::values());
+            selections.sort();
+            selections.dedup();
+        } else if !self.engine.inner.store.has_eager_tombstones() {
+            selections.retain(|selection| *selection != Selection::Siblings);
+        }
+        selections
+    }
+
+    /// Assigns a dot to the operation, and computes its delta from the cells that were read.
+    fn resolve(
+        &self,
+        operation: Operation,
+        context: Option<&CausalContext>,
+        seen: LiveCells,
+    ) -> Result<Delta, EngineError> {
+        let dot = self.engine.inner.clock.draw()?;
+        // A register assignment must also replace a value from a server whose clock is ahead.
+        let assigned = dot.time.max(seen.after_assignments());
+        let request = Request { dot, assigned, context, hll_precision: self.props.hll_precision() };
+        Ok(resolve_with(operation, request, seen, self.guarantees.ignores_absent)?)
+    }
+
+    /// Sends the updated value to the sink, and returns its causal context.
+    ///
+    /// The object is opened under its lock, so the value contains no later update. A lock holder must not wait for read
+    /// memory, though. If none is free, the object is opened again after the lock is released.
+    async fn read_back(
+        &self,
+        permit: ObjectPermit<'a>,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<CausalContext, EngineError> {
+        let inner = &self.engine.inner;
+        inner.hurry(receipt);
+        let opened = inner.open_whole(self.name, self.demand, receipt).await;
+        drop(permit);
+        let object = match unhurried(opened, self.demand, receipt)? {
+            Some(object) => object,
+            None => inner.open_whole(self.name, self.demand, receipt).await?,
+        };
+        send_value(self.data_type, object.pages, sink, &mut receipt.memory).await
+    }
+}
+
+/// The operation under which an update appears in the metrics.
+fn timed_update(data_type: DataType) -> Timed {
+    match data_type {
+        DataType::Counter => Timed::PutCounter,
+        DataType::Set | DataType::GSet => Timed::PutSet,
+        DataType::Map => Timed::PutMap,
+        DataType::Hll => Timed::PutHll,
+    }
+}
