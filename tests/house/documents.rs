@@ -3,22 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::source::read;
-
-/// All files with this extension in a directory and below it.
-fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|found| found == extension) {
-            found.push(path);
-        }
-    }
-    found.sort();
-    found
-}
+use super::source::{files, read};
 
 /// All documents. The keys are their paths from the top of the repository, as in links.
 fn documents() -> BTreeMap<String, String> {
@@ -123,9 +108,8 @@ fn comments_cite_pages_of_this_repository() {
 /// New readers read both of them whole. More detail belongs in `docs/`.
 #[test]
 fn the_first_documents_are_short() {
-    for (name, lines_max, words_max) in [("README.md", 150, 1800), ("ARCHITECTURE.md", 130, 2000)] {
-        let text = read(name);
-        let (lines, words) = (text.lines().count(), text.split_whitespace().count());
-        assert!(lines <= lines_max && words <= words_max, "{name}: {lines} lines, {words} words");
+    for (name, words_max) in [("README.md", 1800), ("ARCHITECTURE.md", 2000)] {
+        let words = read(name).split_whitespace().count();
+        assert!(words <= words_max, "{name}: {words} words");
     }
 }

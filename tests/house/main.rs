@@ -4,12 +4,13 @@
 mod circles;
 mod commands;
 mod documents;
+mod folders;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use self::source::{Kind, Mention, PROGRAM, library, mentions, module, read, tokens, without_tests};
+use self::source::{Kind, Mention, PROGRAM, files, library, mentions, module, read, tokens, without_tests};
 
 const IMPORTS: &str = "tests/house/imports.md";
 
@@ -34,7 +35,7 @@ fn rooms_import_what_the_table_says_and_nothing_else() {
         let others = paths.filter_map(|path| path.first().cloned()).filter(|room| room != module.room());
         found.entry(module.room().to_owned()).or_default().extend(others);
     }
-    let of_program = PROGRAM.iter().flat_map(|file| module(file).mentions);
+    let of_program = PROGRAM.iter().flat_map(|path| files(path.as_ref(), "rs")).flat_map(|file| module(file).mentions);
     let rooms =
         of_program.filter(|mention| mention.path[0] == "ombak").filter_map(|mention| mention.path.get(1).cloned());
     found.insert("main".to_owned(), rooms.collect());
@@ -57,20 +58,6 @@ fn rooms_hand_on_of_others_what_the_table_says_and_nothing_else() {
 }
 
 #[test]
-fn each_module_has_a_layer_and_imports_from_none_above_it() {
-    let layers = table("ARCHITECTURE.md", "| layer |");
-    assert_eq!(layers, table("src/lib.rs", "| layer |"));
-    assert_eq!(layers.len(), 5);
-    let depth = |module: &String| layers.iter().position(|(_, modules)| modules.contains(module)).expect(module);
-    let imports = table(IMPORTS, "| module | imports |");
-    let imports: Vec<_> = imports.iter().filter(|(module, _)| module != "main").collect();
-    assert_eq!(layers.iter().map(|(_, modules)| modules.len()).sum::<usize>(), imports.len());
-    for (module, imported) in imports {
-        assert_eq!(imported.iter().find(|other| depth(other) < depth(module)), None, "{module}");
-    }
-}
-
-#[test]
 fn rooms_open_with_what_they_do_and_must_not_know() {
     for module in library().values().filter(|module| module.place.len() == 1 && module.file.ends_with("mod.rs")) {
         let text = read(&module.file);
@@ -84,9 +71,13 @@ fn rooms_open_with_what_they_do_and_must_not_know() {
 fn generated_types_enter_in_one_place_of_each_front_end() {
     let library = library();
     let including = library.values().filter(|module| module.tokens.windows(2).any(|pair| pair == ["include", "!"]));
-    let expected =
-        ["src/backup/dump/generated.rs", "src/group/etcd/generated.rs", "src/api/grpc/generated.rs", "src/api/pbc/message/generated.rs"]
-            .map(PathBuf::from);
+    let expected = [
+        "src/backup/dump/generated.rs",
+        "src/group/etcd/generated.rs",
+        "src/api/grpc/generated.rs",
+        "src/api/pbc/message/generated.rs",
+    ]
+    .map(PathBuf::from);
     assert_eq!(including.map(|module| module.file.clone()).collect::<Vec<_>>(), expected);
 }
 

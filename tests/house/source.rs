@@ -4,9 +4,22 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// These files belong to the program, and not to the library.
-pub const PROGRAM: [&str; 5] =
-    ["src/main.rs", "src/allocator.rs", "src/allocator/mapped.rs", "src/memory.rs", "src/standalone.rs"];
+/// These files and folders belong to the program, and not to the library.
+pub const PROGRAM: [&str; 2] = ["src/main.rs", "src/process"];
+
+/// These folders only group modules. The import rules apply to the modules inside them.
+pub const GROUPING_FOLDERS: [&str; 4] = ["admin", "api", "backup", "support"];
+
+/// Removes the folders that group modules from the start of a path.
+fn ungrouped(path: &[String]) -> Vec<String> {
+    let skipped = match &path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["api", "pbc", ..] => 2,
+        ["search", "solr", ..] => 1,
+        [first, ..] if GROUPING_FOLDERS.contains(first) => 1,
+        _ => 0,
+    };
+    path[skipped..].to_vec()
+}
 
 /// A source file, without the code that is compiled only for tests. Tests may use anything.
 pub struct Module {
@@ -44,7 +57,7 @@ impl Module {
     pub fn resolve(&self, path: &[String]) -> Option<Vec<String>> {
         let ups = path.iter().take_while(|part| *part == "super").count();
         match &*path[0] {
-            "crate" => Some(path[1..].to_vec()),
+            "crate" => Some(ungrouped(&path[1..])),
             "self" => Some([&self.place, &path[1..]].concat()),
             "super" => Some([self.place.get(..self.place.len().checked_sub(ups)?)?, &path[ups..]].concat()),
             _ => None,
@@ -54,29 +67,25 @@ impl Module {
 
 /// All modules of the library, by their paths.
 pub fn library() -> BTreeMap<Vec<String>, Module> {
-    let mut files = Vec::new();
-    collect(Path::new("src"), &mut files);
-    let is_read =
-        |file: &PathBuf| !["src/lib.rs", "src/compat"].iter().chain(&PROGRAM).any(|own| file.starts_with(own));
-    let is_source =
-        |file: &PathBuf| !file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "test_server.rs");
-    files
-        .into_iter()
-        .filter(is_read)
-        .filter(is_source)
-        .map(module)
-        .map(|module| (module.place.clone(), module))
-        .collect()
+    let is_read = |file: &PathBuf| {
+        !["src/lib.rs", "src/compat"].iter().chain(&PROGRAM).any(|own| file.starts_with(own))
+            && !file.ends_with("old_names.rs")
+            && !is_test_file(file)
+    };
+    let modules = files(Path::new("src"), "rs").into_iter().filter(is_read).map(module);
+    modules.filter(|module| !module.place.is_empty()).map(|module| (module.place.clone(), module)).collect()
 }
 
-fn collect(dir: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, files);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
+pub fn is_test_file(file: &Path) -> bool {
+    file.iter().any(|part| part == "tests" || part == "tests.rs" || part == "test_server.rs")
+}
+
+/// The files with this extension at this path or below it.
+pub fn files(path: &Path, extension: &str) -> Vec<PathBuf> {
+    if path.is_dir() {
+        fs::read_dir(path).unwrap().flat_map(|entry| files(&entry.unwrap().path(), extension)).collect()
+    } else {
+        Vec::from_iter(path.extension().is_some_and(|found| found == extension).then(|| path.to_owned()))
     }
 }
 
@@ -87,11 +96,8 @@ pub fn module(file: impl Into<PathBuf>) -> Module {
     let mut place: Vec<String> = place.iter().map(|part| part.to_str().unwrap().to_owned()).collect();
     place.pop_if(|last| last == "mod");
     let tokens = without_tests(tokens(&read(&file)));
-    let mut mentions = mentions(&tokens);
-    // A module may hand on its own old paths. Any other use of `compat` counts as an import.
-    let old_paths = ["crate", "compat", &place.join("_"), "*"];
-    mentions.retain(|mention| mention.kind != Kind::ReExport || mention.path != old_paths);
-    Module { file, place, tokens, mentions }
+    let mentions = mentions(&tokens);
+    Module { file, place: ungrouped(&place), tokens, mentions }
 }
 
 pub fn read(path: impl AsRef<Path>) -> String {
