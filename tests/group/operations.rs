@@ -254,6 +254,8 @@ fn a_member_serves_riak_only_if_asked_and_always_health_and_metrics() {
     let table = format!("a       {}  primary       -\nb       {}  in sync       0\n", cluster.grpc(0), cluster.grpc(1));
     let printed = cluster.printed(0, "map group status").unwrap();
     assert!(printed.ends_with(&table), "{printed}");
+    let printed = cluster.printed(0, "map group status --json").unwrap();
+    assert_eq!(serde_json::from_str::<Json>(&printed).unwrap(), cluster.status(0));
 }
 
 #[test]
@@ -361,7 +363,8 @@ async fn a_primary_whose_disk_is_full_hands_over() {
     });
     let (mut client, mut written) = (connect(cluster.grpc(0)).await, Vec::new());
     let failure = loop {
-        let value: Vec<u8> = (0..3 * 1024 * 1024).map(|_| fastrand::u8(..)).collect();
+        let mut value = vec![0; 3 * 1024 * 1024];
+        fastrand::fill(&mut value);
         match put(&mut client, &written.len().to_string(), &value, 0).await {
             Ok(version) => written.push((value, version)),
             Err(status) => break status,

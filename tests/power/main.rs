@@ -23,11 +23,6 @@ mod support;
 
 use tempfile::TempDir;
 
-/// A number from the environment. With it, the same test can run longer: see `tests/long.sh`.
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap())
-}
-
 /// The place for temporary directories. It is in memory if possible, since their content does not have to survive.
 fn scratch() -> TempDir {
     // In a container, /dev/shm often has only 64 MiB.

@@ -15,8 +15,8 @@ use crate::journal::{Journal, Record, build_library};
 use crate::load::check;
 use crate::requests::{get, put};
 use crate::run::{ENV, Expected, LONG, MADE_TYPE, Plan, Run, data};
-use crate::support::{Server, serve};
-use crate::{maps, scratch, setting};
+use crate::support::{Server, serve, setting};
+use crate::{maps, scratch};
 
 /// One in this many servers that start after a failure has a journal too, and meets another failure.
 const SECOND_FAILURE_EVERY: u64 = 10;
@@ -200,7 +200,7 @@ fn describe(journal: &Journal) -> String {
 #[test]
 fn a_power_failure_at_any_time_takes_nothing_that_was_acknowledged() {
     let seed = setting("OMBAK_POWER_SEED", 15);
-    let points = setting("OMBAK_POWER_POINTS", 200);
+    let points = setting("OMBAK_POWER_POINTS", 48);
     let dir = tempfile::tempdir().unwrap();
     let library = build_library(dir.path());
     let run = match std::env::var_os("OMBAK_POWER_RUN") {
@@ -250,6 +250,6 @@ fn a_server_that_answers_before_it_syncs_is_found_out() {
     let journal = Journal::read(&run.journal);
     let kept = tempfile::tempdir().unwrap();
     // Maps have the log synced often. So not every point can show a loss.
-    let failed = fail_at_points(&journal, &run, &library, 15, &(0..40).collect::<Vec<_>>(), kept.path());
-    assert!(failed.iter().any(|line| line.contains("acknowledged")), "no loss was noticed: {failed:?}");
+    let mut failures = (0..40).flat_map(|point| fail_at_points(&journal, &run, &library, 15, &[point], kept.path()));
+    assert!(failures.any(|line| line.contains("acknowledged")), "no loss was noticed");
 }

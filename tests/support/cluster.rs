@@ -2,7 +2,9 @@
 #![allow(dead_code, reason = "each program uses its part")]
 
 use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -10,7 +12,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::support::{Env, ombak, text, wait_until};
+use crate::support::{Env, PATIENCE, ombak, text, wait_until};
 
 pub const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const ETCD_PORT: u16 = 23790;
@@ -149,6 +151,8 @@ impl Cluster {
         command.arg("--data-dir").arg(self.dir.path().join("etcd")).args(arguments);
         command.args(["--listen-client-urls", &url, "--advertise-client-urls", &url, "--listen-peer-urls", &peer]);
         command.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster", &format!("default={peer}")]);
+        // A single node elects itself only after this timeout.
+        command.args(["--heartbeat-interval", "20", "--election-timeout", "200"]);
         self.etcd = Some(Process::start(command, &self.dir.path().join("etcd.log")));
     }
 
@@ -219,9 +223,16 @@ impl Cluster {
         if status.success() { Ok(text(&stdout)) } else { Err(text(&stdout) + &text(&stderr)) }
     }
 
-    /// `null` if the member does not run.
+    /// What `ombak map group status --json` prints, or `null` if the member does not run. Tests poll this, so it asks
+    /// the control socket instead of starting a process.
     pub fn status(&self, member: usize) -> Json {
-        serde_json::from_slice(&self.ombak(member, "map group status --json").stdout).unwrap_or_default()
+        let ask = || {
+            let mut socket = UnixStream::connect(self.data(member).join("control.sock")).ok()?;
+            socket.set_read_timeout(Some(PATIENCE)).unwrap();
+            writeln!(socket, r#"{{"version":1,"body":{{"request":"group_status"}}}}"#).ok()?;
+            serde_json::from_str::<Json>(&BufReader::new(socket).lines().next()?.ok()?).ok()
+        };
+        ask().unwrap_or_default()["body"]["result"].take()
     }
 
     #[track_caller]

@@ -19,7 +19,7 @@ use ombak::riak::{IndexQueries, Listings};
 use ombak::security::{Algorithm, Audit, Directory, LoginLimits, Logins, Names, RoleChange, Security, Source};
 use ombak::service::{Service, ServiceOptions};
 use ombak::session::{self, SessionOptions};
-use ombak::store::Store;
+use ombak::store::StoreBase;
 use ombak::store::embedded::{Disk, EmbeddedOptions, EmbeddedStore};
 use ombak::store::memory::MemoryStore;
 use ombak::telemetry::measure::Value;

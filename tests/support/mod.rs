@@ -36,6 +36,11 @@ const IGNORED_WARNINGS: [&str; 4] = [
 
 pub type Env<'a> = &'a [(&'a str, &'a str)];
 
+/// A number from the environment. Longer test runs use it to raise a number of rounds.
+pub fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
+}
+
 /// The command `ombak`, without configuration from the environment. `OMBAK_TEST_PROGRAM` can name another build of it.
 pub fn ombak() -> Command {
     let program = std::env::var_os("OMBAK_TEST_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_ombak").into());
@@ -295,6 +300,25 @@ pub fn after_shell(script: &str, program: &Command) -> Command {
     }
     command.current_dir("/");
     command
+}
+
+/// Creates a directory with the authority `ca`, the certificates `server` and `alice` that it has signed, and
+/// `selfsigned`. Each has the files `NAME.pem` and `NAME-key.pem`.
+pub fn make_certificates(dir: &Path) {
+    let script = r#"
+        key="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+        for name in ca selfsigned; do
+            openssl req -x509 $key -subj /CN=$name -keyout $name-key.pem -out $name.pem
+        done
+        echo subjectAltName=DNS:localhost,IP:127.0.0.1 >server.ext
+        echo extendedKeyUsage=clientAuth >alice.ext
+        for name in server alice; do
+            openssl req $key -subj /CN=$name -keyout $name-key.pem |
+                openssl x509 -req -CA ca.pem -CAkey ca-key.pem -CAcreateserial -extfile $name.ext -out $name.pem
+        done"#;
+    std::fs::create_dir(dir).unwrap();
+    let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "this test needs openssl: {output:?}");
 }
 
 /// The log file of the servers on a data directory.

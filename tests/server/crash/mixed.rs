@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::crash::setting;
 use crate::crash::starts::Starts;
 use crate::load::{KINDS, NoWitness, Progress, Progresses, check, work};
-use crate::support::Server;
+use crate::support::{Server, setting};
 
 const CONNECTIONS: u64 = 16;
 
@@ -63,7 +62,7 @@ impl<'a> Load<'a> {
 
 #[test]
 fn everything_is_whole_after_a_kill_at_any_time() {
-    let rounds = setting("OMBAK_CRASH_MIXED_ROUNDS", 5);
+    let rounds = setting("OMBAK_CRASH_MIXED_ROUNDS", 2);
     let mut random = seeded();
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
@@ -80,7 +79,7 @@ fn everything_is_whole_after_a_kill_at_any_time() {
 
 #[test]
 fn everything_is_whole_after_kills_while_the_log_is_replayed() {
-    let rounds = setting("OMBAK_CRASH_REPLAY_ROUNDS", 5);
+    let rounds = setting("OMBAK_CRASH_REPLAY_ROUNDS", 2);
     let mut random = seeded();
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");

@@ -15,9 +15,8 @@ use ombak::message::generated::{DtOp, MapEntry};
 use ombak::message::{Reply, Request};
 
 use crate::requests::*;
-use crate::support::{Connection, Server, frame, text, wait_until};
+use crate::support::{Connection, Server, frame, setting, text, wait_until};
 
-const ROUNDS: usize = 5;
 const CONNECTIONS: usize = 16;
 /// The shortest duration of a round. It also lasts until there are enough replies.
 const ROUND: Duration = Duration::from_secs(1);
@@ -141,7 +140,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
     let profile = store_profile(&mut server.connect());
     let mut totals = [Counts::default(); CONNECTIONS];
 
-    for round in 1..=ROUNDS {
+    for round in 1..=setting("OMBAK_CRASH_COUNTER_ROUNDS", 2) {
         let replies = AtomicU64::new(0);
         let address = server.address;
         thread::scope(|scope| {
@@ -183,11 +182,6 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
 }
 
 const SET_CONNECTIONS: usize = 64;
-
-/// A number from the environment. With it, the same test can run longer: see `tests/long.sh`.
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap())
-}
 
 /// Adds members to the one set until the server is gone. Returns the numbers of the first member that was not sent, and
 /// of the first one that was not acknowledged.

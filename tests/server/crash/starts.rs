@@ -10,9 +10,8 @@ use fastrand::Rng;
 use ombak::message::Reply;
 
 use crate::crash::mixed::seeded;
-use crate::crash::setting;
 use crate::requests::*;
-use crate::support::{Connection, Env, Server, serve, text};
+use crate::support::{Connection, Env, Server, serve, setting, text};
 
 /// The assumed duration of a start, before one was measured.
 const FIRST_GUESS: Duration = Duration::from_millis(200);

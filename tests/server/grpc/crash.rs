@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::standby::Follower;
 use crate::grpc_client::*;
-use crate::support::{Server, reserved_address, wait_until};
+use crate::support::{Server, reserved_address, setting, wait_until};
 
 const WRITERS: usize = 8;
 const INCREMENTERS: usize = 4;
@@ -20,10 +20,6 @@ const KEYS_PER_WRITER: u64 = 16;
 const COUNTERS: usize = 2;
 /// A round runs until this many calls were answered. The test does not check it.
 const ANSWERS_MIN: u64 = 200;
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap())
-}
 
 /// The possible states of a key that has only one writer: the last acknowledged change, or a later one with an unknown
 /// outcome.

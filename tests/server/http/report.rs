@@ -1,12 +1,11 @@
 //! The health and the metrics of the server.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::Command;
 
 use ombak::telemetry::metrics;
 
-use crate::support::{Server, http_get, text};
+use crate::support::{Server, http_get, make_certificates, text};
 
 /// The names of the metrics in an answer.
 fn scraped_names(text: &str) -> BTreeSet<&str> {
@@ -77,8 +76,7 @@ fn every_metric_is_served() {
 fn metrics_are_for_users_and_for_those_with_the_token_once_security_is_on() {
     let dir = tempfile::tempdir().unwrap();
     let certificates = dir.path().join("certificates");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/suites/security/make_certs.sh");
-    assert!(Command::new("sh").arg(script).arg(&certificates).status().unwrap().success(), "this test needs openssl");
+    make_certificates(&certificates);
     let file = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).unwrap();
         dir.path().join(name).to_str().unwrap().to_owned()

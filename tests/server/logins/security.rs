@@ -8,7 +8,7 @@ use std::process::Command;
 
 use crate::documents::SET_UP;
 use crate::examples::{Block, blocks, expect_output};
-use crate::support::{Server, serve, text, wait_until};
+use crate::support::{Server, make_certificates, serve, text, wait_until};
 
 /// The document sets up a server, and then uses it.
 #[test]
@@ -44,8 +44,7 @@ fn the_document_works_from_its_first_line_to_its_last() {
 /// Starts a server that accepts only TLS. The user `alice` logs in with her certificate, and `bob` with his password.
 fn secured(dir: &Path) -> Server {
     let certificates = dir.join("certificates");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suites/security/make_certs.sh");
-    assert!(Command::new("sh").arg(script).arg(&certificates).status().unwrap().success(), "this test needs openssl");
+    make_certificates(&certificates);
     let commands = dir.join("commands");
     let said = "add-user alice\nadd-source alice 127.0.0.0/8 certificate\nadd-user bob password=secret\n\
                 add-source all 127.0.0.0/8 password\nenable\n\

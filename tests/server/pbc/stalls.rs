@@ -1,6 +1,6 @@
 //! The disk stalls, or a limit is reached. Everybody waits, and goes on when it is over.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use ombak::config::Config;

@@ -1,5 +1,7 @@
 //! The disk is full. No acknowledged write is lost, every client gets an error, and a restart with free space works.
 
+use std::sync::LazyLock;
+
 use ombak::message::Reply;
 
 use crate::requests::{counter, get, put, update};
@@ -12,17 +14,14 @@ const DISK_BYTES: u64 = 32 * MIB as u64;
 /// This is more than the memory holds before the store writes a table.
 const VALUES_MAX: usize = 1000;
 
-/// A value of one MiB that does not compress (xorshift). Each number has its own.
+/// A value of one MiB that does not compress. Each number has its own.
 pub(super) fn value(number: usize) -> String {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64 ^ number as u64;
-    let mut text = format!("{number} ");
-    while text.len() < MIB {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        text += &format!("{state:x}");
-    }
-    text
+    // The values can share their random part, because the store's compression looks back only 64 KiB.
+    static RANDOM: LazyLock<String> = LazyLock::new(|| {
+        let mut random = fastrand::Rng::with_seed(0);
+        std::iter::repeat_with(|| random.alphanumeric()).take(2 * MIB).collect()
+    });
+    format!("{number} {}", &RANDOM[number..][..MIB])
 }
 
 /// Puts values until one is refused. Returns the number of acknowledged puts, and the error.
