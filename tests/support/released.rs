@@ -11,10 +11,12 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value as Json;
 
-use crate::support::{Connection, Env, Server, ombak, serve, text};
+use crate::support::{Connection, Env, Server, ombak, serve, text, wait_until};
 
 /// Each has a folder in `tests/fixtures`.
-pub const RELEASES: [&str; 1] = ["0.2.0"];
+pub const RELEASES: [&str; 2] = ["0.2.0", "0.3.0"];
+/// The releases that also have fixtures of standbys and of sharded groups.
+pub const RELEASES_SINCE_0_3_0: &[&str] = RELEASES.split_at(1).1;
 
 pub fn fixture(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(release).join(name)
@@ -32,7 +34,7 @@ pub fn unpack(release: &str, name: &str, to: &Path) {
 }
 
 /// Makes an unpacked directory the one on which the release ran, as in an upgrade. Otherwise it is a copy, and gets a
-/// new actor. This is how 0.2.0 writes the file.
+/// new actor. This is how 0.2.0 and 0.3.0 write the file.
 pub fn make_original(data_dir: &Path) {
     let stamps = ["", "IDENTITY", "rows/tables"].map(|name| {
         let file = data_dir.join(name).metadata().unwrap();
@@ -74,8 +76,14 @@ impl<'a> Target<'a> {
         let steps = unzipped(release, name);
         assert_ne!(steps, "");
         for (number, line) in (1..).zip(steps.lines()) {
-            if let Err(difference) = self.step(&serde_json::from_str(line).unwrap()) {
-                panic!("{release}/{name}, line {number}: {difference:.2000}\nthe step: {line:.2000}");
+            let step: Json = serde_json::from_str(line).unwrap();
+            let describe =
+                |difference| format!("{release}/{name}, line {number}: {difference:.2000}\nthe step: {line:.2000}");
+            let attempt = || self.step(&step).map_err(describe);
+            if step["eventually"] == true {
+                wait_until("a step gets its recorded response", attempt);
+            } else if let Err(failure) = attempt() {
+                panic!("{failure}");
             }
         }
     }
@@ -101,6 +109,14 @@ impl<'a> Target<'a> {
         if !step["json"].is_null() {
             compare(&found, &step["json"], "")?;
         }
+        if !step["changes"].is_null() {
+            let changes = found[0]["changes"].as_array().into_iter().flatten();
+            let by_key: Json =
+                changes.map(|change| (change["key"].as_str().unwrap(), change["deleted"].clone())).collect();
+            if by_key != step["changes"] {
+                return Err(format!("the changes are {by_key}"));
+            }
+        }
         let mut present = BTreeSet::new();
         collect_fields(&found[0], "", &mut present);
         let missing: Vec<_> = words(&step["fields"]).filter(|field| !present.contains(*field)).collect();
@@ -111,6 +127,7 @@ impl<'a> Target<'a> {
         let mut command = ombak();
         command.current_dir(self.work_dir()).args(words(&step["run"])).envs(self.env.iter().cloned());
         command.env("OMBAK_DATA_DIR", self.data_dir).env("OMBAK_PBC_LISTEN", self.pbc.to_string());
+        command.env("OMBAK_HTTP_LISTEN", self.http.to_string());
         let riak = step["riak"].as_u64().map(|stage| {
             let mut python = Command::new("python3");
             python.arg(fixture("record", "riak.py")).arg(stage.to_string());
@@ -128,7 +145,11 @@ impl<'a> Target<'a> {
     fn request(&self, step: &Json) -> Answer {
         let request: Vec<_> = words(&step["http"]).collect();
         let (method, path, body) = (request[0], request[1], request.get(2).unwrap_or(&""));
-        let headers = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        let mut headers =
+            format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        for (name, value) in step["headers"].as_object().into_iter().flatten() {
+            headers.extend(["\r\n", name, ": ", value.as_str().unwrap()]);
+        }
         let (mut connection, mut answer) = (Connection::open(self.http), String::new());
         // Answers to HTTP/1.0 have no chunks.
         connection.send(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes());

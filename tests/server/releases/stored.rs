@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::released::{RELEASES, Target, fixture, make_original, start, unpack, unzipped};
+use super::released::{RELEASES, RELEASES_SINCE_0_3_0, Target, fixture, make_original, start, unpack, unzipped};
 use crate::dumps::{embedded, succeeded};
 
 /// The log tells of a new actor with these words.
@@ -52,5 +52,18 @@ fn a_released_export_is_imported() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("export.jsonl"), unzipped(release, "export.jsonl.gz")).unwrap();
         Target::of(&start(&dir.path().join("data"), &[])).play(release, "export.steps.gz");
+    }
+}
+
+#[test]
+fn a_released_dump_of_one_group_is_restored_and_names_its_missing_partitions() {
+    for release in RELEASES_SINCE_0_3_0 {
+        let dir = tempfile::tempdir().unwrap();
+        let (data, dump) = (dir.path().join("data"), fixture(release, "partial.dump"));
+        let printed = succeeded(embedded(&data).args(["restore", "--from"]).arg(dump).output().unwrap());
+        assert!(printed.contains("lacks the partitions 5-8"), "{printed}");
+        let mut server = start(&data, &[]);
+        Target::of(&server).play(release, "partial.steps.gz");
+        server.expect_warning("5-8");
     }
 }

@@ -1,0 +1,122 @@
+//! Runs the primary and the standby that `tests/fixtures/record/failover.py` has recorded. The standby may use either
+//! store, so the test `cassandra` includes this file too.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::UNIX_EPOCH;
+
+use tempfile::TempDir;
+
+use super::released::{Target, make_original, unpack};
+use crate::archives::wait_until_shipped;
+use crate::dumps::succeeded;
+use crate::support::{Env, Server, cluster_env, serve, wait_until};
+
+/// 2025-01-01T00:45:00Z, as in `failover.py`.
+const RECORDED_AT_SECONDS: i64 = 1_735_692_300;
+
+pub type Variables = Vec<(String, String)>;
+
+/// A wall clock for child processes. It starts half an hour after the recording, when no token or idempotency key has
+/// expired yet.
+pub struct ShiftedClock {
+    pub env: Variables,
+    _library_dir: TempDir,
+}
+
+impl ShiftedClock {
+    pub fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let library = dir.path().join("shifted_clock.so").display().to_string();
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/shifted_clock.c");
+        let mut compiler = Command::new(std::env::var("CC").unwrap_or_else(|_| "cc".into()));
+        succeeded(compiler.args(["-shared", "-fPIC", "-o", &library, source, "-ldl"]).output().expect("a C compiler"));
+        let shift = RECORDED_AT_SECONDS + 30 * 60 - UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
+        let env = vec![("LD_PRELOAD".into(), library), ("CLOCK_SHIFT_SECONDS".into(), shift.to_string())];
+        Self { env, _library_dir: dir }
+    }
+}
+
+/// An unpacked snapshot, with the folders `primary`, `standby` and `archive`.
+pub struct Deployment {
+    /// The folder below `tests/fixtures`.
+    pub fixtures: String,
+    pub archive_url: String,
+    clock: Variables,
+    dir: TempDir,
+}
+
+impl Deployment {
+    /// Without `clock`, the servers use the real time.
+    pub fn unpack(fixtures: String, snapshot: &str, clock: Option<&ShiftedClock>) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        unpack(&fixtures, &format!("{snapshot}.tar.gz"), dir.path());
+        for data_dir in ["primary/data", "standby/data"].map(|name| dir.path().join(name)) {
+            if is_embedded(&data_dir) {
+                make_original(&data_dir);
+            }
+        }
+        let archive_url = format!("file://{}/archive", dir.path().display());
+        Self { fixtures, archive_url, clock: clock.map(|clock| clock.env.clone()).unwrap_or_default(), dir }
+    }
+
+    pub fn data_dir(&self, name: &str) -> PathBuf {
+        let parent = self.dir.path().join(name);
+        std::fs::create_dir_all(&parent).unwrap();
+        parent.join("data")
+    }
+
+    /// Starts a server, with the embedded store unless `env` selects Cassandra.
+    pub fn start(&self, name: &str, env: Env) -> Server {
+        let data_dir = self.data_dir(name);
+        let mut command = serve(&data_dir);
+        for (variable, _) in cluster_env() {
+            command.env_remove(variable);
+        }
+        command.env("OMBAK_ARCHIVE_INTERVAL_MS", "50").env("OMBAK_DELETE_MODE", "keep");
+        command.envs(self.clock.clone()).envs(env.iter().copied());
+        Server::try_spawn(command, &data_dir, &data_dir.with_extension("log")).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    pub fn archiving(&self) -> [(&str, &str); 1] {
+        [("OMBAK_ARCHIVE_URL", &self.archive_url)]
+    }
+
+    pub fn start_standby(&self, env: Env) -> Server {
+        self.start("standby", &[env, &[("OMBAK_STANDBY_OF_ARCHIVE", &self.archive_url)]].concat())
+    }
+
+    pub fn play(&self, server: &Server, steps: &str) {
+        let mut env = self.clock.clone();
+        env.push(("OMBAK_ARCHIVE_URL".into(), self.archive_url.clone()));
+        Target { env, ..Target::of(server) }.play(&self.fixtures, &format!("{steps}.steps.gz"));
+        // A rebuilt index would give the same answers without reading the release's files or its search feed.
+        if ["primary", "standby"].iter().any(|name| server.data_dir == self.data_dir(name)) {
+            assert_eq!(server.logged("a search index is built"), [""; 0]);
+        }
+    }
+
+    /// Continues from the snapshot `following`: the standby catches up, the primary ships its backlog and a new stage,
+    /// and the standby is promoted. Returns the promoted server.
+    pub fn fail_over(&self, standby_env: Env) -> Server {
+        let standby = self.start_standby(standby_env);
+        self.play(&standby, "standby");
+        let mut primary = self.start("primary", &self.archiving());
+        self.play(&primary, "primary");
+        wait_until_shipped(&primary);
+        self.play(&standby, "promotion");
+        expect_replaced(&mut primary);
+        standby
+    }
+}
+
+fn is_embedded(data_dir: &Path) -> bool {
+    data_dir.join("rows").exists()
+}
+
+/// Checks that a former primary knows of the promotion, and warns of nothing else.
+pub fn expect_replaced(primary: &mut Server) {
+    wait_until("the primary sees the promotion", || primary.metric("ombak_archive_replaced") > 0.0);
+    let warnings = primary.warnings();
+    assert!(warnings.iter().all(|line| line.contains("a standby was promoted")), "{warnings:?}");
+}
