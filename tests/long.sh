@@ -16,10 +16,11 @@
 #   retries    100,000 increments with idempotency keys through lost answers and kills, and 10,000 at two servers over Cassandra
 #   cassandra  kill -9 and SIGSTOP of two servers over Cassandra, under 64 connections, four parts of 20 s (OMBAK_TEST_SECONDS)
 #   histories  20,000 histories of servers over the simulated Cassandra (OMBAK_SEEDS)
-#   limits     the limits of docs/operating/cassandra.md at their full size, and the sweep after a crash, on one node, with times
+#   limits     the limits of docs/reference/limits.md at their full size, and the sweep after a crash, on one node, with times
 #   nodes      starts and requests over three Cassandra nodes, of which some are killed or stopped
-#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds the release 0.2.0 for
-#              the upgrade, unless OMBAK_EARLIER_PROGRAM names a program. tests/cassandra/faults.sh says what it needs
+#   faults     each fault of three nodes of Cassandra and three servers, 5 rounds (OMBAK_FAULT_ROUNDS). It builds 0.2.0 and 0.3.0
+#              (OMBAK_EARLIER_RELEASES) and runs a rolling upgrade from each, unless OMBAK_EARLIER_PROGRAM names a program.
+#              tests/cassandra/faults.sh says what it needs
 #   datacenters  users and grants over two datacenters of Cassandra
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
 #              The faults also run beside a second group, and an upgrade as in `faults`. It needs etcd and Go
@@ -43,6 +44,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 parts=(readme power mixed starts set grpc group etcd whole shared hopping consistent retries cassandra histories limits nodes faults datacenters dump s3
     import fuzz openapi releases install release package image static)
+declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
 export OMBAK_CRASH_MIXED_ROUNDS=${OMBAK_CRASH_MIXED_ROUNDS:-200}
@@ -63,9 +65,9 @@ set_of_members() { run server --exact crash::no_acknowledged_member_of_one_set_i
 grpc() { run server --exact grpc::crash::the_invariants_hold_over_crashes_and_a_standby_is_equal; }
 group() {
     # Only a debug build has the planted faults.
-    build_earlier
     local faults=(tests/support/cargo_test.sh --test group -- --nocapture faults::)
-    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} "${faults[@]}" --test-threads 6
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} "${faults[@]}" --test-threads 6 --skip upgraded
+    OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} with_each_release tests/support/cargo_test.sh --test group -- --nocapture upgraded
     OMBAK_GROUP_ROUNDS=${OMBAK_GROUP_ROUNDS:-10} OMBAK_GROUP_SHARED=1 "${faults[@]}" --test-threads 3 --skip _found --skip upgraded
     OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
 }
@@ -118,17 +120,26 @@ nodes() (
     export OMBAK_TEST_NODES OMBAK_CASSANDRA_CONTACT_POINTS OMBAK_CASSANDRA_REPLICATION="'datacenter1': 3"
     tests/cassandra/with.sh tests/support/cargo_test.sh --release --test cassandra_nodes -- --nocapture --test-threads 1
 )
-build_earlier() {
-    [ -z "${OMBAK_EARLIER_PROGRAM:-}" ] || return 0
-    local earlier=$PWD/target/2921598
-    mkdir -p "$earlier"
-    git archive 2921598 | tar -x -C "$earlier"
-    (cd "$earlier"; cargo build --locked --target-dir target)
-    export OMBAK_EARLIER_PROGRAM=$earlier/target/debug/ombak
+# Runs a command once for each earlier release, with the release's program in OMBAK_EARLIER_PROGRAM.
+with_each_release() {
+    if [ -n "${OMBAK_EARLIER_PROGRAM:-}" ]; then
+        "$@"
+        return
+    fi
+    local release commit
+    for release in ${OMBAK_EARLIER_RELEASES:-${!release_commits[*]}}; do
+        commit=${release_commits[$release]:?unknown release $release}
+        echo "== upgrade from $release"
+        mkdir -p "target/$commit"
+        git archive "$commit" | tar -x -C "target/$commit"
+        (cd "target/$commit"; cargo build --locked --target-dir target)
+        OMBAK_EARLIER_PROGRAM=$PWD/target/$commit/target/debug/ombak "$@"
+    done
 }
 faults() {
-    build_earlier
-    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} tests/cassandra/faults.sh
+    local upgrade=servers_of_an_earlier_release_are_upgraded
+    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} tests/cassandra/faults.sh --skip "$upgrade"
+    OMBAK_FAULT_ROUNDS=${OMBAK_FAULT_ROUNDS:-5} with_each_release tests/cassandra/faults.sh "$upgrade"
 }
 datacenters() (
     # A server would take the variables of the other parts for its configuration.
