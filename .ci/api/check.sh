@@ -25,6 +25,6 @@ allowed=$(grep -v '^#\|^$' "$here/added.txt" || true)
 complain "These are new. Make them pub(crate), or give a reason in .ci/api/added.txt:" "$(grep -vE -f <(echo "${allowed:-^$}") <<<"$added")"
 while read -r pattern; do
     grep -qE "$pattern" <<<"$added" || complain "This line of .ci/api/added.txt allows nothing:" "$pattern"
-done <<<"$allowed"
+done < <(grep . <<<"$allowed")
 [ $status != 0 ] || echo "$(wc -l <<<"$lines") passed"
 exit $status
