@@ -10,6 +10,9 @@ pub mod otlp;
 pub mod receipt;
 pub(crate) mod spill;
 pub mod telemetry;
+#[cfg(test)]
+#[path = "../../tests/support/sizes.rs"]
+pub(crate) mod test_sizes;
 pub(crate) mod text_file;
 pub mod tls;
 

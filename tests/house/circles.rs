@@ -59,7 +59,7 @@ fn reached<'a>(uses: &'a BTreeMap<Place, BTreeSet<Place>>, from: &'a Place) -> B
 fn no_modules_of_a_room_stand_in_a_circle() {
     let library = library();
     let uses: BTreeMap<Place, BTreeSet<Place>> =
-        library.iter().map(|(place, module)| (place.clone(), used(&library, module))).collect();
+        library.iter().map(|(place, module)| (place.clone(), used(library, module))).collect();
     let found: Vec<_> = uses.keys().filter(|place| reached(&uses, place).contains(place)).collect();
     assert!(found.is_empty(), "{found:#?}");
 }

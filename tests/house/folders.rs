@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use super::source::{GROUPING_FOLDERS, files, is_test_file, mentions, module, read, tokens};
+use super::source::{GROUPING_FOLDERS, files, is_test_file, mentions, module, read, tokens, without_tests};
 use super::table;
 
 /// The folders that a document lists, from the top layer down.
@@ -27,8 +27,9 @@ fn a_folder_imports_only_folders_below_it() {
     let layers = layers("src/lib.rs");
     for (depth, folder) in layers.iter().enumerate() {
         for file in files(&Path::new("src").join(folder), "rs") {
-            let all = mentions(&tokens(&read(&file)));
-            let outside_tests = if is_test_file(&file) { Vec::new() } else { module(&file).mentions };
+            let tokens = tokens(&read(&file));
+            let all = mentions(&tokens);
+            let outside_tests = if is_test_file(&file) { Vec::new() } else { mentions(&without_tests(tokens)) };
             for mention in all.iter().filter(|mention| mention.path.len() > 1 && mention.path[0] == "crate") {
                 let allowed = if outside_tests.contains(mention) { &layers[depth..] } else { &layers[..] };
                 assert!(allowed.contains(&mention.path[1]), "{} uses {}", file.display(), mention.path.join("::"));

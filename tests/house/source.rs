@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// These files and folders belong to the program, and not to the library.
 pub const PROGRAM: [&str; 2] = ["src/main.rs", "src/process"];
@@ -66,7 +67,12 @@ impl Module {
 }
 
 /// All modules of the library, by their paths.
-pub fn library() -> BTreeMap<Vec<String>, Module> {
+pub fn library() -> &'static BTreeMap<Vec<String>, Module> {
+    static LIBRARY: LazyLock<BTreeMap<Vec<String>, Module>> = LazyLock::new(read_library);
+    &LIBRARY
+}
+
+fn read_library() -> BTreeMap<Vec<String>, Module> {
     let is_read = |file: &PathBuf| {
         !["src/lib.rs", "src/compat"].iter().chain(&PROGRAM).any(|own| file.starts_with(own))
             && !file.ends_with("old_names.rs")

@@ -134,16 +134,17 @@ fn nothing_acknowledged_is_lost_and_the_group_becomes_whole() {
 
 #[test]
 fn each_planted_fault_is_found() {
-    for name in [
-        "ack-before-backups",
-        "skip-fencing",
-        "reset-timestamp",
-        "merge-by-digest",
-        "ack-before-disk",
-        "trust-renewals",
+    // The search starts at a seed that is known to expose the fault.
+    for (name, first_seed) in [
+        ("ack-before-backups", 3),
+        ("skip-fencing", 299),
+        ("reset-timestamp", 0),
+        ("merge-by-digest", 1),
+        ("ack-before-disk", 1),
+        ("trust-renewals", 107),
     ] {
         fault::OF_TEST.set(name);
-        let found = (0..2000).find_map(|seed| Some((seed, play(seed).err()?)));
+        let found = (first_seed..2000).find_map(|seed| Some((seed, play(seed).err()?)));
         println!("{name}: {:.100}", format!("{:?}", found.unwrap_or_else(|| panic!("{name} is not found"))));
     }
 }

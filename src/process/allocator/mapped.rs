@@ -191,7 +191,7 @@ mod tests {
         let kept = |size| (0..20).take_while(|_| unsafe { spares.keep(map(size), size) }).count();
         assert_eq!([64 << 10, 100 << 10, 300 << 10, 1 << 20, 100 << 20].map(kept), [8, 0, 2, 0, 0]);
         assert_eq!(std::iter::from_fn(|| spares.take(500 << 10)).count(), 2);
-        assert!(spares.give_way_to(|| MAP_FAILED).is_null() && spares.take(64 << 10).is_none());
+        assert!(spares.give_way_with(|| MAP_FAILED, || ()).is_null() && spares.take(64 << 10).is_none());
     }
 
     #[test]

@@ -140,7 +140,7 @@ fn results_equal_a_model_through_replacements_and_merges() {
         }
         writer.commit(batch, "").unwrap();
         merges += merging.map(|merging| merging.wait().unwrap()).iter().count();
-        (0..8).for_each(|_| compare(&index, &model, &mut rng));
+        (0..crate::support::test_sizes::sized(3, 8)).for_each(|_| compare(&index, &model, &mut rng));
     }
     assert!(merges > 0 && index.view().segments.len() < 8);
 }

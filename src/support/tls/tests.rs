@@ -137,7 +137,9 @@ async fn the_suites_of_the_list_are_taken_and_no_others() {
         if client.set_cipher_list(suite).is_err() {
             // Some systems remove suites from OpenSSL, usually those with DHE. No server on such a system has them.
             assert!(suite.starts_with("DHE-") || suite.starts_with("ADH-"), "OpenSSL does not know {suite}");
-            println!("skipped: {suite}, which the OpenSSL of this system does not have");
+            // The test harness hides the output of `println!` when a test passes.
+            let line = format!("\nskipped: {suite}, which the OpenSSL of this system does not have\n");
+            std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
             continue;
         }
         let agreed = shake(&server, client).await.ok().map(|agreed| agreed.suite);

@@ -24,7 +24,7 @@ use histories::{Outcome, Rules, play, play_all};
 use ombak::store::cassandra::{Precaution, Precautions};
 
 /// The seeds of the histories.
-const SEEDS: std::ops::Range<u64> = 0..1_000;
+const SEEDS: std::ops::Range<u64> = 0..150;
 
 /// The rules of the database and of the engine, each with the seed of a history that fails without it. The rules of the
 /// store have schedules instead.

@@ -316,14 +316,14 @@ fn seeds(first: u64, count: u64) -> Vec<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn histories_in_memory() {
-    for seed in seeds(0, 200) {
+    for seed in seeds(0, crate::sized(25, 200)) {
         run(seed, 600, Reaping::WhenTold, &mut Memory::start(Reaping::WhenTold).await).await;
     }
 }
 
 #[tokio::test]
 async fn histories_on_disk() {
-    for seed in seeds(1000, 6) {
+    for seed in seeds(1000, crate::sized(2, 6)) {
         let reaping = if seed.is_multiple_of(2) { Reaping::Never } else { Reaping::AtOnce };
         run(seed, 800, reaping, &mut Embedded::start(reaping).await).await;
     }

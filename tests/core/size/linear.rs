@@ -203,10 +203,10 @@ fn members_are_added_and_removed_under_long_names() {
     for (key, name) in [
         ("long", "n".repeat(200)),
         ("longer", "n".repeat(10_000)),
-        ("longest", "n".repeat(60_000)),
+        ("longest", "n".repeat(crate::sized(20_000, 60_000))),
         ("few", "n".repeat(60_000)),
     ] {
-        let members = numbers(if key == "few" { 200 } else { 2_000 });
+        let members = numbers(if key == "few" { 200 } else { crate::sized(500, 2_000) });
         let set = |adds: &[String], removes: &[String]| requests::in_set(&name, &borrowed(adds), &borrowed(removes));
         let cells = members.len() + 2;
         bench.check(&requests::update("maps", key, requests::map(&[], &[set(&members, &[])])), cells);

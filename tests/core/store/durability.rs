@@ -518,9 +518,10 @@ async fn a_start_reads_a_log_file_that_is_larger_than_memory() {
     let dir = tempfile::tempdir().unwrap();
     let crash = crash_after_records(dir.path(), 5).await;
     let log = File::options().write(true).open(crash.join("data/log/000000.log")).unwrap();
-    log.set_len(4 * 1024 * 1024 * 1024).unwrap();
-    // The unit is 1,024 bytes.
-    run_again_after("ulimit -v 3145728", SMALL_MEMORY_DIR, &crash);
+    log.set_len(crate::sized(768 << 20, 4 << 30)).unwrap();
+    // The unit is 1,024 bytes. With one arena, glibc does not reserve address space for each thread.
+    let limit = format!("export MALLOC_ARENA_MAX=1; ulimit -v {}", crate::sized(512 << 10, 3 << 20));
+    run_again_after(&limit, SMALL_MEMORY_DIR, &crash);
 }
 
 /// Runs the calling test in a process that a script has limited, with a directory in an environment variable.

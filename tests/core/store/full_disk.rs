@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
 use ombak::receipt::StoreError;
 use ombak::store::StoreBase;
 use ombak::store::embedded::{Disk, Durability, EmbeddedOptions, SystemDisk};
@@ -78,10 +79,12 @@ async fn fill_and_free(writes_left: u64, durability: Durability) {
 
 #[tokio::test]
 async fn the_log_goes_on_wherever_it_had_no_room_and_only_refused_writes_are_missing() {
-    for writes_left in 0..14 {
+    // Each case mostly waits for the store to retry, so several run concurrently.
+    let cases = futures_util::stream::iter(0..14).for_each_concurrent(5, |writes_left| async move {
         fill_and_free(writes_left, Durability::Fsync).await;
         fill_and_free(writes_left, Durability::Relaxed(Duration::from_secs(1))).await;
-    }
+    });
+    cases.await;
 }
 
 #[tokio::test]

@@ -29,7 +29,9 @@ pub const ACTOR: ActorId = ActorId(7);
 /// counted.
 pub fn options(dir: &DirPath) -> EmbeddedOptions {
     let rows = RowLimits { packed_cells_max: 0, ..RowLimits::default() };
-    EmbeddedOptions { cache_size_bytes: 1024 * 1024, rows, ..EmbeddedOptions::new(dir.join("data"), ACTOR) }
+    // Opening a store fills a new log file with zeros.
+    let (cache_size_bytes, log_file_size_bytes) = (1024 * 1024, 1024 * 1024);
+    EmbeddedOptions { cache_size_bytes, log_file_size_bytes, rows, ..EmbeddedOptions::new(dir.join("data"), ACTOR) }
 }
 
 /// A disk with small blocks, whatever this machine has. So a small file of the log holds many frames.

@@ -23,7 +23,6 @@ const SHAPES: [&str; 13] = [
     "a merged run of several tables",
     "a deleted row that older tables have",
 ];
-const RANDOM_PHASES: usize = 40;
 const FAMILIES: [fn(u32) -> Item; 4] = [Item::Object, Item::Set, Item::Atomix, Item::Record];
 
 struct History {
@@ -178,7 +177,7 @@ fn every_write_is_read_back_whatever_shape_the_tables_have() {
     let mut history = History { model, shapes, levels: BTreeMap::new(), started_at: 0, rows: BTreeSet::new() };
     history.large_phase();
     history.growing_phase();
-    (0..RANDOM_PHASES).for_each(|_| history.phase());
+    (0..crate::support::test_sizes::sized(15, 40)).for_each(|_| history.phase());
     history.flush();
     history.model.compare();
     assert!(history.shapes.values().all(|count| *count > 0), "{:#?}", history.shapes);

@@ -130,7 +130,7 @@ mod tests {
             let (dir, mut random) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(seed));
             let (tree, mut model, mut scans) = (tree(&dir, recent_bytes), ChangedRows::new(), Vec::new());
             let (mut active, mut frozen) = (tree.active(), None);
-            for step in 0..2000_u64 {
+            for step in 0..crate::support::test_sizes::sized(700, 2000_u64) {
                 let count = if step % 300 == 0 { 3000 } else { 3 };
                 let mut row = |_| {
                     let value = step.to_be_bytes().repeat(if random.u8(..9) == 0 { 200 } else { 1 });
