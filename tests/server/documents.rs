@@ -70,6 +70,8 @@ fn run_scripts(language: &str, interpreter: &str) {
         let mut command = Command::new(interpreter);
         command.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
         command.env("OMBAK_HTTP_LISTEN", server.http.unwrap().to_string());
+        // Some examples create files.
+        command.current_dir(server.data_dir.parent().unwrap());
         let output = command.env("PATH", path()).args(["-c", &script]).output();
         let output = output.unwrap_or_else(|error| panic!("this test needs {interpreter}: {error}"));
         expect_output(&document, &block, &output);

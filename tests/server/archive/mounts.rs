@@ -220,7 +220,11 @@ fn a_promoted_server_stops_and_reports_a_second_promotion_that_has_not_seen_its_
         first.signal("CONT");
         expect_refusal(promoted.join().unwrap(), "another standby was promoted");
     });
-    assert!(first.printed(&["status"]).contains("standby: PROBLEM: another standby has begun a promotion"));
-    assert!(first.warnings().last().unwrap().contains("make sure that it takes no writes"));
+    wait_until("the status reports the second promotion", || {
+        first.printed(&["status"]).contains("standby: PROBLEM: another standby has begun a promotion")
+    });
+    wait_until("the log reports it", || {
+        first.warnings().last().is_some_and(|line| line.contains("make sure that it takes no writes"))
+    });
     second.warnings();
 }

@@ -13,29 +13,37 @@ use serde_json::json;
 use super::{MIB, QUIET, bytes_of, noise, put_bytes};
 use crate::export::any_store::{import, imported};
 use crate::requests::{fetch, in_register, map, update};
-use crate::support::{Connection, Server, after_shell, many_sockets, ombak, serve, text};
+use crate::support::{Connection, Env, Server, after_shell, many_sockets, ombak, serve, setting, text};
 use crate::v1::{Client, key};
 
 const CAP: &str = "ulimit -d 1048576";
 
 fn capped(dir: &Path) -> Server {
+    capped_with(dir, &[])
+}
+
+fn capped_with(dir: &Path, env: Env) -> Server {
     let (data, log) = (dir.join("data"), dir.join("data.log"));
     let mut command = after_shell(CAP, &serve(&data));
-    command.envs(QUIET);
+    command.envs(QUIET).envs(env.iter().copied());
     Server::try_spawn(command, &data, &log).unwrap()
 }
 
 #[test]
 fn many_readers_of_large_objects_wait_for_their_memory() {
+    // The values, the budget and the bound grow together. At 4, the budget is the default under the cap.
+    let scale = setting("OMBAK_TEST_READERS_SCALE", 1) as usize;
     let dir = tempfile::tempdir().unwrap();
-    let server = capped(dir.path());
-    put_bytes(&server, ("default", "b", "k"), noise(0, 20 * MIB));
-    let members: Vec<_> = (0..240).map(|member| format!("{member:04}").repeat(25_000)).collect();
+    let budget = (scale * 24 * MIB).to_string();
+    let server = capped_with(dir.path(), &[("OMBAK_BUFFERED_BYTES_MAX", &budget), ("OMBAK_WORKER_THREADS", "2")]);
+    let idle = server.memory("VmHWM").unwrap();
+    put_bytes(&server, ("default", "b", "k"), noise(0, scale * 5 * MIB));
+    let members: Vec<_> = (0..scale * 60).map(|member| format!("{member:04}").repeat(25_000)).collect();
     imported(
         &server,
         json!({"bucket_type": "sets", "bucket": "b", "key": "k", "type": "set", "value": members}).to_string(),
     );
-    for (bucket_type, size_bytes) in [("default", 20 * MIB), ("sets", 24_000_000)] {
+    for (bucket_type, size_bytes) in [("default", scale * 5 * MIB), ("sets", scale * 6_000_000)] {
         std::thread::scope(|scope| {
             for _ in 0..16 {
                 scope.spawn(|| {
@@ -45,7 +53,10 @@ fn many_readers_of_large_objects_wait_for_their_memory() {
             }
         });
     }
-    assert!(server.memory("VmHWM").unwrap() < 600 * MIB as u64);
+    let grown = (server.memory("VmHWM").unwrap() - idle) as usize / MIB;
+    println!("the peak has grown by {grown} MiB");
+    // Without the budget, the peak grows by more than 100 MiB at scale 1.
+    assert!(grown < scale * 80);
 }
 
 #[test]

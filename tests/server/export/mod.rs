@@ -15,12 +15,11 @@ const GOOD: &str = r#"{"bucket":"b","key":"ké","siblings":[{"value":"v","last_m
 
 #[test]
 fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() {
-    let server = Server::start_with(&[("OMBAK_SIBLINGS_MAX", "2"), ("OMBAK_SIBLINGS_WARN", "2")]);
     let line = |bucket_type, rest: &str| format!(r#"{{"bucket_type":"{bucket_type}","bucket":"b","key":"ké",{rest}}}"#);
     let sibling = |rest| line("default", &format!(r#""siblings":[{{"value":"x",{rest}}}]"#));
     let deep = format!(r#""type":"map","value":{}{{}}{}"#, r#"{"m_map":"#.repeat(48), "}".repeat(48));
     let long = format!(r#""type":"set","value":["a","{}"]"#, "x".repeat(1_100_000));
-    for (bad, reason) in [
+    let cases = [
         (GOOD[..20].to_owned(), "ends too early"),
         (format!("{GOOD},"), "is not JSON"),
         (format!("[{GOOD}]"), "must be a JSON object"),
@@ -47,16 +46,25 @@ fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() 
         (line("maps", &deep), "nested deeper"),
         (line("hlls", r#""type":"hll","value":3"#), "`registers`"),
         (line("hlls", r#""type":"hll","value":3,"registers":{"precision":99,"dense":""}"#), "not those of"),
-    ] {
-        // The server stops reading while the command still writes.
-        let after = (GOOD.replace("ké", "after") + "\n").repeat(10_000);
-        let output = import(&server, format!("{GOOD}\n\n{bad}\n{after}"));
-        let error = text(&output.stderr);
-        assert_eq!(output.status.code(), Some(1), "{reason}: {error}");
-        assert!(error.contains(": line 3") && error.contains(reason) && !error.contains('\x1b'), "{reason}: {error}");
-        let left = exported(&server, &[]);
-        assert!(left.len() == 1 && left[0]["siblings"][0]["value"] == "v", "{reason}: {left:?}");
-    }
+    ];
+    let check = |cases: &[(String, &str)]| {
+        let server = Server::start_with(&[("OMBAK_SIBLINGS_MAX", "2"), ("OMBAK_SIBLINGS_WARN", "2")]);
+        for (bad, reason) in cases {
+            // The server stops reading while the command still writes.
+            let after = (GOOD.replace("ké", "after") + "\n").repeat(10_000);
+            let output = import(&server, format!("{GOOD}\n\n{bad}\n{after}"));
+            let error = text(&output.stderr);
+            assert_eq!(output.status.code(), Some(1), "{reason}: {error}");
+            assert!(
+                error.contains(": line 3") && error.contains(reason) && !error.contains('\x1b'),
+                "{reason}: {error}"
+            );
+            let left = exported(&server, &[]);
+            assert!(left.len() == 1 && left[0]["siblings"][0]["value"] == "v", "{reason}: {left:?}");
+        }
+    };
+    // Each refused import waits for about a second.
+    std::thread::scope(|scope| cases.chunks(4).for_each(|cases| drop(scope.spawn(move || check(cases)))));
 }
 
 #[test]

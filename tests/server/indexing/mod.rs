@@ -287,7 +287,12 @@ fn indexes_and_schemas_are_limited_and_all_indexes_follow() {
     for name in &names {
         attach(server, &format!("maps/{name}"), name);
     }
-    names.iter().for_each(|name| create(server, name));
+    // Each request waits for a pass over all indexes, and concurrent requests share a pass.
+    std::thread::scope(|scope| {
+        for names in names.chunks(16) {
+            scope.spawn(|| names.iter().for_each(|name| create(server, name)));
+        }
+    });
     assert!(Client::of(server).text("PUT", INDEX, "{}").1.contains("at most 256 search indexes"));
     load(server, 0..256, 256);
     names.iter().for_each(|name| wait_until("it has its key", || found_in(server, name, "*:*") == *name));
