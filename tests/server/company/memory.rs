@@ -17,6 +17,9 @@ use crate::support::{Connection, Env, Server, after_shell, many_sockets, ombak, 
 use crate::v1::{Client, key};
 
 const CAP: &str = "ulimit -d 1048576";
+/// Keeps paused and waiting readers in place, however long a busy machine takes for the test.
+const LONG_TIMEOUTS: [(&str, &str); 2] =
+    [("OMBAK_WRITE_TIMEOUT_MS", "3600000"), ("OMBAK_REQUEST_TIMEOUT_MS_DEFAULT", "3600000")];
 
 fn capped(dir: &Path) -> Server {
     capped_with(dir, &[])
@@ -172,7 +175,7 @@ fn heavy_lines_are_imported_beside_large_reads_and_writes() {
 #[test]
 fn fetches_that_wait_for_memory_keep_no_old_values_alive() {
     let dir = tempfile::tempdir().unwrap();
-    let server = capped(dir.path());
+    let server = capped_with(dir.path(), &LONG_TIMEOUTS);
     put_bytes(&server, ("default", "b", "k"), vec![0; 45 * MIB]);
     let mut paused = Connection::open(server.http.unwrap());
     paused.send(b"GET /buckets/b/keys/k HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -192,7 +195,8 @@ fn fetches_that_wait_for_memory_keep_no_old_values_alive() {
 fn fetches_that_wait_for_memory_keep_few_flushed_rows_alive() {
     // A crowd of one moment, and then readers of many moments.
     for (moments, readers) in [(1, 100), (60, 1)] {
-        let server = super::start(&[("OMBAK_STORE_MEMORY_BYTES_MAX", "64MiB"), ("OMBAK_BUFFERED_BYTES_MAX", "128MiB")]);
+        let limits = [("OMBAK_STORE_MEMORY_BYTES_MAX", "64MiB"), ("OMBAK_BUFFERED_BYTES_MAX", "128MiB")];
+        let server = super::start(&[limits, LONG_TIMEOUTS].concat());
         put_bytes(&server, ("default", "b", "k"), vec![0; 49 * MIB]);
         let mut paused = Connection::open(server.http.unwrap());
         paused.send(b"GET /buckets/b/keys/k HTTP/1.1\r\nHost: localhost\r\n\r\n");
