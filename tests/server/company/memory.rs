@@ -83,6 +83,7 @@ fn pages_with_values_read_ahead_only_within_the_budget() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn zero_bytes_are_read_exported_and_imported() {
     let dir = tempfile::tempdir().unwrap();
     let server = capped(dir.path());
@@ -120,6 +121,7 @@ fn a_line_that_would_take_too_much_memory_is_refused_with_its_number() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn a_large_set_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
     const SMALL_CAP: &str = "ulimit -d 262144";
     let dir = tempfile::tempdir().unwrap();
@@ -146,6 +148,7 @@ fn a_large_set_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn heavy_lines_are_imported_beside_large_reads_and_writes() {
     let dir = tempfile::tempdir().unwrap();
     let server = capped(dir.path());
@@ -173,6 +176,7 @@ fn heavy_lines_are_imported_beside_large_reads_and_writes() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn fetches_that_wait_for_memory_keep_no_old_values_alive() {
     let dir = tempfile::tempdir().unwrap();
     let server = capped_with(dir.path(), &LONG_TIMEOUTS);
@@ -192,6 +196,7 @@ fn fetches_that_wait_for_memory_keep_no_old_values_alive() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn fetches_that_wait_for_memory_keep_few_flushed_rows_alive() {
     // A crowd of one moment, and then readers of many moments.
     for (moments, readers) in [(1, 100), (60, 1)] {

@@ -135,6 +135,7 @@ fn only_an_index_that_has_missed_writes_is_behind_a_gap() {
 /// Only a debug build has planted faults.
 #[test]
 #[cfg(debug_assertions)]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn a_build_of_thousands_of_buckets_goes_on_after_a_crash_and_never_shows_a_part() {
     let dir = tempfile::tempdir().unwrap();
     let data = &dir.path().join("data");
@@ -277,6 +278,7 @@ fn a_standby_a_checkpoint_and_a_repaired_store_have_indexes_of_their_own() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn indexes_and_schemas_are_limited_and_all_indexes_follow() {
     let server = &Server::start();
     let padded = |bytes| schema_with(server, "StrField") + &" ".repeat(bytes);

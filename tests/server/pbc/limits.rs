@@ -234,6 +234,7 @@ fn indexed(key: impl Into<Vec<u8>>, entries: u32) -> [Vec<u8>; 3] {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn eight_large_jobs_at_once_are_answered() {
     let job = |objects| format!(r#"{{"inputs":"b","query":[[{}]]}}"#, "{},".repeat(objects));
     for (expected, job) in [("too many values", job(1_990_000)), ("Unrecognized format", job(660_000))] {
@@ -243,6 +244,7 @@ fn eight_large_jobs_at_once_are_answered() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn eight_deep_updates_at_once_are_answered() {
     let field = |name: String, kind| at(&[1], [at(&[1], name), vec![0x10, kind]].concat());
     let update = |counters: u32| {
