@@ -17,6 +17,8 @@ tools() {
     pkg-config --exists openssl 2>/dev/null || missing+=(libssl-dev)
     python3 -c 'import venv, ensurepip' 2>/dev/null || missing+=(python3 python3-venv python3-pip)
     [[ $(java -version 2>&1) =~ version\ \"(11|17)\. ]] || missing+=(openjdk-17-jre-headless)
+    # The unprivileged tests cannot use a Python in root's home directory.
+    [ -x /usr/bin/python3 ] || missing+=(python3)
     command -v javac >/dev/null || missing+=(openjdk-17-jdk-headless)
     if [ ${#missing[@]} -gt 0 ]; then
         [ "$(id -u)" = 0 ] || sudo=(sudo)
@@ -57,7 +59,17 @@ client_suite() { # script [argument...]
 }
 
 # Shows the output of passed tests too, for the summary.
-cargo_test() { tests/support/cargo_test.sh "$@" -- --show-output; }
+cargo_test() {
+    [[ " $* " = *" -- "* ]] || set -- "$@" --
+    tests/support/cargo_test.sh "$@" --show-output
+}
+
+whole() { # seconds [filter]
+    # shellcheck source=tests/suites/clients/python_env.sh
+    . tests/suites/clients/python_env.sh
+    OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-$1} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON \
+        tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 "${@:2}"
+}
 
 case $1 in
     tools | workflow) "$1" ;;
@@ -81,19 +93,29 @@ case $1 in
     # `cargo build` would compile the dependencies again, with other features.
     # BUILT names the targets of the steps that follow. Together they use all cores.
     build) read -ra targets <<<"$BUILT"; cargo test --locked --no-run --test house "${targets[@]}" ;;
-    cargo-test) cargo_test ;;
+    cargo-test) cargo_test --config "target.'cfg(all())'.runner=['$PWD/.ci/unprivileged.sh']" ;;
+    # An ordinary user may have to skip these tests. This step allows no skip.
+    privileged)
+        runner=()
+        [ "$(id -u)" = 0 ] || runner=(--config "target.'cfg(all())'.runner=['sudo']")
+        cargo_test "${runner[@]}" --test power --test server privileged_ ;;
+    # The same tests with larger inputs and more random rounds, and the stress tests.
+    full-size)
+        export OMBAK_TEST_FULL_SIZE=1 OMBAK_TEST_READERS_SCALE=4 OMBAK_POWER_POINTS=200
+        export OMBAK_CRASH_{MIXED,REPLAY,COUNTER}_ROUNDS=5 OMBAK_{ARCHIVE_KILL,SEARCH_RESTART}_ROUNDS=20
+        cargo_test --lib --test core --test power --test server -- --include-ignored --test-threads 3 ;;
+    releases) tests/release/programs.sh ;;
     unit-tests) cargo_test --lib --test house ;;
-    # The step `cargo-test` plays the first 1,000 and 200 of them, and tests/long.sh plays many more.
+    # The step `cargo-test` plays the first 150 and 200 of them, and tests/long.sh plays many more.
     histories)
-        OMBAK_SEEDS=1000..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=150..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.
-    whole)
-        # shellcheck source=tests/suites/clients/python_env.sh
-        . tests/suites/clients/python_env.sh
-        OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-120} OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 "${@:2}" ;;
-    # These tests mostly wait for leases. tests/long.sh builds the earlier release.
-    group) RUST_TEST_THREADS=6 tests/support/cargo_test.sh --test group -- --show-output --skip members_of_an_earlier_release ;;
+    whole-long) whole 180 ;;
+    whole) whole 60 ;;
+    group) cargo_test --test group -- check:: operations:: releases:: security:: shards:: faults::{the_primary_is_killed,etcd_is_away} ;;
+    # tests/long.sh builds the earlier releases.
+    group-faults) cargo_test --test group -- faults:: --skip members_of_an_earlier_release ;;
     # One round of some faults. tests/long.sh plays all of them.
     faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
     # tests/long.sh makes the optimised builds for these two.
@@ -137,12 +159,14 @@ case $1 in
     node-*) client_suite node.sh "${1#node-}" ;;
     cassandra-servers)
         # These tests often wait for deadlines.
-        RUST_TEST_THREADS=4 cargo_test --test cassandra
+        cargo_test --test cassandra -- --test-threads 8 --skip releases::a_released_standby
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
         OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
-            OMBAK_WHOLE_SECONDS=25 exec .ci/steps.sh whole promises ;;
+            whole 25 promises ;;
+    # One of these tests starts a second node, with a shifted clock.
+    cassandra-releases) cargo_test --test cassandra releases:: ;;
     cassandra-login) tests/cassandra/login.sh ;;
     # The environment names the cluster.
     cassandra-*) exec .ci/steps.sh "${1#cassandra-}" ;;

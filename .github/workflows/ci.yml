@@ -4,11 +4,14 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
-  # Advisories appear without a change here.
   schedule:
-    - cron: "0 5 * * 1"
+    - cron: "0 3 * * *"
+  workflow_dispatch:
 permissions:
   contents: read
+env:
+  CARGO_INCREMENTAL: "0"
+  CARGO_PROFILE_DEV_DEBUG: "false"
 
 jobs:
   lane:
@@ -20,19 +23,56 @@ jobs:
     timeout-minutes: 40
     container:
       image: rust:1.95-bookworm
-      # Some tests make namespaces, and mount small disks in them.
+      # Some tests create namespaces and mount small disks in them.
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: ./.github/actions/setup
         with:
-          node-version: 20
-      - run: git config --global --add safe.directory "$PWD"
-      - name: Install Python 2.7 and 3.6 for Riak's old clients
-        if: matrix.lane == 'suites' || matrix.lane == 'clusters'
-        run: |
-          git clone --depth 1 https://github.com/pyenv/pyenv.git ~/.pyenv
-          ~/.pyenv/bin/pyenv install 2.7.18 3.6.15
+          cache: ${{ matrix.lane }}
+          old-python: ${{ matrix.lane == 'suites' || matrix.lane == 'clusters' }}
       - run: .ci/run ${{ matrix.lane }}
       - if: matrix.lane == 'lint'
         run: .ci/run advisories
+
+  nightly:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The step `releases` compiles the programs of earlier commits.
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+        with:
+          cache: nightly
+          old-python: true
+      - run: .ci/run nightly
+
+  packages:
+    if: github.ref_type == 'tag'
+    needs: [lane, nightly]
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container: rust:1.95-bookworm
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$PWD"
+      - name: Check that the tag matches the crate's version
+        run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: apt-get update && apt-get install -y --no-install-recommends gh jq umoci xz-utils
+      - name: Build the packages
+        run: DEBFULLNAME=$(git log -1 --format=%an) DEBEMAIL=$(git log -1 --format=%ae) deploy/release.sh
+      - name: Attach the packages to the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          gh release view "$GITHUB_REF_NAME" ||
+            gh release create "$GITHUB_REF_NAME" --title "Ombak ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md."
+          gh release upload --clobber "$GITHUB_REF_NAME" target/artifacts/*

@@ -26,7 +26,7 @@ protos=$(cd "$root/proto" && find atomix -name '*.proto')
 start_server "$work"
 PYTHONPATH=$work/stubs "$VENV/bin/python" "$here/acceptance.py" "127.0.0.1:$GRPC_PORT"
 
-# This runs the examples of docs/operating/atomix.md. grpcurl.py replaces grpcurl. tests/server/pbc/documents.rs runs the commands of
+# This runs the examples of docs/operating/atomix.md. grpcurl.py replaces grpcurl. tests/server/documents.rs runs the commands of
 # `ombak`.
 grpcurl() { "$VENV/bin/python" "$here/grpcurl.py" "$@"; }
 ombak() { :; }

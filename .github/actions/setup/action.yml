@@ -1,0 +1,35 @@
+name: Set up
+description: Installs what .ci/run cannot install itself, and restores the caches.
+inputs:
+  cache:
+    description: The name of the job's cache.
+    required: true
+  old-python:
+    description: Whether to install Python 2.7 and 3.6, which Riak's Python client needs.
+    required: true
+runs:
+  using: composite
+  steps:
+    - run: git config --global --add safe.directory "$PWD"
+      shell: bash
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 20
+    - uses: actions/cache@v4
+      with:
+        path: |
+          /usr/local/cargo/registry
+          /root/.m2
+          target/debug
+        key: ${{ inputs.cache }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+    - if: inputs.old-python == 'true'
+      id: python
+      uses: actions/cache@v4
+      with:
+        path: ~/.pyenv
+        key: python-bookworm-2.7.18-3.6.15
+    - if: inputs.old-python == 'true' && steps.python.outputs.cache-hit != 'true'
+      run: |
+        git clone --depth 1 https://github.com/pyenv/pyenv.git ~/.pyenv
+        ~/.pyenv/bin/pyenv install 2.7.18 3.6.15
+      shell: bash
