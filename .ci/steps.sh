@@ -93,12 +93,11 @@ case $1 in
     # `cargo build` would compile the dependencies again, with other features.
     # BUILT names the targets of the steps that follow. Together they use all cores.
     build) read -ra targets <<<"$BUILT"; cargo test --locked --no-run --test house "${targets[@]}" ;;
-    cargo-test) cargo_test --config "target.'cfg(all())'.runner=['$PWD/.ci/unprivileged.sh']" ;;
+    cargo-test) TEST_RUNNER=.ci/unprivileged.sh cargo_test ;;
     # An ordinary user may have to skip these tests. This step allows no skip.
     privileged)
-        runner=()
-        [ "$(id -u)" = 0 ] || runner=(--config "target.'cfg(all())'.runner=['sudo']")
-        cargo_test "${runner[@]}" --test power --test server privileged_ ;;
+        [ "$(id -u)" = 0 ] || export TEST_RUNNER=sudo
+        cargo_test --test power --test server privileged_ ;;
     # The same tests with larger inputs and more random rounds, and the stress tests.
     full-size)
         export OMBAK_TEST_FULL_SIZE=1 OMBAK_TEST_READERS_SCALE=4 OMBAK_POWER_POINTS=200

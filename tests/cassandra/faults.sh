@@ -31,8 +31,8 @@ fi
 CASSANDRA_FAULTS_DIR=$(mktemp -d)
 export CASSANDRA_FAULTS_DIR
 class_path "$CASSANDRA_FAULTS_DIR"
-runner=$(printf '"%s",' "${apart[@]}" "$HERE/faults.sh" --inside)
-if tests/support/cargo_test.sh --config "target.'cfg(all())'.runner=[$runner]" --test cassandra_faults -- --show-output --test-threads 1 "$@"; then
+export TEST_RUNNER="${apart[*]} tests/cassandra/faults.sh --inside"
+if tests/support/cargo_test.sh --test cassandra_faults -- --show-output --test-threads 1 "$@"; then
     rm -rf "$CASSANDRA_FAULTS_DIR"
 else
     die "the logs of the nodes and the servers are in $CASSANDRA_FAULTS_DIR"

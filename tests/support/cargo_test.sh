@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Runs `cargo test`, and fails if no test ran, or none for one of the filters. Cargo itself succeeds then.
+#   TEST_RUNNER   a command that starts each test binary. It replaces any runner in the user's Cargo settings.
 set -euo pipefail
+[ -z "${TEST_RUNNER:-}" ] || export "CARGO_TARGET_$(rustc --print host-tuple | tr a-z- A-Z_)_RUNNER=$TEST_RUNNER"
 filters=() previous=
 for argument; do
     [[ $argument = -* || $previous =~ ^--(test|config|package|profile|features|skip|test-threads)$ ]] || filters+=("$argument")
