@@ -3,7 +3,7 @@
 //! To run one in the tests of your program, use [`server::TestServer`]. The other public items are those of earlier
 //! releases. They keep working, and get no additions (`docs/reference/compatibility.md`).
 //!
-//! The source folders are listed from the top layer down. A folder imports only folders below it.
+//! The source folders are listed from the top layer down. A folder imports only the folders listed below it.
 //!
 //! | folder | responsibility |
 //! |---|---|

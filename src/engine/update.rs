@@ -40,7 +40,7 @@ pub struct Update {
 /// The result of a valid update. A retry with a used idempotency key counts as applied.
 #[must_use]
 pub(crate) enum UpdateOutcome {
-    /// The update is applied. There is no context, because no value was requested or the object has since expired.
+    /// The update is applied. No value was requested, or this is a retry and the object has expired.
     Applied,
     /// The update is applied, and the sink has received the value that this causal context describes.
     AppliedAndRead(CausalContext),
@@ -76,15 +76,15 @@ impl Engine {
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
 
-        let key = update.reserve_idempotency_key(&operation, &context, receipt).await?;
-        if key.is_repeated() {
+        let reservation = update.reserve_idempotency_key(&operation, &context, receipt).await?;
+        if reservation.is_repeated() {
             return update.answer_retry(sink, receipt).await;
         }
         let context = update.decode_context(context, receipt).await?;
         let (turn, permit) = update.admit(&operation).await?;
-        let _sync = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
+        let _sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
         // Pinning the large future here avoids moving it.
-        if let Some(unmet) = turn.run(pin!(update.write(operation, context.as_ref(), key, receipt))).await? {
+        if let Some(unmet) = turn.run(pin!(update.write(operation, context.as_ref(), reservation, receipt))).await? {
             return Ok(UpdateOutcome::Unmet(unmet));
         }
         match sink {
@@ -202,7 +202,7 @@ impl<'a> ValidUpdate<'a> {
         &self,
         operation: Operation,
         context: Option<&CausalContext>,
-        mut key: Once<'a>,
+        mut reservation: Once<'a>,
         receipt: &mut Receipt,
     ) -> Result<Option<Unmet>, EngineError> {
         let inner = &self.engine.inner;
@@ -217,10 +217,12 @@ impl<'a> ValidUpdate<'a> {
             }
             self.resolve(operation, context, seen).map(Some)
         };
-        let written = inner.update_once(self.name, selections, self.demand, key.attempt(), receipt, resolve).await;
+        let written =
+            inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await;
         let is_written = written.map_err(|error| self.options.failure(self.props, error))?;
         if !is_written && unmet.is_none() {
-            Box::pin(inner.use_key(&mut key, receipt)).await?;
+            // An update that changed nothing still uses its key, so that a retry cannot change anything either.
+            Box::pin(inner.use_key(&mut reservation, receipt)).await?;
         }
         Ok(unmet)
     }

@@ -22,12 +22,15 @@ pub(super) fn check(access: &Access, code: Code, request: &DecodedRequest) -> Re
 
 /// The permission that a request needs, and the place where it must be granted.
 fn required(code: Code, request: &DecodedRequest) -> Option<(&'static str, Place<'_>)> {
-    use DecodedRequest::{DeleteSearchIndex, GetSchema, GetSearchIndex, PutSchema, PutSearchIndex, Search};
+    use DecodedRequest::*;
     Some(match request {
+        Ping | GetClientId | SetClientId(_) | GetServerInfo | StartTls => return None,
         Search(query) => (Permission::SEARCH_QUERY.name(), index_place(query.index())),
         GetSearchIndex(_) | PutSearchIndex(_) | DeleteSearchIndex(_) => (Permission::SEARCH_ADMIN.name(), INDEXES),
         GetSchema(_) | PutSchema(_) => (Permission::SEARCH_ADMIN.name(), SCHEMAS),
-        _ => {
+        DtFetch(_) | DtUpdate(_) | CounterGet(_) | CounterUpdate(_) | Get(_) | Put(_) | Delete(_) | ListBuckets(_)
+        | ListKeys(_) | MapReduce(_) | Index(_) | CsBucket(_) | GetBucket(_) | SetBucket(_) | ResetBucket(_)
+        | GetBucketType(_) | SetBucketType(_) | Preflist(_) => {
             let (permission, resource) = code.permission()?;
             (permission, bucket_or_type(resource, request)?)
         }

@@ -47,6 +47,7 @@ pub(in crate::api::pbc::service) async fn update(
     let context = match outcome.map_err(refused_in(&name.bucket))? {
         UpdateOutcome::Applied => None,
         UpdateOutcome::AppliedAndRead(seen) => datatype::context(&name, data_type, &seen, request.include_context),
+        // This does not occur, because `guarantees` has no preconditions.
         UpdateOutcome::Unmet(_) => return Err(Refusal::Stale),
     };
 
