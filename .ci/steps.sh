@@ -102,7 +102,8 @@ case $1 in
     full-size)
         export OMBAK_TEST_FULL_SIZE=1 OMBAK_TEST_READERS_SCALE=4 OMBAK_POWER_POINTS=200
         export OMBAK_CRASH_{MIXED,REPLAY,COUNTER}_ROUNDS=5 OMBAK_{ARCHIVE_KILL,SEARCH_RESTART}_ROUNDS=20
-        cargo_test --lib --test core --test power --test server -- --include-ignored --test-threads 3 ;;
+        TEST_RUNNER=.ci/unprivileged.sh cargo_test --lib --test core --test power --test server -- \
+            --include-ignored --skip privileged_ --test-threads 3 ;;
     releases) tests/release/programs.sh ;;
     unit-tests) cargo_test --lib --test house ;;
     # The step `cargo-test` plays the first 150 and 200 of them, and tests/long.sh plays many more.
@@ -113,8 +114,8 @@ case $1 in
     whole-long) whole 180 ;;
     whole) whole 60 ;;
     group) cargo_test --test group -- check:: operations:: releases:: security:: shards:: faults::{the_primary_is_killed,etcd_is_away} ;;
-    # tests/long.sh builds the earlier releases.
-    group-faults) cargo_test --test group -- faults:: --skip members_of_an_earlier_release ;;
+    # All tests of groups, except the upgrade: tests/long.sh builds the earlier releases.
+    group-faults) cargo_test --test group -- --skip members_of_an_earlier_release ;;
     # One round of some faults. tests/long.sh plays all of them.
     faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
     # tests/long.sh makes the optimised builds for these two.

@@ -12,11 +12,9 @@ mod large;
 mod requests;
 #[path = "../support/service.rs"]
 mod service;
-#[path = "../support/sizes.rs"]
-mod sizes;
 #[path = "../support/mod.rs"]
 mod support;
 #[path = "../support/workbench.rs"]
 mod workbench;
 
-use self::sizes::sized;
+use self::support::sized;

@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Reports that the calling test cannot run on this machine. Call it from the test's own thread.
 ///
-/// A test that can lack a privilege has `privileged` in its name, so that `cargo test privileged` selects it.
+/// The name of a test that needs a privilege starts with `privileged_`. CI also runs those tests as root.
 pub fn skip(reason: &str) {
     // The test harness captures `eprintln!`, but not this write. It may have printed half a line before.
     let line = format!("\nskipped: {}: {reason}\n", std::thread::current().name().unwrap());

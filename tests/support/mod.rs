@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each test binary uses its part")]
 
 mod host;
+mod sizes;
 mod wait;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,7 +17,7 @@ use ombak::message::{Reply, Request};
 use tempfile::TempDir;
 
 #[allow(unused_imports, reason = "each test binary uses its part")]
-pub use self::{host::*, wait::*};
+pub use self::{host::*, sizes::*, wait::*};
 
 /// After this time, a server that does not answer fails the test.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -24,11 +25,10 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 pub const GUESSED: &str = "the layout of a MapOp was guessed";
 pub const FEW_FILES: &str = "fewer connections are served";
 /// Warnings that fail no test.
-const IGNORED_WARNINGS: [&str; 4] = [
+const IGNORED_WARNINGS: [&str; 3] = [
     // Many tests remove fields without a context.
     GUESSED,
-    // The machine may allow few open files, or be busy.
-    FEW_FILES,
+    // The machine may be busy.
     "a request was slow",
     // A test cluster may have a single node.
     "ombak::store::cassandra::setup",
@@ -239,6 +239,8 @@ impl Server {
         self.warns = true;
         let log = std::fs::read_to_string(&self.log).unwrap();
         let warnings = log.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR "));
+        let has_few_files = rlimit::Resource::NOFILE.get_hard().unwrap() < 16_384;
+        let warnings = warnings.filter(|line| !(has_few_files && line.contains(FEW_FILES)));
         warnings.filter(|line| !IGNORED_WARNINGS.iter().any(|text| line.contains(text))).map(str::to_owned).collect()
     }
 

@@ -30,7 +30,7 @@ pub const ACTOR: ActorId = ActorId(7);
 pub fn options(dir: &DirPath) -> EmbeddedOptions {
     let rows = RowLimits { packed_cells_max: 0, ..RowLimits::default() };
     // Opening a store fills a new log file with zeros.
-    let (cache_size_bytes, log_file_size_bytes) = (1024 * 1024, 1024 * 1024);
+    let (cache_size_bytes, log_file_size_bytes) = (1 << 20, crate::support::sized(1 << 20, 8 << 20));
     EmbeddedOptions { cache_size_bytes, log_file_size_bytes, rows, ..EmbeddedOptions::new(dir.join("data"), ACTOR) }
 }
 

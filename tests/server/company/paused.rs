@@ -4,12 +4,12 @@ use serde_json::json;
 
 use super::{MIB, Paused, bytes_of, noise, put_bytes, start};
 use crate::export::any_store::imported;
-use crate::support::Connection;
+use crate::support::{Connection, sized};
 use crate::v1::{Client, key};
 
 #[test]
 fn a_paused_export_of_a_bucket_holds_up_no_write() {
-    let server = start(&[("OMBAK_STORE_MEMORY_BYTES_MAX", "32MiB")]);
+    let server = start(&[("OMBAK_STORE_MEMORY_BYTES_MAX", sized("32MiB", "64MiB"))]);
     let members: Vec<_> = (0..2000).map(|member| format!("{member:0100}")).collect();
     let set =
         |key| json!({"bucket_type": "sets", "bucket": "b", "key": format!("{key}"), "type": "set", "value": members});
@@ -17,9 +17,9 @@ fn a_paused_export_of_a_bucket_holds_up_no_write() {
     let value = noise(0, 50_000);
     let write =
         |count| (0..count).for_each(|key| put_bytes(&server, ("default", "b", &format!("{key}")), value.clone()));
-    write(500);
+    write(sized(500, 1000));
     let export = Paused::start(&server, &["export", "sets/b"]);
-    write(1500);
+    write(sized(1500, 3000));
     let lines = export.lines();
     assert!(lines.len() == 20 && lines.iter().all(|line| line["value"] == json!(members)));
 }

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use crate::in_process::InProcess;
 use crate::pbc::leave;
 use crate::requests::{get, put};
-use crate::support::{Server, frame, wait_until};
+use crate::support::{Server, frame, raise_open_files_limit, sized, wait_until};
 
 /// The system asks several times within this time whether a peer is still there.
 const SEVERAL_PROBES: Duration = Duration::from_secs(4);
@@ -56,11 +56,11 @@ fn those_who_wait_for_a_permit_let_their_replies_leave() {
 
 #[test]
 fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
-    const CONNECTIONS: usize = 50;
     /// All connections together send nearly twice as many requests as may be in progress.
     const PUTS: usize = 300;
-    const IN_FLIGHT_MAX: usize = 8192;
-    let server = InProcess::start(&Config { requests_in_flight_max: IN_FLIGHT_MAX, ..Config::default() });
+    let (connections, in_flight_max) = sized((50, 8192), (400, Config::default().requests_in_flight_max));
+    raise_open_files_limit();
+    let server = InProcess::start(&Config { requests_in_flight_max: in_flight_max, ..Config::default() });
     server.disk.stall();
     let runtime = server.runtime.as_ref().unwrap();
     // The connections are made one by one, because the listener's backlog is short.
@@ -71,10 +71,14 @@ fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
         let _inside = runtime.enter();
         TcpStream::from_std(connection.stream).unwrap()
     };
-    let streams: Vec<_> = (0..CONNECTIONS).map(|_| connect()).collect();
+    let streams: Vec<_> = (0..connections).map(|_| connect()).collect();
     let puts = streams.into_iter().enumerate();
     let puts: Vec<_> = puts.map(|(number, stream)| runtime.spawn(pipeline_puts(stream, number, PUTS))).collect();
-    wait_until("the limit on requests is reached", || server.metric("ombak_requests_in_flight") == IN_FLIGHT_MAX);
+    wait_until("the limit on requests is reached", || server.metric("ombak_requests_in_flight") == in_flight_max);
+    let mut other = server.connect();
+    other.stream.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+    other.send_frame(1, b"");
+    assert!(other.stream.peek(&mut [0]).is_err(), "a request beyond the limit was answered");
     server.disk.go_on();
     let patience = tokio::time::Duration::from_secs(300);
     runtime.block_on(async {
