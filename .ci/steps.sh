@@ -149,7 +149,8 @@ case $1 in
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     generated-clients) tests/suites/openapi/clients.sh ;;
     http-browser | security-*) "tests/suites/${1/-//}.sh" ;;
-    examples) tests/suites/clients/examples.sh ;;
+    examples) tests/suites/clients/examples.sh python node java go mirror ;;
+    rust-example) tests/suites/clients/examples.sh rust ;;
     java-client) tests/suites/clients/java.sh ;;
     python-client) tests/suites/clients/python.sh ;;
     # The test of a search as the input of a job has a phase in JavaScript.
