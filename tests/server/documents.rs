@@ -12,10 +12,9 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::examples::{Block, blocks, expect_output};
-use crate::support::{Server, ombak, text};
+use crate::support::{Server, ombak, text, unconfigured};
 
 /// Begins commands that are not run here. `tests/cassandra/faults.sh` runs those of `nodetool`, and `tests/suites/grpc/run.sh` those of
 /// `grpcurl`. `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release.
@@ -67,7 +66,7 @@ fn run_scripts(language: &str, interpreter: &str) {
         let server = Server::start();
         let script = format!("{functions}\n{}", block.text).replace("8087", &server.address.port().to_string());
         let script = script.replace("8098", &server.http.unwrap().port().to_string());
-        let mut command = Command::new(interpreter);
+        let mut command = unconfigured(interpreter);
         command.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
         command.env("OMBAK_HTTP_LISTEN", server.http.unwrap().to_string());
         // Some examples create files.
@@ -123,7 +122,7 @@ fn commands_of_ombak_work() {
             let script = commands.join("\n").replace("--to standby.example:5678", &follow_once);
             let script = script.replace("riak1:8087", &standby.address.to_string());
             let script = script.replace("--follow --pause", "--follow --passes 1 --pause");
-            let mut shell = Command::new("sh");
+            let mut shell = unconfigured("sh");
             shell.env("OMBAK_DATA_DIR", &server.data_dir).env("OMBAK_PBC_LISTEN", server.address.to_string());
             let output = shell
                 .env("PATH", path())

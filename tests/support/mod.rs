@@ -44,14 +44,20 @@ pub fn setting(name: &str, default: u64) -> u64 {
 /// The command `ombak`, without configuration from the environment. `OMBAK_TEST_PROGRAM` can name another build of it.
 pub fn ombak() -> Command {
     let program = std::env::var_os("OMBAK_TEST_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_ombak").into());
-    let mut command = Command::new(std::path::absolute(program).unwrap());
+    let mut command = unconfigured(std::path::absolute(program).unwrap());
+    // There is no `ombak.toml` in this directory.
+    command.current_dir("/");
+    command
+}
+
+/// A command that inherits no environment variable which `ombak` would read as configuration.
+pub fn unconfigured(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("OMBAK_") || name.to_string_lossy().starts_with("AWS_") {
             command.env_remove(name);
         }
     }
-    // There is no `ombak.toml` in this directory.
-    command.current_dir("/");
     command
 }
 

@@ -4,11 +4,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
 
 use crate::documents::SET_UP;
 use crate::examples::{Block, blocks, expect_output};
-use crate::support::{Server, make_certificates, serve, text, wait_until};
+use crate::support::{Server, make_certificates, serve, text, unconfigured, wait_until};
 
 /// The document sets up a server, and then uses it.
 #[test]
@@ -29,8 +28,8 @@ fn the_document_works_from_its_first_line_to_its_last() {
         }
         let port = server.as_ref().map_or(0, |server| server.address.port()).to_string();
         let mut shell = match language.as_str() {
-            "sh" => Command::new("sh"),
-            "python" => Command::new("python3"),
+            "sh" => unconfigured("sh"),
+            "python" => unconfigured("python3"),
             other => panic!("who runs {other}?"),
         };
         shell.arg(if language == "sh" { "-ec" } else { "-c" }).arg(text.replace("8087", &port));
