@@ -100,8 +100,7 @@ case $1 in
         cargo_test --test power --test server privileged_ ;;
     # The same tests with larger inputs and more random rounds, and the stress tests.
     full-size)
-        export OMBAK_TEST_FULL_SIZE=1 OMBAK_TEST_READERS_SCALE=4 OMBAK_POWER_POINTS=200
-        export OMBAK_CRASH_{MIXED,REPLAY,COUNTER}_ROUNDS=5 OMBAK_{ARCHIVE_KILL,SEARCH_RESTART}_ROUNDS=20
+        export OMBAK_TEST_FULL_SIZE=1
         TEST_RUNNER=.ci/unprivileged.sh cargo_test --lib --test core --test power --test server -- \
             --include-ignored --skip privileged_ --test-threads 3 ;;
     releases) tests/release/programs.sh ;;

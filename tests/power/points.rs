@@ -15,7 +15,7 @@ use crate::journal::{Journal, Record, build_library};
 use crate::load::check;
 use crate::requests::{get, put};
 use crate::run::{ENV, Expected, LONG, MADE_TYPE, Plan, Run, data};
-use crate::support::{Server, serve, setting};
+use crate::support::{Server, serve, setting, sized};
 use crate::{maps, scratch};
 
 /// One in this many servers that start after a failure has a journal too, and meets another failure.
@@ -200,7 +200,7 @@ fn describe(journal: &Journal) -> String {
 #[test]
 fn a_power_failure_at_any_time_takes_nothing_that_was_acknowledged() {
     let seed = setting("OMBAK_POWER_SEED", 15);
-    let points = setting("OMBAK_POWER_POINTS", 48);
+    let points = setting("OMBAK_POWER_POINTS", sized(48, 200));
     let dir = tempfile::tempdir().unwrap();
     let library = build_library(dir.path());
     let run = match std::env::var_os("OMBAK_POWER_RUN") {

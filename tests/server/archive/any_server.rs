@@ -11,7 +11,7 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, expect_contents, expect_refusal, fill, succeeded};
 use crate::requests::get;
-use crate::support::{frame, setting, text, wait_until};
+use crate::support::{frame, setting, sized, text, wait_until};
 
 /// Sends writes from `first` on without waiting, until the server is gone. Returns when each was acknowledged.
 fn load(mut stream: TcpStream, first: u64) -> Vec<Instant> {
@@ -45,7 +45,7 @@ fn a_dead_disk_leaves_a_prefix_of_the_writes() {
     let (site, interval_ms) = (Site::at_any_server(), if is_timed { 1000 } else { 50 });
     let (interval, interval_text) = (Duration::from_millis(interval_ms), interval_ms.to_string());
     let (mut least, mut most) = (0, 0);
-    let rounds = setting("OMBAK_ARCHIVE_KILL_ROUNDS", if is_timed { 20 } else { 6 }) as usize;
+    let rounds = setting("OMBAK_ARCHIVE_KILL_ROUNDS", if is_timed { 20 } else { sized(6, 20) }) as usize;
     for round in 0.. {
         let durability = ["fsync", "relaxed:1000"][round % 2];
         let mut server =

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{MIB, QUIET, bytes_of, noise, put_bytes};
 use crate::export::any_store::{import, imported};
 use crate::requests::{fetch, in_register, map, update};
-use crate::support::{Connection, Env, Server, after_shell, many_sockets, ombak, serve, setting, text};
+use crate::support::{Connection, Env, Server, after_shell, many_sockets, ombak, serve, setting, sized, text};
 use crate::v1::{Client, key};
 
 const CAP: &str = "ulimit -d 1048576";
@@ -35,7 +35,7 @@ fn capped_with(dir: &Path, env: Env) -> Server {
 #[test]
 fn many_readers_of_large_objects_wait_for_their_memory() {
     // The values, the budget and the bound grow together. At 4, the budget is the default under the cap.
-    let scale = setting("OMBAK_TEST_READERS_SCALE", 1) as usize;
+    let scale = setting("OMBAK_TEST_READERS_SCALE", sized(1, 4)) as usize;
     let dir = tempfile::tempdir().unwrap();
     let budget = (scale * 24 * MIB).to_string();
     let server = capped_with(dir.path(), &[("OMBAK_BUFFERED_BYTES_MAX", &budget), ("OMBAK_WORKER_THREADS", "2")]);

@@ -10,7 +10,7 @@ use fastrand::Rng;
 
 use crate::crash::starts::Starts;
 use crate::load::{KINDS, NoWitness, Progress, Progresses, check, work};
-use crate::support::{Server, setting};
+use crate::support::{Server, setting, sized};
 
 const CONNECTIONS: u64 = 16;
 
@@ -62,7 +62,7 @@ impl<'a> Load<'a> {
 
 #[test]
 fn everything_is_whole_after_a_kill_at_any_time() {
-    let rounds = setting("OMBAK_CRASH_MIXED_ROUNDS", 2);
+    let rounds = setting("OMBAK_CRASH_MIXED_ROUNDS", sized(2, 5));
     let mut random = seeded();
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
@@ -79,7 +79,7 @@ fn everything_is_whole_after_a_kill_at_any_time() {
 
 #[test]
 fn everything_is_whole_after_kills_while_the_log_is_replayed() {
-    let rounds = setting("OMBAK_CRASH_REPLAY_ROUNDS", 2);
+    let rounds = setting("OMBAK_CRASH_REPLAY_ROUNDS", sized(2, 5));
     let mut random = seeded();
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");

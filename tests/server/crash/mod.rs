@@ -15,7 +15,7 @@ use ombak::message::generated::{DtOp, MapEntry};
 use ombak::message::{Reply, Request};
 
 use crate::requests::*;
-use crate::support::{Connection, Server, frame, setting, text, wait_until};
+use crate::support::{Connection, Server, frame, setting, sized, text, wait_until};
 
 const CONNECTIONS: usize = 16;
 /// The shortest duration of a round. It also lasts until there are enough replies.
@@ -140,7 +140,7 @@ fn nothing_acknowledged_is_lost_and_nothing_is_doubled() {
     let profile = store_profile(&mut server.connect());
     let mut totals = [Counts::default(); CONNECTIONS];
 
-    for round in 1..=setting("OMBAK_CRASH_COUNTER_ROUNDS", 2) {
+    for round in 1..=setting("OMBAK_CRASH_COUNTER_ROUNDS", sized(2, 5)) {
         let replies = AtomicU64::new(0);
         let address = server.address;
         thread::scope(|scope| {
