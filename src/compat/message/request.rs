@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::generated::RpbAuthReq;
-use crate::api::pbc::message::payload::decode_some;
+use crate::api::pbc::message::payload::decode_required;
 use crate::api::pbc::message::{DecodedRequest, MessageError, Place, Request, decode_login};
 
 impl Request {
@@ -22,9 +22,9 @@ impl Request {
         let code = Code::from_number(number).filter(|code| code.is_served()).ok_or(unknown.clone())?;
         match code {
             // The public types of these messages lack the extension fields.
-            Code::DtUpdateReq => decode_some(code, payload).map(Self::DtUpdate),
-            Code::RpbSetBucketReq => decode_some(code, payload).map(Self::SetBucket),
-            Code::RpbSetBucketTypeReq => decode_some(code, payload).map(Self::SetBucketType),
+            Code::DtUpdateReq => decode_required(code, payload).map(Self::DtUpdate),
+            Code::RpbSetBucketReq => decode_required(code, payload).map(Self::SetBucket),
+            Code::RpbSetBucketTypeReq => decode_required(code, payload).map(Self::SetBucketType),
             _ => Self::from_decoded(DecodedRequest::decode(code, payload)?).ok_or(unknown),
         }
     }

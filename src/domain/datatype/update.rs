@@ -34,7 +34,7 @@ pub enum UpdateError {
 pub struct Request<'a> {
     /// The request's dot.
     pub dot: Dot,
-    /// The time that registers get. It is that of the dot, except when a recorded history is played.
+    /// The assignment time for registers. It is later than the dot's time if a stored assignment is later.
     pub assigned: Time,
     /// The context of the client. `None` if it sent none.
     pub context: Option<&'a CausalContext>,

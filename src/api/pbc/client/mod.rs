@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 use crate::api::pbc::frame::{Frame, FrameCodec, FrameError};
 use crate::api::pbc::message::generated::RpbAuthReq;
 use crate::api::pbc::message::generated::extended::{RpbBucketProps, RpbGetBucketResp};
-use crate::api::pbc::message::payload::decode_any;
+use crate::api::pbc::message::payload::decode_optional;
 use crate::api::pbc::message::{MessageError, Reply};
 use crate::support::tls::{Protocols, TlsClient, TlsError, TlsStream};
 
@@ -250,7 +250,7 @@ impl Client {
         self.send(request).await?;
         let frame = self.receive_frame().await?;
         match decoded(&frame)? {
-            reply @ Reply::Bucket(_) => Ok(decode_any::<RpbGetBucketResp>(reply.code(), frame.payload)?.props),
+            reply @ Reply::Bucket(_) => Ok(decode_optional::<RpbGetBucketResp>(reply.code(), frame.payload)?.props),
             reply => Err(unexpected(reply)),
         }
     }

@@ -7,15 +7,15 @@ use super::code::Code;
 use super::error::{MalformedReason, MessageError};
 
 /// Decodes a message that has required fields. An empty payload is malformed.
-pub(crate) fn decode_some<M: Message + Default>(code: Code, payload: Bytes) -> Result<M, MessageError> {
+pub(crate) fn decode_required<M: Message + Default>(code: Code, payload: Bytes) -> Result<M, MessageError> {
     if payload.is_empty() {
         return Err(MessageError::Malformed { code: code.number(), reason: MalformedReason::Empty });
     }
-    decode_any(code, payload)
+    decode_optional(code, payload)
 }
 
 /// Decodes a message whose fields are all optional.
-pub(crate) fn decode_any<M: Message + Default>(code: Code, payload: Bytes) -> Result<M, MessageError> {
+pub(crate) fn decode_optional<M: Message + Default>(code: Code, payload: Bytes) -> Result<M, MessageError> {
     M::decode(payload).map_err(|error| MessageError::Malformed { code: code.number(), reason: error.into() })
 }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::code::Code;
 use super::error::MessageError;
 use super::generated::*;
-use super::payload::{decode_any, encode};
+use super::payload::{decode_optional, encode};
 use super::value::EncodedReply;
 
 /// A reply that Ombak sends. Listings and queries can have several.
@@ -159,27 +159,27 @@ impl Reply {
             return Err(unknown);
         };
         Ok(match code {
-            Code::RpbErrorResp => Reply::Error(decode_any(code, payload)?),
+            Code::RpbErrorResp => Reply::Error(decode_optional(code, payload)?),
             Code::RpbPingResp => Reply::Ping,
-            Code::RpbGetClientIdResp => Reply::ClientId(decode_any(code, payload)?),
+            Code::RpbGetClientIdResp => Reply::ClientId(decode_optional(code, payload)?),
             Code::RpbSetClientIdResp => Reply::SetClientId,
-            Code::RpbGetServerInfoResp => Reply::ServerInfo(decode_any(code, payload)?),
-            Code::RpbGetResp => Reply::Get(decode_any(code, payload)?),
-            Code::RpbPutResp => Reply::Put(decode_any(code, payload)?),
+            Code::RpbGetServerInfoResp => Reply::ServerInfo(decode_optional(code, payload)?),
+            Code::RpbGetResp => Reply::Get(decode_optional(code, payload)?),
+            Code::RpbPutResp => Reply::Put(decode_optional(code, payload)?),
             Code::RpbDelResp => Reply::Delete,
-            Code::RpbListBucketsResp => Reply::ListBuckets(decode_any(code, payload)?),
-            Code::RpbListKeysResp => Reply::ListKeys(decode_any(code, payload)?),
-            Code::RpbGetBucketResp => Reply::Bucket(decode_any(code, payload)?),
+            Code::RpbListBucketsResp => Reply::ListBuckets(decode_optional(code, payload)?),
+            Code::RpbListKeysResp => Reply::ListKeys(decode_optional(code, payload)?),
+            Code::RpbGetBucketResp => Reply::Bucket(decode_optional(code, payload)?),
             Code::RpbSetBucketResp => Reply::SetBucket,
-            Code::RpbMapRedResp => Reply::MapReduce(decode_any(code, payload)?),
-            Code::RpbIndexResp => Reply::Index(decode_any(code, payload)?),
+            Code::RpbMapRedResp => Reply::MapReduce(decode_optional(code, payload)?),
+            Code::RpbIndexResp => Reply::Index(decode_optional(code, payload)?),
             Code::RpbResetBucketResp => Reply::ResetBucket,
-            Code::RpbGetBucketKeyPreflistResp => Reply::Preflist(decode_any(code, payload)?),
-            Code::RpbCSBucketResp => Reply::CsBucket(decode_any(code, payload)?),
-            Code::RpbCounterUpdateResp => Reply::CounterUpdate(decode_any(code, payload)?),
-            Code::RpbCounterGetResp => Reply::CounterGet(decode_any(code, payload)?),
-            Code::DtFetchResp => Reply::DtFetch(decode_any(code, payload)?),
-            Code::DtUpdateResp => Reply::DtUpdate(decode_any(code, payload)?),
+            Code::RpbGetBucketKeyPreflistResp => Reply::Preflist(decode_optional(code, payload)?),
+            Code::RpbCSBucketResp => Reply::CsBucket(decode_optional(code, payload)?),
+            Code::RpbCounterUpdateResp => Reply::CounterUpdate(decode_optional(code, payload)?),
+            Code::RpbCounterGetResp => Reply::CounterGet(decode_optional(code, payload)?),
+            Code::DtFetchResp => Reply::DtFetch(decode_optional(code, payload)?),
+            Code::DtUpdateResp => Reply::DtUpdate(decode_optional(code, payload)?),
             Code::RpbAuthResp => Reply::Auth,
             Code::RpbStartTls => Reply::StartTls,
             _ => return Err(unknown),

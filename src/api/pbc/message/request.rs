@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::code::{Code, Direction};
 use super::error::MessageError;
 use super::generated::*;
-use super::payload::{decode_any, decode_some};
+use super::payload::{decode_optional, decode_required};
 
 /// Every request that the server accepts from a logged-in client, with all of its fields.
 ///
@@ -64,37 +64,37 @@ impl DecodedRequest {
         Ok(match code {
             Code::RpbPingReq => Self::Ping,
             Code::RpbGetClientIdReq => Self::GetClientId,
-            Code::RpbSetClientIdReq => Self::SetClientId(decode_some(code, payload)?),
+            Code::RpbSetClientIdReq => Self::SetClientId(decode_required(code, payload)?),
             Code::RpbGetServerInfoReq => Self::GetServerInfo,
             Code::RpbStartTls => Self::StartTls,
 
-            Code::DtFetchReq => Self::DtFetch(decode_some(code, payload)?),
-            Code::DtUpdateReq => Self::DtUpdate(decode_some(code, payload)?),
-            Code::RpbCounterGetReq => Self::CounterGet(decode_some(code, payload)?),
-            Code::RpbCounterUpdateReq => Self::CounterUpdate(decode_some(code, payload)?),
+            Code::DtFetchReq => Self::DtFetch(decode_required(code, payload)?),
+            Code::DtUpdateReq => Self::DtUpdate(decode_required(code, payload)?),
+            Code::RpbCounterGetReq => Self::CounterGet(decode_required(code, payload)?),
+            Code::RpbCounterUpdateReq => Self::CounterUpdate(decode_required(code, payload)?),
 
-            Code::RpbGetReq => Self::Get(decode_some(code, payload)?),
-            Code::RpbPutReq => Self::Put(decode_some(code, payload)?),
-            Code::RpbDelReq => Self::Delete(decode_some(code, payload)?),
-            Code::RpbListBucketsReq => Self::ListBuckets(decode_any(code, payload)?),
-            Code::RpbListKeysReq => Self::ListKeys(decode_some(code, payload)?),
-            Code::RpbMapRedReq => Self::MapReduce(decode_some(code, payload)?),
-            Code::RpbIndexReq => Self::Index(decode_some(code, payload)?),
-            Code::RpbCSBucketReq => Self::CsBucket(decode_some(code, payload)?),
+            Code::RpbGetReq => Self::Get(decode_required(code, payload)?),
+            Code::RpbPutReq => Self::Put(decode_required(code, payload)?),
+            Code::RpbDelReq => Self::Delete(decode_required(code, payload)?),
+            Code::RpbListBucketsReq => Self::ListBuckets(decode_optional(code, payload)?),
+            Code::RpbListKeysReq => Self::ListKeys(decode_required(code, payload)?),
+            Code::RpbMapRedReq => Self::MapReduce(decode_required(code, payload)?),
+            Code::RpbIndexReq => Self::Index(decode_required(code, payload)?),
+            Code::RpbCSBucketReq => Self::CsBucket(decode_required(code, payload)?),
 
-            Code::RpbGetBucketReq => Self::GetBucket(decode_some(code, payload)?),
-            Code::RpbSetBucketReq => Self::SetBucket(decode_some(code, payload)?),
-            Code::RpbResetBucketReq => Self::ResetBucket(decode_some(code, payload)?),
-            Code::RpbGetBucketTypeReq => Self::GetBucketType(decode_some(code, payload)?),
-            Code::RpbSetBucketTypeReq => Self::SetBucketType(decode_some(code, payload)?),
-            Code::RpbGetBucketKeyPreflistReq => Self::Preflist(decode_some(code, payload)?),
+            Code::RpbGetBucketReq => Self::GetBucket(decode_required(code, payload)?),
+            Code::RpbSetBucketReq => Self::SetBucket(decode_required(code, payload)?),
+            Code::RpbResetBucketReq => Self::ResetBucket(decode_required(code, payload)?),
+            Code::RpbGetBucketTypeReq => Self::GetBucketType(decode_required(code, payload)?),
+            Code::RpbSetBucketTypeReq => Self::SetBucketType(decode_required(code, payload)?),
+            Code::RpbGetBucketKeyPreflistReq => Self::Preflist(decode_required(code, payload)?),
 
-            Code::RpbSearchQueryReq => Self::Search(decode_some(code, payload)?),
-            Code::RpbYokozunaIndexGetReq => Self::GetSearchIndex(decode_any(code, payload)?),
-            Code::RpbYokozunaIndexPutReq => Self::PutSearchIndex(decode_some(code, payload)?),
-            Code::RpbYokozunaIndexDeleteReq => Self::DeleteSearchIndex(decode_some(code, payload)?),
-            Code::RpbYokozunaSchemaGetReq => Self::GetSchema(decode_some(code, payload)?),
-            Code::RpbYokozunaSchemaPutReq => Self::PutSchema(decode_some(code, payload)?),
+            Code::RpbSearchQueryReq => Self::Search(decode_required(code, payload)?),
+            Code::RpbYokozunaIndexGetReq => Self::GetSearchIndex(decode_optional(code, payload)?),
+            Code::RpbYokozunaIndexPutReq => Self::PutSearchIndex(decode_required(code, payload)?),
+            Code::RpbYokozunaIndexDeleteReq => Self::DeleteSearchIndex(decode_required(code, payload)?),
+            Code::RpbYokozunaSchemaGetReq => Self::GetSchema(decode_required(code, payload)?),
+            Code::RpbYokozunaSchemaPutReq => Self::PutSchema(decode_required(code, payload)?),
 
             _ if code.direction() == Direction::Reply => return Err(MessageError::NotARequest { code: code.number() }),
             _ => return Err(MessageError::UnknownCode { code: code.number() }),
@@ -140,5 +140,5 @@ impl DecodedRequest {
 
 /// Decodes the credentials that a client sends to log in.
 pub(crate) fn decode_login(payload: Bytes) -> Result<RpbAuthReq, MessageError> {
-    decode_some(Code::RpbAuthReq, payload)
+    decode_required(Code::RpbAuthReq, payload)
 }
