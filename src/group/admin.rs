@@ -12,7 +12,7 @@ use super::view::{Snapshot, Transaction, View};
 pub(crate) enum ChangeError {
     #[error("{0}")]
     Refused(String),
-    #[error("the view has changed meanwhile, and nothing was done: try again")]
+    #[error("the group changed during the command, so nothing was done: try again")]
     Overtaken,
     #[error("{0}; `ombak map group status` shows whether the change was made")]
     Etcd(String),
@@ -30,9 +30,11 @@ impl Group {
         let snapshot = self.0.etcd.read().await?;
         let found = snapshot.view.as_ref().and_then(|view| Some((view, view.member(name)?)));
         let reason = match found {
-            _ if self.machine().membership.is_ahead_of(snapshot.view.as_ref()) => "etcd has lost the view".to_owned(),
+            _ if self.machine().membership.is_ahead_of(snapshot.view.as_ref()) => {
+                "the group's state is missing from etcd".to_owned()
+            }
             None => format!("the group has no member {name}"),
-            Some((_, member)) if snapshot.presence(member).is_some() => format!("{name} runs: stop it first"),
+            Some((_, member)) if snapshot.presence(member).is_some() => format!("{name} is running: stop it first"),
             Some((view, member)) if member.in_sync && view.in_sync().count() == 1 => {
                 format!("only {name} has every acknowledged write: start it, or see `ombak map group recover`")
             }
@@ -57,34 +59,36 @@ impl Group {
             let can_lead = in_sync.iter().find(|member| snapshot.presence(member).is_some());
             if let Some(name) = can_lead.map(|member| &member.name) {
                 return Err(ChangeError::Refused(format!(
-                    "{name} runs and has every acknowledged write, so no recovery is needed. If too few members are in \
+                    "{name} is running and has every acknowledged write, so no recovery is needed. If too few members are in \
                      sync, start others, or use `ombak map group remove`"
                 )));
             }
             if snapshot.leader.is_some() {
-                return Err(ChangeError::Refused("another member still has the lease of the primary".to_owned()));
+                return Err(ChangeError::Refused("another member still holds the primary lease".to_owned()));
             }
             if !machine.is_registered() {
-                return Err(ChangeError::Refused("this member cannot lead: see `ombak map group status`".to_owned()));
+                return Err(ChangeError::Refused(
+                    "this member cannot become the primary: see `ombak map group status`".to_owned(),
+                ));
             }
             let names: Vec<_> = in_sync.iter().map(|member| &*member.name).collect();
             let lacks = match names.join(" or ") {
                 names if names.is_empty() => {
-                    "etcd has lost the view, so nobody knows which members have every write".to_owned()
+                    "The group's state is missing from etcd, so it is unknown which members have every write".to_owned()
                 }
-                names => format!("The data that {names} had when last in sync has every acknowledged write"),
+                names => format!("Every acknowledged write was stored on {names}"),
             };
             let (name, (term, seq)) = (&machine.rules.name, machine.membership.in_sync_epoch);
             let loss = format!(
                 "{lacks}.\n{name} has {keys} keys, removed ones included, and was last in sync in term {term}, view {seq} (0 and 0 mean never).\n\
-                 Every write that {name} lacks is lost by a recovery here, also on each member that joins afterwards.\n\
-                 The group then has {name} alone, until others join again.\n"
+                 A recovery here discards every write that {name} lacks, including on members that rejoin later.\n\
+                 {name} will be the only member until others rejoin.\n"
             );
             (machine.recovery(UNIX_EPOCH.elapsed().unwrap_or_default()), loss)
         };
         if is_forced {
             self.change(&snapshot, view).await?;
-            tracing::warn!("a recovery was forced: the maps of this member are now those of the group");
+            tracing::warn!("a recovery was forced: the group now uses this member's maps");
         }
         Ok(loss)
     }

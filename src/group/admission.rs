@@ -51,7 +51,12 @@ impl Group {
         for (member, (presence, _)) in others() {
             let differing = presence.limits.iter().filter(|(key, theirs)| rules.limits.get(*key) != Some(theirs));
             for (key, theirs) in differing {
-                tracing::warn!(member, key, theirs, "another member has another limit, so a failover changes it");
+                tracing::warn!(
+                    member,
+                    key,
+                    theirs,
+                    "another member is configured with a different limit, which would apply after a failover"
+                );
             }
         }
         Ok(())

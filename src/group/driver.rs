@@ -165,7 +165,7 @@ impl Group {
             match self.0.replica.raise_all(floor).await {
                 Ok(()) => stored.version_floor = floor,
                 Err(error) => {
-                    stored.note_failure("the floor of versions", &error);
+                    stored.note_failure("the minimum version", &error);
                     // A busy store may take it with the next snapshot.
                     if !matches!(error, MapError::Busy) {
                         self.step(|machine, _| machine.leave());
@@ -187,7 +187,7 @@ impl Group {
     fn log_changes(&self, snapshot: &Snapshot) {
         let machine = self.machine();
         if machine.is_ahead != Some(true) && machine.membership.is_ahead_of(snapshot.view.as_ref()) {
-            tracing::error!("etcd has lost the view of the group: see `ombak map group recover`");
+            tracing::error!("the group's state is missing from etcd: see `ombak map group recover`");
         }
         if let Some(view) = snapshot.view.as_ref().filter(|_| snapshot.revision != machine.seen.revision) {
             let in_sync: Vec<_> = view.in_sync().map(|member| &member.name).collect();
@@ -219,7 +219,7 @@ impl Group {
             self.note(EtcdRequest::Lease, pause.as_ref().err());
             sleep(pause.unwrap_or(RETRY_INTERVAL)).await;
         };
-        tracing::error!("this member leaves its group, since its store takes no writes");
+        tracing::error!("this member is leaving its group because its store is not accepting writes");
         self.0.left_for.get_or_init(|| failure);
         self.leave().await;
     }
@@ -247,7 +247,7 @@ impl Group {
         if let Some((lease, _)) = lease
             && let Err(error) = self.0.etcd.revoke(lease).await
         {
-            tracing::warn!(error = error.to_string(), "the group must wait until the lease of this member ends");
+            tracing::warn!(error = error.to_string(), "the group must wait for this member's lease to expire");
         }
     }
 
@@ -279,7 +279,7 @@ impl Group {
             let dialled = task::caught("a link to a backup", dial(Link::new(self.clone(), route.clone()))).await;
             let reason = dialled.map_or_else(|panicked| panicked.to_string(), |error| error.0);
             if self.step(|machine, _| machine.fail(&route, reason.clone())) {
-                tracing::warn!(member = ?route.name, reason, "a backup is lost");
+                tracing::warn!(member = ?route.name, reason, "lost the connection to a replica");
                 self.0.wake.notify_one();
             }
             sleep(RETRY_INTERVAL).await;
@@ -338,7 +338,7 @@ mod tests {
         assert!(matches!(group.take_in(snapshot(5), &mut stored).await, Ok(Some(Transaction::Register { .. }))));
         store.close();
         assert!(matches!(group.take_in(snapshot(9), &mut stored).await, Ok(None)));
-        assert_eq!(stored.failures.keys().collect::<Vec<_>>(), [&"the floor of versions"]);
+        assert_eq!(stored.failures.keys().collect::<Vec<_>>(), [&"the minimum version"]);
         // It has left for good.
         assert!(matches!(group.take_in(snapshot(5), &mut stored).await, Ok(None)));
     }

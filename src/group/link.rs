@@ -189,7 +189,9 @@ impl Cursor {
             if self.is_cut[at] && size_bytes < ROUND_BYTES {
                 let page = maps.changes(partition, self.sent[at]).await?;
                 if !are_kept && maps.forgotten_to(partition) > self.sent[at] {
-                    return Err(LinkError("it is so far behind that removals were forgotten".to_owned()));
+                    return Err(LinkError(
+                        "the replica is too far behind: tombstones that it needs have expired".to_owned(),
+                    ));
                 }
                 size_bytes += page.changes.iter().map(Change::size_bytes).sum::<usize>();
                 (self.sent[at], self.is_cut[at]) = (page.end.max(self.sent[at]), page.is_cut);

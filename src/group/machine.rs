@@ -33,7 +33,7 @@ pub(crate) enum Rejection {
     /// The text is that for standbys (`atomix.md#failures`).
     #[error("stale term")]
     StaleTerm,
-    #[error("this member does not know the caller as its primary")]
+    #[error("this member does not recognize the caller as its primary")]
     UnknownPrimary,
     #[error("another member has this address")]
     OtherMember,

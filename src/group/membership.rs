@@ -28,33 +28,33 @@ pub(super) struct Membership {
 pub(super) enum Unfit {
     #[error(
         "this data directory has maps that are not the group's, and nothing was changed: join with an empty directory, \
-         or found another group with them. If the group was founded by mistake, stop its members, empty their directories, and \
-         delete its keys under /ombak/groups/ in etcd"
+         or create a new group from these maps. If the group was created by mistake, stop its members, empty their \
+         directories, and delete its keys under /ombak/groups/ in etcd"
     )]
     OtherMaps,
-    #[error("the group has {0} partitions: set map_partitions to that")]
+    #[error("the group has {0} partitions: set map_partitions to {0}")]
     OtherPartitions(u32),
-    #[error("the group has {MEMBERS_MAX} members: make room with `ombak map group remove`")]
+    #[error("the group has the maximum of {MEMBERS_MAX} members: remove one with `ombak map group remove`")]
     Full,
     #[error("{}", match .0 {
         Some(Share { cluster, partitions }) => format!(
-            "the group has a part of a cluster: set group_cluster = \"{cluster}\" and group_partitions = \"{partitions}\""
+            "the group is part of a cluster: set group_cluster = \"{cluster}\" and group_partitions = \"{partitions}\""
         ),
-        None => "the group has all partitions, and keeps them: to split it, restore its backup into new groups with \
+        None => "the group owns all partitions, which cannot be changed: to split it, restore its backup into new groups with \
                  `ombak restore --only-partitions`".to_owned(),
     })]
     OtherShare(Option<Share>),
     #[error(
-        "the member {member} runs with group_in_sync_min = {theirs}: set the same, or stop all members to change it"
+        "the member {member} runs with group_in_sync_min = {theirs}: use the same value, or stop all members to change it"
     )]
     OtherInSyncMin { member: String, theirs: usize },
-    #[error("the cluster has {0} partitions: set map_partitions to that")]
+    #[error("the cluster has {0} partitions: set map_partitions to {0}")]
     ClusterPartitions(u32),
-    #[error("it has claimed the partitions {partitions} (the key {key} in etcd): set group_partitions to that")]
+    #[error("the group has claimed the partitions {partitions} (the key {key} in etcd): set group_partitions to match")]
     OtherClaim { partitions: PartitionSet, key: String },
     #[error(
-        "the group {group} has the partitions {both} already: correct group_partitions. If that group has stopped for \
-         good, delete the key {key} in etcd"
+        "the group {group} already owns the partitions {both}: correct group_partitions. If that group is \
+         permanently stopped, delete the key {key} in etcd"
     )]
     Overlap { group: String, both: PartitionSet, key: String },
 }

@@ -28,7 +28,7 @@ pub(crate) fn doubt_of_stopped(record: &[u8]) -> Option<String> {
     let Record { name, left_at, membership, .. } = serde_json::from_slice(record).ok()?;
     let lack = match membership.was_in_sync() {
         true => {
-            "does not run, so the backup lacks any write that the others have acknowledged since it was last in sync"
+            "is not running, so the backup lacks any write that the others have acknowledged since it was last in sync"
         }
         false => "was not in sync when it stopped, so the backup may lack any of the group's keys",
     };
@@ -43,7 +43,7 @@ async fn write(maps: &Maps, record: &Record) -> Result<(), StoreError> {
 pub(super) enum LoadError {
     #[error(
         "these maps belong to the group {0}, and nothing was changed: correct group_name, or restore a backup of them to \
-         found another group"
+         create a new group"
     )]
     OtherGroup(String),
     #[error(transparent)]

@@ -160,15 +160,15 @@ fn problem_of_backup(machine: &Machine, has_lease: bool) -> Option<String> {
     let in_sync = machine.view().iter().flat_map(|view| view.in_sync()).map(|member| &*member.name).collect::<Vec<_>>();
     Some(match machine.view() {
         _ if machine.is_ahead == Some(true) || machine.has_met_orphans && machine.seen.view.is_none() => {
-            "etcd has lost the view: see `ombak map group recover`".to_owned()
+            "the group's state is missing from etcd: see `ombak map group recover`".to_owned()
         }
-        _ if !has_lease => "this member has no lease of etcd".to_owned(),
+        _ if !has_lease => "this member has no etcd lease".to_owned(),
         _ if !machine.is_registered() && machine.seen.present.contains_key(&machine.rules.name) => {
-            "another server has this group_member, or an earlier run until its lease ends".to_owned()
+            "another server has this group_member, or the lease from before a restart has not expired yet".to_owned()
         }
-        None => "the group has no view yet".to_owned(),
+        None => "the group has not been initialized yet".to_owned(),
         Some(_) if machine.seen.primary().is_none() => {
-            format!("there is no primary; only the data of these members can take over: {}", in_sync.join(", "))
+            format!("there is no primary; only these members have the data to take over: {}", in_sync.join(", "))
         }
         Some(view) if !view.is_in_sync(machine.membership.incarnation) => "this member is not in sync".to_owned(),
         Some(_) => return None,

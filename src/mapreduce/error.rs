@@ -49,7 +49,7 @@ pub enum JobError {
         reason: PhaseRefusal,
     },
     /// A phase has a function in Erlang source, which cannot be run.
-    #[error("Erlang source is not run")]
+    #[error("Erlang source code is not supported")]
     ErlangSource,
     /// The inputs cannot be read.
     #[error("the inputs cannot be read: {0}")]
@@ -200,7 +200,7 @@ pub enum PhaseRefusal {
         function: Bytes,
     },
     /// The function is in an unsupported language, or its description is malformed.
-    #[error("the function is not one that can be called")]
+    #[error("the function is not callable")]
     NotCallable,
 }
 

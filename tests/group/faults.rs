@@ -419,7 +419,7 @@ fn each_of_two_members_is_killed() {
         run.cluster.kill(second);
         run.start_in_vain(first);
         let problem = run.cluster.status(first)["problem"].to_string();
-        assert!(problem.contains(&format!("can take over: {}", NAMES[second])), "{problem}");
+        assert!(problem.contains(&format!("have the data to take over: {}", NAMES[second])), "{problem}");
         run.finish()
     });
 }

@@ -114,7 +114,7 @@ fn a_copy_must_catch_up_a_repaired_member_is_refused_and_a_dump_founds_a_group()
     cluster.signal(0, "TERM");
     assert!(cluster.wait_for_end(0).success());
     fs::remove_file(cluster.data(0).join("rows/current")).unwrap();
-    assert!(cluster.printed(0, "repair").unwrap().contains("can no longer join"));
+    assert!(cluster.printed(0, "repair").unwrap().contains("cannot rejoin its group"));
     let command = cluster.command(0);
     expect_no_member(&mut cluster, 0, command, "has maps that are not the group's");
 
@@ -141,7 +141,12 @@ async fn clients_find_the_primary_and_follow_a_handover() {
     assert_eq!(metadata, [cluster.grpc(0).to_string(), term.to_string()]);
     cluster.printed(1, "map put m k followed").unwrap();
     assert!(cluster.printed(0, "map get m k").unwrap().contains("followed"));
-    expect_refusal(&cluster, 0, &format!("map backup --once --to {}", cluster.grpc(1)), "feeds no standby");
+    expect_refusal(
+        &cluster,
+        0,
+        &format!("map backup --once --to {}", cluster.grpc(1)),
+        "cannot replicate to a standby",
+    );
     let version = put(&mut connect(cluster.grpc(0)).await, "k", "v", 0).await.unwrap();
 
     let channel = async |member| {
@@ -262,14 +267,14 @@ fn a_member_serves_riak_only_if_asked_and_always_health_and_metrics() {
 fn a_group_has_five_members_until_one_is_removed() {
     let mut cluster = Cluster::of(5, &[]);
     let command = cluster.command(5);
-    expect_no_member(&mut cluster, 5, command, "the group has 5 members");
+    expect_no_member(&mut cluster, 5, command, "the group has the maximum of 5 members");
     let mut twin = cluster.command(5);
     twin.env("OMBAK_GROUP_MEMBER", "a");
     cluster.run(5, twin);
     cluster.wait_for_problem(5, "another server has this group_member");
     cluster.kill(5);
     expect_refusal(&cluster, 0, "map group remove x", "has no member x");
-    expect_refusal(&cluster, 0, "map group remove e", "e runs: stop it first");
+    expect_refusal(&cluster, 0, "map group remove e", "e is running: stop it first");
     cluster.kill(4);
     assert_eq!(wait_until("a member is removed", || cluster.printed(0, "map group remove e").ok()), "e is removed\n");
     cluster.start(5);
@@ -306,7 +311,7 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
         assert!(!backup.exists());
     }
     cluster.kill(1);
-    for (member, told) in [(0, "does not run"), (1, "was not in sync when it stopped")] {
+    for (member, told) in [(0, "is not running"), (1, "was not in sync when it stopped")] {
         for flag in ["--to", "--checkpoint"] {
             let stopped = cluster.ombak(member, &format!("backup {flag} {}{member}{flag}", backup.display()));
             assert!(stopped.status.success() && text(&stopped.stderr).contains(told), "{stopped:?}");
@@ -315,8 +320,11 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     cluster.start(1);
     cluster.wait_for_problem(1, "there is no primary");
     expect_refusal(&cluster, 1, "map group remove a", "only a has every acknowledged write");
-    let told = expect_refusal(&cluster, 1, "map group recover", "Nothing was changed: --force does it");
-    assert!(told.contains("The data that a had") && told.contains("Every write that b lacks is lost"), "{told}");
+    let told = expect_refusal(&cluster, 1, "map group recover", "Nothing was changed. Pass --force");
+    assert!(
+        told.contains("Every acknowledged write was stored on a") && told.contains("discards every write that b lacks"),
+        "{told}"
+    );
     assert!(told.contains("was last in sync in term") && !told.contains("in term 0"), "{told}");
     assert_eq!(cluster.status(1)["role"], "learner");
     wait_until("a recovery is made", || cluster.printed(1, "map group recover --force").ok());
@@ -337,10 +345,10 @@ fn a_forced_recovery_says_what_is_lost_and_repeats_no_version() {
     // If etcd has lost its keys, no member guesses.
     cluster.etcdctl(&["del", "--prefix", "/ombak/"]);
     cluster.start(1);
-    (0..2).for_each(|member| drop(cluster.wait_for_problem(member, "etcd has lost the view")));
+    (0..2).for_each(|member| drop(cluster.wait_for_problem(member, "state is missing from etcd")));
     expect_refusal(&cluster, 0, "map get m k", "not the primary");
     cluster.start(2);
-    cluster.wait_for_problem(2, "etcd has lost the view");
+    cluster.wait_for_problem(2, "state is missing from etcd");
     (0..2).for_each(|member| cluster.signal(member, "TERM"));
     (0..2).for_each(|member| assert!(cluster.wait_for_end(member).success()));
     std::thread::sleep(Duration::from_secs(2));
@@ -372,7 +380,7 @@ async fn a_primary_whose_disk_is_full_hands_over() {
         assert!(written.len() < 100, "the disk does not fill");
     };
     cluster.primary_among(&[1]);
-    wait_until("the member says why it leaves", || cluster.log(0).contains("leaves its group"));
+    wait_until("the member says why it leaves", || cluster.log(0).contains("is leaving its group"));
     cluster.wait_for_problem(0, "has left the group until it is restarted: ");
     let mut client = connect(cluster.grpc(1)).await;
     let failed = get(&mut client, &written.len().to_string()).await.unwrap();
@@ -488,7 +496,7 @@ fn a_primary_that_a_full_etcd_holds_up_refuses_requests_and_says_why() {
     cluster.wait_for_end(1);
 
     cluster.wait_for_problem(0, "database space exceeded");
-    expect_refusal(&cluster, 0, "map put m k v", "cannot change the view");
+    expect_refusal(&cluster, 0, "map put m k v", "cannot update the group's membership");
     assert_eq!(http_get(cluster.http(0), "/readyz", &[]).0, 503);
     assert_eq!(cluster.log(0)[logged..].matches("a request to etcd failed").count(), 1);
     cluster.etcdctl(&["alarm", "disarm"]);

@@ -120,7 +120,7 @@ fn a_claim_that_overlaps_or_changes_is_refused_and_leaves_nothing() {
     let mut lower = lower_group(1);
     let mut other = lower.neighbour("other", "4-8");
     let command = other.command(0);
-    expect_no_member(&mut other, 0, command, "the group lower has the partitions 4 already");
+    expect_no_member(&mut other, 0, command, "the group lower already owns the partitions 4");
     let mut command = other.command(0);
     command.env("OMBAK_GROUP_PARTITIONS", "5-9").env("OMBAK_MAP_PARTITIONS", "9");
     expect_no_member(&mut other, 0, command, "the cluster has 8 partitions");

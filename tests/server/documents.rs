@@ -18,8 +18,18 @@ use crate::support::{Server, ombak, text, unconfigured};
 
 /// Begins commands that are not run here. `tests/cassandra/faults.sh` runs those of `nodetool`, and `tests/suites/grpc/run.sh` those of
 /// `grpcurl`. `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release.
-const RUN_ELSEWHERE: [&str; 8] =
-    ["deploy/release.sh", "nodetool ", "grpcurl ", "cargo ", ".ci/", "benches/", "tests/", "openssl "];
+/// `pbc/published_layout.rs` runs the raw TCP example.
+const RUN_ELSEWHERE: [&str; 9] = [
+    "deploy/release.sh",
+    "nodetool ",
+    "grpcurl ",
+    "cargo ",
+    ".ci/",
+    "benches/",
+    "tests/",
+    "openssl ",
+    "python3 examples/raw-tcp/",
+];
 
 /// This document sets up a server step by step. `logins/security.rs` runs all of it.
 pub const SET_UP: &str = "docs/operating/security.md";

@@ -18,14 +18,14 @@ pub enum GroupCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Take a member that has stopped for good out of the group
+    /// Remove a permanently stopped member from the group
     Remove {
-        /// Its group_member
+        /// Name of the member (its group_member setting)
         member: String,
     },
-    /// Say what is lost if this member's maps become those of the group; for when no member in sync comes back
+    /// Recover the group from this member after losing all in-sync members; without --force, only report what would be lost
     Recover {
-        /// Do it
+        /// Perform the recovery, discarding all writes that this member lacks
         #[arg(long)]
         force: bool,
     },
@@ -45,10 +45,11 @@ pub(super) async fn run(command: &GroupCommand, data_dir: &Path) -> Result<Outco
         GroupCommand::Recover { force } => {
             let loss: String = call(data_dir, &Request::GroupRecover { is_forced: *force }).await?;
             Ok(match force {
-                true => Outcome::done(loss + "The recovery is made: this member takes over.\n"),
-                false => {
-                    Outcome { exit_code: FAILED, ..Outcome::done(loss + "Nothing was changed: --force does it.\n") }
-                }
+                true => Outcome::done(loss + "Recovery complete: this member is becoming the primary.\n"),
+                false => Outcome {
+                    exit_code: FAILED,
+                    ..Outcome::done(loss + "Nothing was changed. Pass --force to perform the recovery.\n")
+                },
             })
         }
     }

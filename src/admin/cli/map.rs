@@ -1,7 +1,7 @@
 //! `ombak map`: reads and changes Atomix maps, and copies them to another server.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::Duration;
 
@@ -33,29 +33,34 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-These commands ask the server of the data directory, through its control socket. If that is a member of a group, they
-go on to the primary of a partition over gRPC. The options for TLS and logins are for that.
+These commands connect to the server that is running on the data directory. If that server is in a group, they contact
+the partition's primary over gRPC. The TLS and login options apply to that connection.
 
 Examples:
   ombak map put users alice '{\"age\": 30}'
   ombak map get users alice
   ombak map put users alice '{\"age\": 31}' --version 1
   ombak map remove users alice
+  ombak map get --default-map greeting
   ombak map backup --to standby.example:5678")]
 pub enum MapCommand {
     /// Print the value of a key, with its version
+    #[command(override_usage = "ombak map get [OPTIONS] <MAP|--default-map> <KEY>")]
     Get(KeyArgs),
     /// Store a value and print its version
+    #[command(override_usage = "ombak map put [OPTIONS] <MAP|--default-map> <KEY> <VALUE>")]
     Put(PutArgs),
     /// Remove a key and print its last value
+    #[command(override_usage = "ombak map remove [OPTIONS] <MAP|--default-map> <KEY>")]
     Remove(RemoveArgs),
     /// Print the name, the protocol and the number of keys of each map; this reads all maps
     List(ListArgs),
-    /// Print the keys of a map, in no order; this reads all maps
+    /// Print the keys of a map, unsorted; this reads all maps
+    #[command(override_usage = "ombak map keys [OPTIONS] <MAP|--default-map>")]
     Keys(KeysArgs),
     /// Replicate all Atomix maps to a standby
     Backup(BackupArgs),
-    /// Show and change the group that replicates the Atomix maps, with automatic failover
+    /// Manage the group of servers that replicates the Atomix maps
     #[command(subcommand)]
     Group(GroupCommand),
 }
@@ -70,27 +75,51 @@ pub struct ListArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct KeysArgs {
+struct MapArgs {
     /// Map, as NAME or NAMESPACE/NAME
-    map: String,
+    #[arg(required_unless_present = "default_map")]
+    map: Option<String>,
     /// Protocol of the map, as NAME or NAMESPACE/NAME
     #[arg(long, default_value = "default")]
     protocol: String,
+    /// Instead of MAP, use the map that serves gRPC requests without a header
+    #[arg(long, conflicts_with = "protocol")]
+    default_map: bool,
+}
+
+impl MapArgs {
+    /// The names of the protocol and of the map. They are empty for the default map.
+    fn names(&self) -> ((String, String), (String, String)) {
+        let named = self.map.as_deref().filter(|_| !self.default_map);
+        named.map(|map| (name(&self.protocol), name(map))).unwrap_or_default()
+    }
+
+    /// The positional arguments that follow the map. With `--default-map`, clap has parsed the first one as MAP.
+    fn operands<'a, const N: usize>(&'a self, parsed: [Option<&'a OsStr>; N]) -> Result<[&'a OsStr; N], CliError> {
+        let first = self.map.as_deref().filter(|_| self.default_map).map(OsStr::new);
+        let operands: Vec<_> = first.into_iter().chain(parsed.into_iter().flatten()).collect();
+        operands.try_into().map_err(|_| CliError::Argument {
+            argument: "--default-map",
+            reason: "wrong number of arguments: omit MAP, and give all the others".to_owned(),
+        })
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct KeysArgs {
+    #[command(flatten)]
+    map: MapArgs,
     #[command(flatten)]
     list: ListArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct KeyArgs {
-    /// Map, as NAME or NAMESPACE/NAME
-    #[arg(value_name = "MAP")]
-    map: String,
+    #[command(flatten)]
+    map: MapArgs,
     /// Key
-    #[arg(value_name = "KEY")]
-    key: String,
-    /// Protocol of the map, as NAME or NAMESPACE/NAME
-    #[arg(long, value_name = "PROTOCOL", default_value = "default")]
-    protocol: String,
+    #[arg(value_name = "KEY", required_unless_present = "default_map")]
+    key: Option<String>,
     #[command(flatten)]
     security: SecurityArgs,
 }
@@ -100,8 +129,8 @@ pub struct PutArgs {
     #[command(flatten)]
     key: KeyArgs,
     /// Value; - reads it from standard input
-    #[arg(value_name = "VALUE")]
-    value: OsString,
+    #[arg(value_name = "VALUE", required_unless_present = "default_map")]
+    value: Option<OsString>,
     /// Change the key only if it has this version
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     version: u64,
@@ -118,9 +147,9 @@ pub struct RemoveArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The standby is another Ombak server. All partitions are copied, and then it follows what changes, for as long as the command
-runs. Started again it resumes; a standby that is new, or was down for longer than tombstones are kept
-(map_tombstone_retention_ms), is compared key by key first: keys that only the standby has are removed there.
+The standby is another Ombak server. The command copies all partitions, then streams changes until you stop it.
+When restarted, it resumes where it stopped. If the standby is new, or was down for longer than
+map_tombstone_retention_ms, all keys are compared first. Keys that exist only on the standby are then deleted.
 
 Examples:
   ombak map backup --to standby.example:5678
@@ -130,10 +159,10 @@ pub struct BackupArgs {
     /// gRPC address of the standby: HOST:PORT, or a URL with http or https; https implies --tls
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
-    /// Exit when the standby has everything; fail if it stays unreachable for 3 seconds
+    /// Exit when the standby has caught up; fail if it stays unreachable for 3 seconds
     #[arg(long)]
     once: bool,
-    /// Compare all keys, even if the standby is known
+    /// Compare all keys instead of resuming from the last position
     #[arg(long)]
     compare_all: bool,
     #[command(flatten)]
@@ -142,17 +171,23 @@ pub struct BackupArgs {
 
 pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<Outcome, CliError> {
     match command {
-        MapCommand::Get(key) => print(ask(key, None, config).await?),
-        MapCommand::Put(PutArgs { key, value, version }) => {
-            let value = WireBytes(read_value(value)?.into());
-            print(ask(key, Some(MapChange::Put { value, version: *version }), config).await?)
+        MapCommand::Get(args) => {
+            let [key] = args.map.operands([args.key.as_deref().map(OsStr::new)])?;
+            print(ask(args, key, None, config).await?)
         }
-        MapCommand::Remove(RemoveArgs { key, version }) => {
-            print(ask(key, Some(MapChange::Remove { version: *version }), config).await?)
+        MapCommand::Put(PutArgs { key: args, value, version }) => {
+            let [key, value] = args.map.operands([args.key.as_deref().map(OsStr::new), value.as_deref()])?;
+            let value = WireBytes(read_value(value)?.into());
+            print(ask(args, key, Some(MapChange::Put { value, version: *version }), config).await?)
+        }
+        MapCommand::Remove(RemoveArgs { key: args, version }) => {
+            let [key] = args.map.operands([args.key.as_deref().map(OsStr::new)])?;
+            print(ask(args, key, Some(MapChange::Remove { version: *version }), config).await?)
         }
         MapCommand::List(ListArgs { json, security }) => list(*json, security, config).await,
-        MapCommand::Keys(KeysArgs { map, protocol, list: ListArgs { json, security } }) => {
-            let (map, protocol, mut printer) = (name(map), name(protocol), ListPrinter::new("keys", *json));
+        MapCommand::Keys(KeysArgs { map, list: ListArgs { json, security } }) => {
+            map.operands([])?;
+            let ((protocol, map), mut printer) = (map.names(), ListPrinter::new("keys", *json));
             let print = |page: Vec<MapPlace>| {
                 let found = page.iter().filter(|place| place.map == map && place.protocol == protocol);
                 found.for_each(|place| printer.push_name(place.key.as_bytes()));
@@ -167,14 +202,21 @@ pub(crate) async fn run(command: &MapCommand, config: &Config) -> Result<Outcome
 }
 
 /// Reads or changes a key at the server of the data directory, or at the primary that it names.
-async fn ask(args: &KeyArgs, change: Option<MapChange>, config: &Config) -> Result<ControlReply, CliError> {
-    let key = key_of(place(args));
+async fn ask(
+    args: &KeyArgs,
+    key: &OsStr,
+    change: Option<MapChange>,
+    config: &Config,
+) -> Result<ControlReply, CliError> {
+    let (protocol, map) = args.map.names();
+    let place = || MapPlace { protocol: protocol.clone(), map: map.clone(), key: key.to_string_lossy().into_owned() };
+    let key = key_of(place());
     loop {
         let primaries = Primaries::ask(&args.security, config).await?;
         let Some((client, partition)) = primaries.of_key(&key)? else {
             let request = match change {
-                None => Request::MapGet { place: place(args) },
-                Some(change) => Request::MapChange { place: place(args), change },
+                None => Request::MapGet { place: place() },
+                Some(change) => Request::MapChange { place: place(), change },
             };
             return Ok(control::ask(&config.data_dir, &request).await?);
         };
@@ -248,10 +290,6 @@ fn joined((namespace, name): (String, String)) -> String {
     if namespace.is_empty() && !name.contains('/') { name } else { format!("{namespace}/{name}") }
 }
 
-fn place(KeyArgs { map, key, protocol, .. }: &KeyArgs) -> MapPlace {
-    MapPlace { protocol: name(protocol), map: name(map), key: key.clone() }
-}
-
 /// Splits `NAMESPACE/NAME`. Without a slash the namespace is empty.
 fn name(text: &str) -> (String, String) {
     let (namespace, name) = text.split_once('/').unwrap_or(("", text));
@@ -306,8 +344,8 @@ async fn backup(args: &BackupArgs, data_dir: &Path) -> Result<Outcome, CliError>
         match (&lost, &progress.problem) {
             // Only a terminal shows the bar.
             _ if !bar.is_hidden() => {}
-            (None, Some(problem)) => warn(format_args!("{} is lost ({problem}); trying again", args.to)),
-            (Some(_), None) => warn(format_args!("{} is reached", args.to)),
+            (None, Some(problem)) => warn(format_args!("{} is unreachable ({problem}); trying again", args.to)),
+            (Some(_), None) => warn(format_args!("connected to {}", args.to)),
             _ => {}
         }
         let since = lost.map_or_else(Instant::now, |(since, _)| since);
@@ -330,13 +368,13 @@ fn show(bar: &ProgressBar, args: &BackupArgs, progress: &StandbyProgress) {
     let StandbyProgress { phase, compared, keys, acknowledged, behind, problem } = progress;
     let to = &args.to;
     let (message, done, all) = match (phase, problem) {
-        (StandbyPhase::Connecting, Some(problem)) => (format!("{to} is lost ({problem})"), 0, 0),
-        (StandbyPhase::Connecting, None) => (format!("reaching {to}"), 0, 0),
+        (StandbyPhase::Connecting, Some(problem)) => (format!("{to} is unreachable ({problem})"), 0, 0),
+        (StandbyPhase::Connecting, None) => (format!("connecting to {to}"), 0, 0),
         // The number of keys may have grown meanwhile.
         (StandbyPhase::Comparing, _) => {
             (format!("comparing with {to}, {acknowledged} sent"), *compared, *keys.max(compared))
         }
-        (StandbyPhase::Following, _) => (format!("{to} follows"), *acknowledged, acknowledged + behind),
+        (StandbyPhase::Following, _) => (format!("replicating to {to}"), *acknowledged, acknowledged + behind),
     };
     bar.set_length(all);
     bar.set_position(done);

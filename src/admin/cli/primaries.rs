@@ -93,8 +93,9 @@ impl<'a> Primaries<'a> {
         let mut after = Bytes::new();
         loop {
             let page = self.unless_replaced(partition, client.keys(partition, after)).await;
-            let (keys, next) =
-                page.ok_or_else(|| CliError::failed("a primary has changed: run the command again".to_owned()))??;
+            let (keys, next) = page.ok_or_else(|| {
+                CliError::failed("the primary changed during the scan: run the command again".to_owned())
+            })??;
             let goes_on = take(keys.iter().map(place_of).collect())?;
             if !goes_on || next.is_empty() {
                 return Ok(goes_on);

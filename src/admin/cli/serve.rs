@@ -12,23 +12,34 @@ use crate::admin::config::Flags;
 Examples:
   ombak serve
   ombak --data-dir /var/lib/ombak serve --pbc 0.0.0.0:8087
+  ombak serve --pbc-preview 127.0.0.1:8088
   OMBAK_LOG=debug ombak serve --pbc 127.0.0.1:8087 --pbc '[::1]:8087'")]
 pub struct ServeArgs {
-    /// Address to serve Riak clients on; may be given more than once [default: 127.0.0.1:8087]
+    /// Listen address for Riak's Protocol Buffers API; may be repeated [default: 127.0.0.1:8087]
     #[arg(long = "pbc", value_name = "ADDR")]
     pub pbc_listen: Vec<String>,
-    /// Address to serve Riak clients on over HTTP, or off [default: 127.0.0.1:8098]
+    /// Listen address for HTTP, or off [default: 127.0.0.1:8098]
     #[arg(long = "http", value_name = "ADDR|off")]
     pub http_listen: Option<String>,
-    /// Address to serve Atomix maps over gRPC on, or off [default: 127.0.0.1:5678]
+    /// Listen address for Atomix maps over gRPC, or off [default: 127.0.0.1:5678]
     #[arg(long = "grpc", value_name = "ADDR|off")]
     pub grpc_listen: Option<String>,
     /// `--node-name`; its help is no doc comment because rustdoc would read a link in it.
-    #[arg(long, value_name = "NAME", help = "The node name that clients are told [default: riak@127.0.0.1]")]
+    #[arg(long, value_name = "NAME", help = "Node name reported to clients [default: riak@127.0.0.1]")]
     pub node_name: Option<String>,
-    /// What is logged: a level or directives [default: info, and warnings of the storage engine]
+    /// Log level or filter directives [default: info, but warn for the storage engine]
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
+}
+
+/// All flags of `serve`. [`ServeArgs`] is public and cannot gain fields.
+#[derive(Debug, Args)]
+pub(crate) struct ServeCommand {
+    #[command(flatten)]
+    pub(crate) args: ServeArgs,
+    /// Additional address for clients that send the published MapOp layout (adds = 1, removes = 2, updates = 3)
+    #[arg(long = "pbc-preview", value_name = "ADDR|off")]
+    pub(crate) pbc_preview_listen: Option<String>,
 }
 
 impl ServeArgs {

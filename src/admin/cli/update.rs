@@ -43,13 +43,13 @@ pub struct UpdateArgs {
     /// Operation as JSON
     #[arg(allow_negative_numbers = true)]
     operation: OsString,
-    /// Context that `fetch` has printed; removes take away only what it covers
+    /// Context printed by `fetch`; removes then affect only the data that this fetch saw
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     context: Option<Bytes>,
     /// Data type of the operation; without it, the server is asked first
     #[arg(long = "as", value_name = "DATATYPE", value_parser = data_type_names())]
     datatype: Option<DataType>,
-    /// Name of this update: Ombak applies it once, however often it is sent. Riak, and Ombak before 0.3.0, ignore it
+    /// Unique key that makes this update safe to retry. Ignored by Riak, and by Ombak before 0.3.0
     #[arg(long, value_name = "TEXT")]
     idempotency_key: Option<String>,
     /// Replicas that must confirm: a number, one, quorum or all
@@ -62,7 +62,7 @@ pub struct UpdateArgs {
 
 fn data_type_names() -> impl TypedValueParser<Value = DataType> {
     PossibleValuesParser::new(DataType::ALL.map(DataType::name))
-        .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is no data type"))
+        .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is not a data type"))
 }
 
 pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, CliError> {
@@ -77,13 +77,17 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
         }
     };
     if context.is_some() && args.context.is_some() {
-        return Err(CliError::Argument { argument: "--context", reason: "the operation has one too".to_owned() });
+        return Err(CliError::Argument {
+            argument: "--context",
+            reason: "the operation already contains a context".to_owned(),
+        });
     }
     if config.map_op_layout == MapOpLayout::Preview && matches!(operation, Operation::Map(_)) {
-        let reason = "map_op_layout is \"preview\", where a remove of this command would be an add: use `ombak pbc call --preview`";
+        let reason =
+            "map_op_layout is \"preview\", but this command sends the released layout: use `ombak pbc call --preview`";
         match args.target.server.host {
             None => return Err(CliError::failed(reason.to_owned())),
-            Some(_) => warn(format!("{reason}. It is sent to --host all the same")),
+            Some(_) => warn(format!("{reason}. Sending it anyway because --host was given")),
         }
     }
     let request = DtUpdateReq {

@@ -93,14 +93,14 @@ impl MapClient {
             let status = match timeout(ANSWER_TIMEOUT, send(connection)).await {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) => status,
-                Err(_) => return Err(self.error("no answer in time: outcome unknown")),
+                Err(_) => return Err(self.error("the request timed out: outcome unknown")),
             };
             // Only a request that was not begun gets this address.
             let Some(primary) = header::primary(status.metadata()).filter(|_| redirects < REDIRECTS_MAX) else {
                 // A status with a source is not the server's, but that of a broken connection.
                 let is_broken = std::error::Error::source(&status).is_some();
                 return Err(self.error(if is_broken {
-                    "the connection broke: outcome unknown"
+                    "the connection was lost: outcome unknown"
                 } else {
                     status.message()
                 }));

@@ -45,7 +45,9 @@ impl<U: Message + Default> Decoder for BoundedDecoder<U> {
         let size_bytes = message.remaining();
         let max = FIELDS_FREE + size_bytes / FIELD_BYTES_MIN;
         if size_bytes > max && fields(message.chunk()).nth(max).is_some() {
-            return Err(Status::resource_exhausted(format!("a message of {size_bytes} bytes may have {max} fields")));
+            return Err(Status::resource_exhausted(format!(
+                "a message of {size_bytes} bytes is limited to {max} fields"
+            )));
         }
         self.0.decode(message)
     }

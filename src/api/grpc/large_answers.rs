@@ -43,7 +43,7 @@ pub(super) fn in_pieces(mut response: Response<Body>, patience: Duration) -> Res
             send(body, &pieces, patience).await
         });
         // Nothing is read after the trailers. So only an answer that was given up comes to this error.
-        let given_up = tokio_stream::once(Err(Status::cancelled("the answer was not read in time")));
+        let given_up = tokio_stream::once(Err(Status::cancelled("the client did not read the response in time")));
         Body::new(StreamBody::new(ReceiverStream::new(receiver).chain(given_up)))
     })
 }

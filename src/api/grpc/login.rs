@@ -105,7 +105,11 @@ where
 }
 
 fn member_name(peer: Option<&Peer>) -> Result<Arc<str>, Status> {
-    let nobody = || Status::unauthenticated("security is enabled, so a member must show a certificate of tls_ca_file");
+    let nobody = || {
+        Status::unauthenticated(
+            "security is enabled, so a member must present a certificate signed by a CA in tls_ca_file",
+        )
+    };
     peer.and_then(|peer| peer.common_name.clone()).ok_or_else(nobody)
 }
 
@@ -125,11 +129,11 @@ async fn log_in(logins: &Logins, headers: &HeaderMap, peer: Option<&Peer>) -> Re
         if let Some(peer) = peer {
             peer.caller.log_plain_text();
         }
-        return Err(Status::unauthenticated("security is enabled, and no login is taken without TLS"));
+        return Err(Status::unauthenticated("security is enabled, so authentication requires TLS"));
     };
     let (user, password) = match headers.get("authorization") {
         Some(header) => parse_authorization(header.as_bytes()).ok_or_else(|| {
-            let reason = "the header authorization is no login";
+            let reason = "the authorization header is malformed";
             caller.log_refused(&reason);
             Status::unauthenticated(reason)
         })?,
@@ -144,7 +148,7 @@ async fn log_in(logins: &Logins, headers: &HeaderMap, peer: Option<&Peer>) -> Re
 
 /// The permissions of a request's sender. A request that bypassed [`Guarded`] has none.
 pub(super) fn sender(extensions: &Extensions) -> Result<Access, Status> {
-    extensions.get::<Access>().cloned().ok_or_else(|| Status::unauthenticated("nobody was let in"))
+    extensions.get::<Access>().cloned().ok_or_else(|| Status::unauthenticated("the request is not authenticated"))
 }
 
 /// Checks that a client has a permission on a map. Only the map's own name counts, not its protocol.

@@ -19,6 +19,7 @@ use super::login::{permit, sender};
 use super::options::GrpcOptions;
 use super::replication::Backup;
 use super::streams::Streams;
+use super::target::Target;
 use super::{header, large_answers, monitored};
 use crate::domain::atomix::{Condition, MapKey, Partition, Versioned};
 use crate::engine::atomix::{MapError, Maps};
@@ -44,14 +45,9 @@ impl MapServer {
         header: Option<RequestHeader>,
         key: String,
     ) -> Result<(Partition, MapKey), Status> {
-        let (mut partition, map) = header::parse(header);
-        permit(sender, permission, &map)?;
-        let key = MapKey { map, key: key.into() };
-        if partition == 0 && self.options.partition_auto {
-            partition = self.maps.partitions().home_of(&key.key).number();
-        }
-        let partition = self.maps.locate(partition, &key).map_err(|error| status(&error))?;
-        Ok((partition, key))
+        let target = Target::of(header, self.options.partition_auto);
+        permit(sender, permission, &target.map)?;
+        target.locate(&self.maps, key)
     }
 
     /// Returns the term in which a member of a group serves a request.

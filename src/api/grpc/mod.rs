@@ -25,6 +25,7 @@ mod replication;
 mod server;
 mod standby;
 mod streams;
+mod target;
 mod trace;
 
 pub(crate) use self::client::{ClientError, MapClient};

@@ -4,18 +4,20 @@
 //! limit is reached, or when the sender does not read its answers, the server reads no further requests. The flow
 //! control of HTTP/2 then stops the sender.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use prost::Message;
 use tonic::{Code, Status, Streaming};
 
 use super::error::{settled, status, usual};
-use super::generated::atomix::pb::map::{BackupRequest, BackupResponse, Entry as WireEntry};
+use super::generated::atomix::pb::map::{BackupRequest, BackupResponse};
 use super::header;
 use super::login::permit;
 use super::options::GrpcOptions;
 use super::streams::{self, Streams};
-use crate::domain::atomix::{MapEntry, MapKey, MapName, Partition};
+use super::target::Target;
+use crate::domain::atomix::Partition;
 use crate::engine::atomix::{Entries, Maps};
 use crate::security::{Access, Permission};
 use crate::support::receipt::Receipt;
@@ -94,6 +96,12 @@ impl Backup {
                         run = Some((partition, vec![entries]));
                     }
                 },
+                Ok(Checked::Split(parts)) => {
+                    self.commit(run.take(), answers).await?;
+                    let stored = self.store_parts(parts).await;
+                    answer(answers, header_of(stored.is_ok())).await?;
+                    stored?;
+                }
                 Err(status) => {
                     self.commit(run.take(), answers).await?;
                     answer(answers, header_of(false)).await?;
@@ -107,56 +115,68 @@ impl Backup {
     async fn commit(&self, run: Option<(Partition, Vec<Entries>)>, answers: &Answers) -> Result<(), Status> {
         let Some((partition, requests)) = run else { return Ok(()) };
         let count = requests.len();
-        let mut receipt = Receipt::default();
-        let applied = self.maps.apply(partition, requests, &mut receipt).await;
-        let applied = match settled(applied, receipt).await {
-            Ok(applied) => applied,
-            Err(error) => {
-                answer(answers, header_of(false)).await?;
-                let status = status(&error);
-                let internal = matches!(status.code(), Code::Unknown | Code::DataLoss);
-                return Err(if internal { Status::internal(error.to_string()) } else { status });
-            }
-        };
-        for _ in 0..applied.requests {
+        let stored = self.store(partition, requests).await;
+        let stored_count = stored.as_ref().map_or(0, |count| *count);
+        for _ in 0..stored_count {
             answer(answers, header_of(true)).await?;
         }
-        if applied.requests < count {
+        if stored_count < count {
             answer(answers, header_of(false)).await?;
-            return Err(Status::failed_precondition("stale term"));
+            return Err(stored.err().unwrap_or_else(stale_term));
         }
         Ok(())
+    }
+
+    /// Stores one request partition by partition. After a failure, the earlier partitions keep their entries.
+    async fn store_parts(&self, parts: BTreeMap<Partition, Entries>) -> Result<(), Status> {
+        for (partition, entries) in parts {
+            if self.store(partition, vec![entries]).await? == 0 {
+                return Err(stale_term());
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores requests durably, stopping at the first one with a stale term. Returns how many were stored.
+    async fn store(&self, partition: Partition, requests: Vec<Entries>) -> Result<usize, Status> {
+        let mut receipt = Receipt::default();
+        let applied = self.maps.apply(partition, requests, &mut receipt).await;
+        settled(applied, receipt).await.map(|applied| applied.requests).map_err(|error| {
+            let status = status(&error);
+            let internal = matches!(status.code(), Code::Unknown | Code::DataLoss);
+            if internal { Status::internal(error.to_string()) } else { status }
+        })
     }
 
     /// Checks a whole request before any part of it is stored.
     fn check(&self, request: BackupRequest) -> Result<Checked, Status> {
         let BackupRequest { header, entries } = request;
-        let is_bare = header.is_none();
-        let (number, map) = header::parse(header);
-        // The permission is checked for each request, so that a revoke ends the stream.
-        if !is_bare || !entries.is_empty() {
-            permit(&self.sender, Permission::ATOMIX_BACKUP, &map)?;
-        }
-        if entries.is_empty() {
-            // A barrier concerns the whole stream. If it names a map, that must exist.
-            if !is_bare {
-                self.maps.find(number, &map).map_err(|error| status(&error))?;
-            }
+        if header.is_none() && entries.is_empty() {
             return Ok(Checked::Barrier);
         }
+        let target = Target::of(header, self.options.partition_auto);
+        // The permission is checked for each request, so that a revoke ends the stream.
+        permit(&self.sender, Permission::ATOMIX_BACKUP, &target.map)?;
         let entries_max = self.options.entries_per_request_max;
         if entries.len() > entries_max {
-            return Err(Status::resource_exhausted(format!("a request may have {entries_max} entries")));
+            return Err(Status::resource_exhausted(format!("a request is limited to {entries_max} entries")));
         }
-        let partition = self.maps.find(number, &map).map_err(|error| status(&error))?;
-        let parse = |entry| self.parse(number, &map, entry);
-        Ok(Checked::Entries(partition, entries.into_iter().map(parse).collect::<Result<_, _>>()?))
-    }
+        // The map must exist even if there are no entries. Every map has a partition 1.
+        let found = self.maps.find(target.partition.unwrap_or(1), &target.map);
+        let found = found.map_err(|error| target.status(&self.maps, &error))?;
+        let named = target.partition.map(|_| found);
 
-    fn parse(&self, number: u32, map: &MapName, entry: WireEntry) -> Result<(MapKey, MapEntry), Status> {
-        let (key, entry) = header::parse_entry(map, entry)?;
-        self.maps.check_entry(number, &key, &entry).map_err(|error| status(&error))?;
-        Ok((key, entry))
+        let mut parts = BTreeMap::<Partition, Entries>::new();
+        for entry in entries {
+            let (key, entry) = header::parse_entry(&target.map, entry)?;
+            let partition = named.unwrap_or_else(|| self.maps.partitions().home_of(&key.key));
+            self.maps.check_entry(partition.number(), &key, &entry).map_err(|error| status(&error))?;
+            parts.entry(partition).or_default().push((key, entry));
+        }
+        if parts.len() > 1 {
+            return Ok(Checked::Split(parts));
+        }
+        Ok(parts.pop_first().map_or(Checked::Barrier, |(partition, entries)| Checked::Entries(partition, entries)))
     }
 }
 
@@ -179,6 +199,12 @@ async fn unreadable(status: Status, answers: &Answers) -> Result<(), Status> {
 enum Checked {
     Barrier,
     Entries(Partition, Entries),
+    /// Entries for several partitions, from a request that does not name one.
+    Split(BTreeMap<Partition, Entries>),
+}
+
+fn stale_term() -> Status {
+    Status::failed_precondition("stale term")
 }
 
 fn header_of(kept: bool) -> BackupResponse {
@@ -187,13 +213,14 @@ fn header_of(kept: bool) -> BackupResponse {
 
 /// Sends an answer. This waits while the peer does not read.
 async fn answer(answers: &Answers, response: BackupResponse) -> Result<(), Status> {
-    answers.send(Ok(response)).await.map_err(|_| Status::cancelled("the peer left"))
+    answers.send(Ok(response)).await.map_err(|_| Status::cancelled("the peer disconnected"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::api::grpc::generated::atomix::pb::headers::RequestHeader;
+    use crate::api::grpc::generated::atomix::pb::map::Entry as WireEntry;
     use crate::api::grpc::generated::atomix::primitive::PrimitiveId;
 
     #[test]

@@ -197,7 +197,7 @@ impl GrpcServer {
             }
             () = drained => tracing::warn!(
                 target: "ombak::grpc::server",
-                "gRPC connections did not end in time and are cut"
+                "closing gRPC connections that did not finish before the shutdown timeout"
             ),
             () = following => {}
         }

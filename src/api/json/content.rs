@@ -107,7 +107,7 @@ fn document_in(sibling: Raw<'_>) -> Result<Option<Raw<'_>>, Mismatch> {
     for (name, member) in sibling.members().into_iter().flatten() {
         for (word, found) in [("value", &mut value), ("json", &mut json)] {
             if name.is(word) && found.replace(member).is_some() {
-                return Err(Mismatch::from("is there twice").within(word.as_bytes()));
+                return Err(Mismatch::from("appears more than once").within(word.as_bytes()));
             }
         }
     }
@@ -143,7 +143,7 @@ fn read_with(term: &Term, mut value: Option<Bytes>) -> Result<Content, Mismatch>
             b"deleted" => content.deleted = shape::boolean(term)?,
             // `ombak get` prints it.
             b"vtag" => {}
-            _ => return Err(format!("is unknown; a sibling has {NAMES}").into()),
+            _ => return Err(format!("is unknown; the fields of a sibling are {NAMES}").into()),
         }
         Ok(())
     })?;

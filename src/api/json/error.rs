@@ -24,7 +24,7 @@ pub(crate) enum Fault {
     Updates,
     #[error("`{0}` does not end in _counter, _set, _register, _flag or _map")]
     FieldName(String),
-    #[error("maps may be nested {0} deep")]
+    #[error("maps may be nested at most {0} levels deep")]
     TooDeep(usize),
     /// The JSON that begins with `excerpt` is no operation for this kind of value.
     #[error("{reason}")]

@@ -112,7 +112,9 @@ impl Parser {
                 _ => return Err(refuse(format!("a {kind} has no `{}`, only `add`{verbs}", print::text(verb)))),
             };
             if !self.is_extended() && verb.ends_with(b"_all") != matches!(value, Term::List(_)) {
-                return Err(refuse("a verb takes a list exactly if it ends in `_all`".to_owned()));
+                return Err(refuse(
+                    "`add_all` and `remove_all` require a list; `add` and `remove` require a single value".to_owned(),
+                ));
             }
             each(verb, value, |member| {
                 changes.push((is_added, self.scalar(member).map_err(refuse)?));
@@ -209,7 +211,7 @@ fn take_context(operation: &mut Term) -> Result<Option<Bytes>> {
 
 /// The amount by which a counter changes.
 fn counter(operation: &Term, dialect: Dialect) -> Result<i64> {
-    const FORMS: &str = r#"a counter takes an integer of 64 bits, {"increment": N} or {"decrement": N}"#;
+    const FORMS: &str = r#"a counter takes a 64-bit integer, {"increment": N} or {"decrement": N}"#;
     let refuse = || invalid("counter", operation, FORMS);
     let amount = |term: &Term| match term {
         Term::Integer(amount) => i64::try_from(*amount).ok(),

@@ -37,7 +37,7 @@ pub(crate) fn members<'a>(
 ) -> Result<(), Mismatch> {
     let mut names = HashSet::new();
     Object::of(term).ok_or("must be a JSON object")?.members().try_for_each(|(name, value)| {
-        let read = if names.insert(name) { read(name, value) } else { Err("is there twice".into()) };
+        let read = if names.insert(name) { read(name, value) } else { Err("appears more than once".into()) };
         read.map_err(|mismatch| mismatch.within(name))
     })
 }
@@ -74,5 +74,5 @@ pub(crate) fn integer(term: &Term) -> Result<i64, Mismatch> {
         Term::Float(number) if number.fract() == 0.0 && number.abs() < 2_f64.powi(53) => Some(number as i64),
         _ => None,
     };
-    Ok(number.ok_or("must be an integer of 64 bits, without quotes")?)
+    Ok(number.ok_or("must be a 64-bit integer, without quotes")?)
 }

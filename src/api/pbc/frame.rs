@@ -44,9 +44,12 @@ pub fn header(code: u8, payload_bytes: usize) -> Result<[u8; HEADER_BYTES], Fram
 pub(crate) fn cut(arrived: &[u8]) -> String {
     match FrameCodec::announced_bytes(arrived) {
         Some(length) => {
-            format!("it is cut after {} of the {length} bytes that its length announces", arrived.len() - LENGTH_BYTES)
+            format!(
+                "truncated after {} of the {length} bytes declared in the length prefix",
+                arrived.len() - LENGTH_BYTES
+            )
         }
-        None => format!("it is cut after {} of the {LENGTH_BYTES} bytes of its length", arrived.len()),
+        None => format!("truncated after {} of the {LENGTH_BYTES} bytes of its length prefix", arrived.len()),
     }
 }
 
@@ -57,7 +60,7 @@ pub enum FrameError {
     #[error("a frame of length 0 has no code")]
     ZeroLength,
     /// The frame is longer than allowed. The rest of it was not read.
-    #[error("a frame of {length_bytes} bytes is longer than the {max_bytes} accepted")]
+    #[error("a frame of {length_bytes} bytes is longer than the limit of {max_bytes} bytes")]
     TooLarge {
         /// The declared length, which includes the code.
         length_bytes: usize,

@@ -5,9 +5,9 @@ use crate::domain::datatype::limits::LimitError;
 /// The text for a limit that a put exceeds.
 pub(crate) fn metadata_limit(error: LimitError) -> String {
     match error {
-        LimitError::Elements { max } => format!("an object may have {max} links, metadata and index entries"),
+        LimitError::Elements { max } => format!("an object is limited to {max} links, metadata and index entries"),
         LimitError::Names { max } => {
-            format!("the names of bucket, key and index may have {max} bytes in all, counted for each index entry")
+            format!("the bucket, key and index names, summed over all index entries, are limited to {max} bytes")
         }
         LimitError::Member { .. } | LimitError::FieldName { .. } => error.to_string(),
     }

@@ -45,10 +45,12 @@ pub enum MapError {
     #[error("the partition is busy")]
     Busy,
     /// The partition has no more numbers for new versions.
-    #[error("the partition has no numbers left")]
+    #[error("the partition has run out of version or term numbers")]
     NumbersExhausted,
     /// The data directory has maps with another number of partitions.
-    #[error("the maps of this data directory have {found} partitions and not {configured}; set map_partitions to that")]
+    #[error(
+        "the maps of this data directory have {found} partitions and not {configured}; set map_partitions to {found}"
+    )]
     OtherPartitions {
         /// The number in the directory.
         found: u32,

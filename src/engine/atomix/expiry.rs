@@ -38,7 +38,7 @@ async fn run(maps: Weak<Inner>, pause: Duration) {
             Ok(()) => {}
             Err(MapError::Store(error)) if error.is_disk_full() => {}
             Err(MapError::Store(StoreError::Closed | StoreError::ReadOnly { .. })) => return,
-            Err(error) => tracing::warn!(%error, "removed keys of a map could not be forgotten"),
+            Err(error) => tracing::warn!(%error, "cannot delete the expired tombstones of the Atomix maps"),
         }
     }
 }

@@ -59,7 +59,9 @@ impl Maps {
         match self.try_close().await {
             // The store itself reports these failures.
             Ok(()) | Err(StoreError::Closed | StoreError::ReadOnly { .. }) => {}
-            Err(error) => tracing::warn!(%error, "the maps end as after a crash"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot close the Atomix maps cleanly; the next startup will recover them")
+            }
         }
     }
 

@@ -126,5 +126,5 @@ fn record_name(partition: Partition) -> Bytes {
 }
 
 fn damaged() -> StoreError {
-    StoreError::Damaged { what: "marks of a map's partition" }
+    StoreError::Damaged { what: "state of an Atomix partition" }
 }

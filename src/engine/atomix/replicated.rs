@@ -90,7 +90,7 @@ impl Maps {
 
     /// Refuses writes until a restart, even if the store takes them again. No write may come before the membership.
     pub(crate) fn seal(&self) {
-        let reason = "the membership of the maps in their group could not be stored: restart the server".to_owned();
+        let reason = "the group membership could not be stored: restart the server".to_owned();
         self.inner.sealed.get_or_init(|| StoreError::ReadOnly { kind: FailureKind::Other, reason });
     }
 

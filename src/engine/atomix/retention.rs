@@ -74,7 +74,7 @@ fn millis(duration: Duration) -> u64 {
 }
 
 fn damaged() -> StoreError {
-    StoreError::Damaged { what: "time that maps remember removals" }
+    StoreError::Damaged { what: "tombstone retention time of the Atomix maps" }
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl Etcd {
         let current = self.current.load(Ordering::Relaxed);
         let connection = &self.connections[current];
         let answer = tokio::time::timeout(self.timeout, connection.ask(call)).await;
-        answer.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|reason| {
+        answer.unwrap_or_else(|_| Err("the request timed out".to_owned())).map_err(|reason| {
             let next = (current + 1) % self.connections.len();
             // Another request may have moved on already.
             let _ = self.current.compare_exchange(current, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -183,7 +183,7 @@ fn stored(view: &View) -> Vec<u8> {
 }
 
 fn parse<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, Status> {
-    let malformed = |error| Status::data_loss(format!("the key {key:?} is not as Ombak writes it: {error}"));
+    let malformed = |error| Status::data_loss(format!("the key {key:?} has an invalid value: {error}"));
     serde_json::from_slice(value).map_err(malformed)
 }
 

@@ -43,8 +43,8 @@ fn a_frame_is_encoded_and_its_reply_decoded_without_a_server() {
 fn a_cut_or_damaged_stream_is_reported_with_its_offset() {
     let (server, ping) = (Server::start(), frame(1, b""));
     for (rest, printed, told) in [
-        (&b"\0\0"[..], 1, "cut after 2 of the 4 bytes of its length"),
-        (b"\0\0\0\x09\x09\x0a", 1, "cut after 2 of the 9 bytes"),
+        (&b"\0\0"[..], 1, "truncated after 2 of the 4 bytes of its length"),
+        (b"\0\0\0\x09\x09\x0a", 1, "truncated after 2 of the 9 bytes"),
         (b"\0\0\0\0\0\0\0\x01\x01", 1, "a frame of length 0"),
         (b"\xff\xff\xff\xff", 1, "is longer than"),
         (b"\0\0\0\x01\x23\0\0\0\x01\x01", 2, "no message has the code 35"),
@@ -84,7 +84,10 @@ fn calls_share_a_connection_follow_streams_and_fail_after_an_error() {
     assert!(text(&output.stderr).contains("line 2: RpbGetReq, column 11: field 'buckt'"), "{output:?}");
     for command in ["pbc call -", "pbc encode -"] {
         let output = run(&server, command, b"RpbPingReq\n\nRpbGetReq bucket: '\xff'");
-        assert!(output.status.code() == Some(2) && text(&output.stderr).contains("line 3 is no UTF-8"), "{output:?}");
+        assert!(
+            output.status.code() == Some(2) && text(&output.stderr).contains("line 3 is not valid UTF-8"),
+            "{output:?}"
+        );
     }
 }
 
@@ -176,7 +179,8 @@ fn under_the_preview_layout_adds_are_sent_and_released_removes_are_not() {
     assert!(code == 1 && told.contains("not sent"), "{told}");
     assert_eq!((run(&remove).0, fields(&server)), (1, json!({"s_set": []})));
     let (code, told) = run(&[&remove[..], &["--host", &host]].concat());
-    assert!(code == 0 && told.contains("would be an add"), "{told}");
+    assert!(code == 1 && told.contains("--preview") && told.contains("only Preview is accepted"), "{told}");
+    assert_eq!(fields(&server), json!({"s_set": []}));
 }
 
 #[test]
@@ -194,7 +198,7 @@ fn a_frame_that_makes_no_sense_is_logged() {
     let server = Server::start();
     for (bytes, reason) in [
         (&b"GET /"[..], "a frame of 1195725856 bytes is longer than the "),
-        (b"\x01\0\0\0\x01", "cut after 1 of the 16777216 bytes"),
+        (b"\x01\0\0\0\x01", "truncated after 1 of the 16777216 bytes"),
         (b"\0\0\0\0", "a frame of length 0"),
         (b"\0\0\0\x02\x09\x0a", "malformed payload of message code 9"),
     ] {
@@ -204,4 +208,42 @@ fn a_frame_that_makes_no_sense_is_logged() {
         while connection.receive_or_end().is_some() {}
         assert_eq!(server.logged(reason).len(), 1, "{reason}");
     }
+}
+
+#[test]
+fn update_removes_a_field_without_a_layout_warning() {
+    let server = Server::start();
+    server.printed(&["update", "maps/b", "k", r#"{"update":{"n_counter":1}}"#]);
+    server.printed(&["update", "maps/b", "k", r#"{"remove":"n_counter"}"#]);
+    assert_eq!((fields(&server), server.logged(GUESSED).len()), (json!({}), 0));
+}
+
+#[test]
+fn printable_utf8_is_printed_as_text_and_can_be_read_back() {
+    let server = Server::start();
+    for key in ["Århus 波🌊", r#"\"é\\303\\é\n"#, r"\303\205\377", r"\302\233", r"\342\200\256"] {
+        let field = format!("key: \"{key}\"");
+        let encoded = run(&server, "pbc encode RpbGetReq -", field.as_bytes()).stdout;
+        assert_eq!(text(&run(&server, "pbc decode", &encoded).stdout), format!("RpbGetReq\n  {field}\n"));
+    }
+}
+
+#[test]
+fn unexpected_characters_are_named() {
+    for (fields, expected) in [
+        ("key: “k”", "column 6: unexpected typographic quote (U+201C)"),
+        ("key:\u{a0}'k'", "column 5: unexpected no-break space (U+00A0)"),
+        ("key: 'é' \u{200b}", "column 10: unexpected character (U+200B)"),
+    ] {
+        let output = ombak().args(["pbc", "encode", "RpbGetReq", fields]).output().unwrap();
+        assert!(text(&output.stderr).contains(expected), "{output:?}");
+    }
+}
+
+#[test]
+fn lines_may_end_in_a_carriage_return() {
+    let server = Server::start();
+    let script = b"# it's a comment\rRpbSetClientIdReq client_id: 'a\rb'\rRpbGetClientIdReq\r";
+    assert_eq!(lines(&run(&server, "pbc call - --json", script))[1]["message"], json!({"client_id": "a\rb"}));
+    assert_eq!(hex(&run(&server, "pbc encode RpbGetReq -", b"# comment\rr: 1\r").stdout), "00000003091801");
 }

@@ -220,5 +220,5 @@ fn refusals_are_the_servers_own_words() {
     let (outcome, _) = against(vec![error_reply("no such type")], &["update", "t/b", "k", "1"]);
     assert_eq!(outcome, Err("no such type".to_owned()));
     let (outcome, _) = against(vec![Reply::Ping], &["del", "b", "k"]);
-    assert_eq!(outcome, Err("the server's reply RpbPingResp does not fit the request".to_owned()));
+    assert_eq!(outcome, Err("the server's response RpbPingResp does not match the request".to_owned()));
 }

@@ -21,7 +21,7 @@ async fn very_many_elements_are_refused() {
 
     let mut standby = StandbyServiceClient::connect(format!("http://{address}")).await.unwrap();
     for (key, reason) in
-        [("", "a message of 40004 bytes may have 9096 fields"), ("long", "a request may have 16000 keys")]
+        [("", "a message of 40004 bytes is limited to 9096 fields"), ("long", "a request is limited to 16000 keys")]
     {
         let keys = vec![KeyDigest { key: key.into(), ..KeyDigest::default() }; 20_000];
         let request = FindMissingRequest { partition: 1, maps: vec![MapName::default()], keys };

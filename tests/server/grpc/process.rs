@@ -190,7 +190,9 @@ async fn protocols_may_be_listed() {
     let server = Server::start_with(&[("OMBAK_GRPC_PROTOCOLS", "default/other, default/test")]);
     let mut client = connect(server.grpc.unwrap()).await;
     put(&mut client, "foo", "bar", 0).await.unwrap();
-    let request = GetRequest { header: None, key: "foo".into() };
+    let mut unlisted = header("foo").unwrap();
+    unlisted.protocol.as_mut().unwrap().name = "unlisted".into();
+    let request = GetRequest { header: Some(unlisted), key: "foo".into() };
     let status = client.get(request).await.unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::NotFound, "map not found"));
 }
@@ -226,7 +228,7 @@ async fn maps_are_served_over_tls_where_a_certificate_is_configured() {
     let mut plain = connect(server.grpc.unwrap()).await;
     assert_eq!(get(&mut plain, "foo").await.unwrap(), Some((b"bar".to_vec(), 1)));
     let warnings = server.warnings();
-    assert!(matches!(&warnings[..], [only] if only.contains("gRPC takes plain text")), "{warnings:?}");
+    assert!(matches!(&warnings[..], [only] if only.contains("gRPC accepts unencrypted")), "{warnings:?}");
 
     let output = serve(&dir.path().join("data"))
         .envs([("OMBAK_TLS_CERTIFICATE_FILE", &key), ("OMBAK_TLS_KEY_FILE", &key)])

@@ -137,14 +137,14 @@ async fn a_standby_that_was_written_to_refuses() {
     put(&mut here, "foo", "2", 0).await.unwrap();
     let output = primary.ombak(&["map", "backup", "--to", &to, "--once"]);
     let errors = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(errors, "ombak: the standby refuses: stale term (FailedPrecondition)\n");
+    assert_eq!(errors, "ombak: the standby refused replication: stale term (FailedPrecondition)\n");
     assert_eq!(get(&mut there, "foo").await.unwrap().unwrap().0, b"taken over");
 
     let itself = primary.grpc.unwrap().to_string();
     let output = primary.ombak(&["map", "backup", "--to", &itself, "--once"]);
     assert_eq!(String::from_utf8(output.stderr).unwrap(), "ombak: the standby is this server itself\n");
     let output = primary.ombak(&["map", "backup", "--to", "no address", "--once"]);
-    assert!(String::from_utf8(output.stderr).unwrap().starts_with("ombak: no address is no address"));
+    assert!(String::from_utf8(output.stderr).unwrap().starts_with("ombak: no address is not a valid address"));
 }
 
 #[tokio::test]

@@ -32,7 +32,8 @@ fn with_large_set() -> Server {
 #[test]
 fn an_error_after_the_write_says_that_it_was_applied() {
     let server = with_large_set();
-    let applied = "the update was applied, but its result cannot be returned: the value is larger than a reply may be";
+    let applied =
+        "the update was applied, but its result cannot be returned: the value exceeds the response size limit";
     let returning =
         |op| Request::DtUpdate(Box::new(DtUpdateReq { return_body: Some(true), ..update_req("sets", "k", op) }));
     let mut connection = server.connect();
@@ -66,7 +67,7 @@ fn very_many_headers_cause_no_panic() {
         ask(&server, "GET /buckets/b/keys/k", &[], "")
     };
     expect(200, "\r\nX-Riak-Meta-23999: v\r\n", &stored_and_read(24_000));
-    expect(500, "more than 24000 names of metadata and indexes", &stored_and_read(50_000));
+    expect(500, "more than 24000 metadata and index headers", &stored_and_read(50_000));
     expect_status(204, &ask(&server, "DELETE /buckets/b/keys/k", &[], ""));
     expect_status(431, &ask(&server, "GET /ping", &vec!["X:"; 25_000], ""));
 }
@@ -79,7 +80,7 @@ fn a_long_name_with_many_index_entries_is_refused() {
     for [bucket, key, index] in [[&long, "k", "a"], ["b", &long, "a"], ["b", "k", &long]] {
         let entries = format!("X-Riak-Index-{index}_bin: {terms}");
         let answer = ask(&server, &format!("PUT /buckets/{bucket}/keys/{key}"), &[TEXT, &entries], "v");
-        expect(413, "may have 33554432 bytes in all, counted for each index entry", &answer);
+        expect(413, "summed over all index entries, are limited to 33554432 bytes", &answer);
     }
 }
 
@@ -90,7 +91,7 @@ fn large_properties_are_refused() {
         let props = format!(r#"{{"props":{{"backend":"{}"}}}}"#, "x".repeat(bytes));
         ask(&server, "PUT /buckets/b/props", &[JSON], &props)
     };
-    expect(400, "a property may have 262144 bytes", &set(300_000));
+    expect(400, "a property is limited to 262144 bytes", &set(300_000));
     expect(413, "larger than 2097152 bytes", &set(3_000_000));
 }
 
@@ -113,6 +114,6 @@ fn members_in_json_are_counted_before_they_are_parsed() {
     let server = Server::start_with(&[("OMBAK_UPDATE_ELEMENTS_MAX", "10")]);
     let post = |body: String| ask(&server, "POST /types/sets/buckets/b/datatypes/k", &[JSON], &body);
     // A parser would find that the list has no end.
-    expect(413, "may name 10 members", &post(format!(r#"{{"add_all":["\\",{}"#, r#""a","#.repeat(2000))));
+    expect(413, "is limited to 10 members", &post(format!(r#"{{"add_all":["\\",{}"#, r#""a","#.repeat(2000))));
     expect_status(204, &post(format!(r#"{{"add":"\"{}"}}"#, ",".repeat(2000))));
 }

@@ -14,7 +14,7 @@ use crate::support::{Connection, Server, after_shell, serve, text};
 const MIB: usize = 1024 * 1024;
 const PUT: u8 = 11;
 const UPDATE: u8 = 82;
-const TOO_MUCH_METADATA: &str = "an object may have 250000 links, metadata and index entries";
+const TOO_MUCH_METADATA: &str = "an object is limited to 250000 links, metadata and index entries";
 
 /// Bytes in nested fields. The outermost number comes first.
 fn at(numbers: &[u32], value: impl Into<Vec<u8>>) -> Vec<u8> {
@@ -53,8 +53,8 @@ fn with_little_memory(server: &Server, requests: impl FnOnce(&mut Connection)) {
 fn repeated_fields_are_counted_before_they_are_built() {
     // The access log decodes each request once more.
     let server = Server::start_with(&[("OMBAK_ACCESS_LOG", "true"), ("OMBAK_SLOW_REQUEST_MS", "0")]);
-    let hooks = "the repeated fields of a request may have 250000 elements";
-    let members = "an update may name 200000 members and fields";
+    let hooks = "the repeated fields of a request are limited to 250000 elements";
+    let members = "an update is limited to 200000 members and fields";
     let lists: [(u8, &[u32], &[u32], &str); 9] = [
         (PUT, &[4], &[6, 9, 10], TOO_MUCH_METADATA),
         (21, &[2], &[4], hooks),
@@ -100,7 +100,7 @@ fn names_count_for_each_index_entry_of_all_siblings() {
         let entry = |term: u32| at(&[4, 10], [at(&[1], "a_bin"), at(&[2], term.to_string())].concat());
         error(connection, PUT, &[at(&[1], "b"), at(&[2], key.clone()), (0..entries).flat_map(entry).collect()])
     };
-    let refused = "the names of bucket, key and index may have 1000 bytes in all, counted for each index entry";
+    let refused = "the bucket, key and index names, summed over all index entries, are limited to 1000 bytes";
     let server = start("2000");
     let connection = &mut server.connect();
     assert_eq!(put(connection, 11).as_deref(), Some(refused));
@@ -123,14 +123,14 @@ fn what_stays_in_memory_is_small() {
     with_little_memory(&Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]), |connection| {
         let hooks = |count| [at(&[4, 2], "h").repeat(count), b"\x28\x01".to_vec()].concat();
         for (name, props) in [("precommit", hooks(5000)), ("backend", at(&[22], vec![0; MIB]))] {
-            let reason = format!("Invalid bucket properties: [{{{name},\"a property may have 262144 bytes\"}}]");
+            let reason = format!("Invalid bucket properties: [{{{name},\"a property is limited to 262144 bytes\"}}]");
             assert_eq!(error(connection, 21, &[at(&[1], "b"), at(&[2], props)]), Some(reason));
         }
         for bucket in 0..40 {
             let padded = [at(&[1], bucket.to_string()), at(&[2], hooks(100)), at(&[99], vec![1; 4 * MIB])];
             assert_eq!(error(connection, 21, &padded), None);
         }
-        assert_eq!(error(connection, 5, &[at(&[1], vec![0; MIB])]).unwrap(), "a client id may have 65536 bytes");
+        assert_eq!(error(connection, 5, &[at(&[1], vec![0; MIB])]).unwrap(), "a client id is limited to 65536 bytes");
     });
 }
 
@@ -187,7 +187,7 @@ fn queries_and_deletes_with_endless_names_are_refused() {
     let server = Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]);
     let connection = &mut server.connect();
     let long = |number| at(&[number], vec![b'x'; 8 * MIB + 1]);
-    let bucket = Some("the name of a bucket may have 8388608 bytes");
+    let bucket = Some("a bucket name is limited to 8388608 bytes");
     assert_eq!(error(connection, 13, &[long(1), at(&[2], "k"), at(&[4], "")]).as_deref(), bucket);
     assert_eq!(error(connection, 25, &[long(1), at(&[2], "a_bin"), at(&[4], "t")]).as_deref(), bucket);
     for index in ["a_bin", "$key"] {
@@ -253,7 +253,7 @@ fn eight_deep_updates_at_once_are_answered() {
         let operation = (0..31).fold((0..counters).flat_map(counter).collect(), nest);
         [at(&[1], "b"), at(&[2], "k"), at(&[3], "maps"), at(&[5, 3], operation)]
     };
-    eight_frames_at_once("may have 67108864 bytes in all", UPDATE, &update(199_000));
+    eight_frames_at_once("limited to 67108864 bytes in total", UPDATE, &update(199_000));
     let server = Server::start_with(&[("OMBAK_SLOW_REQUEST_MS", "0")]);
     assert_eq!(error(&mut server.connect(), UPDATE, &update(5000)), None);
 
@@ -270,26 +270,26 @@ fn eight_puts_at_once_with_the_most_names_are_stored() {
         format!("{:?}", error(&mut server.connect(), PUT, &indexed(key, 500)))
     });
     for entries in [520, 7900] {
-        eight_frames_at_once("counted for each index entry", PUT, &indexed([0; 4200], entries));
+        eight_frames_at_once("summed over all index entries", PUT, &indexed([0; 4200], entries));
     }
 }
 
 #[test]
 fn eight_requests_at_once_beyond_the_limits_are_refused() {
-    let members = "an update may name 200000";
+    let members = "an update is limited to 200000";
     eight_frames_at_once(TOO_MUCH_METADATA, PUT, &[at(&[4], at(&[6], "").repeat(10_000_000))]);
     eight_frames_at_once(TOO_MUCH_METADATA, PUT, &[at(&[4], at(&[9, 1], "name").repeat(5_000_000))]);
     eight_frames_at_once(members, UPDATE, &[at(&[5, 2], at(&[1], "a").repeat(10_000_000))]);
     eight_frames_at_once(members, UPDATE, &[at(&[5, 3], at(&[2, 1, 1], "field").repeat(3_000_000))]);
     eight_frames_at_once("250000 elements", 21, &[at(&[2], at(&[4, 2], "h").repeat(2_000_000))]);
 
-    let (key, names) = ("k".repeat(60_000), "counted for each index entry");
+    let (key, names) = ("k".repeat(60_000), "summed over all index entries");
     eight_frames_at_once(names, PUT, &indexed(key.clone(), 10_000));
     let terms = (0..10_000).map(|term| term.to_string()).collect::<Vec<_>>().join(", ");
     let (line, header) = (format!("PUT /buckets/b/keys/{key}"), format!("X-Riak-Index-a_bin: {terms}\r\n"));
     eight_at_once(names, |server, _| over_http(server, &line, &header, ""));
     let stored = std::sync::Once::new();
-    eight_at_once("more than 24000 names", |server, _| {
+    eight_at_once("more than 24000 metadata and index headers", |server, _| {
         stored.call_once(|| assert_eq!(error(&mut server.connect(), PUT, &indexed("k", 50_000)), None));
         over_http(server, "GET /buckets/b/keys/k", "", "")
     });

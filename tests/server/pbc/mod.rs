@@ -12,6 +12,7 @@ mod listings;
 mod map_layouts;
 mod objects;
 mod pressure;
+mod published_layout;
 mod refusals;
 mod stalls;
 mod streams;

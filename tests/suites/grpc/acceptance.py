@@ -71,6 +71,11 @@ def expect(code, text, function, *arguments, **keywords):
 
 LOCK = (grpc.StatusCode.PERMISSION_DENIED, "optimistic lock failure")
 NOT_FOUND = (grpc.StatusCode.NOT_FOUND, "map not found")
+NO_PARTITION = (
+    grpc.StatusCode.NOT_FOUND,
+    ("map not found: header.partition is missing; set it to the key's partition (numbered from 1), "
+     "or enable grpc_partition_auto on the server"),
+)
 
 
 @check
@@ -187,10 +192,10 @@ def a_map_that_was_never_written_is_there_and_empty():
 
 @check
 def a_partition_that_is_none():
-    for partition in (0, PARTITIONS + 1, 2**32 - 1):
-        expect(*NOT_FOUND, put, "k", partition=partition)
-        expect(*NOT_FOUND, get, "k", partition=partition)
-        expect(*NOT_FOUND, remove, "k", partition=partition)
+    for partition, error in ((0, NO_PARTITION), (PARTITIONS + 1, NOT_FOUND), (2**32 - 1, NOT_FOUND)):
+        expect(*error, put, "k", partition=partition)
+        expect(*error, get, "k", partition=partition)
+        expect(*error, remove, "k", partition=partition)
 
 
 @check
@@ -201,9 +206,9 @@ def a_key_of_another_partition():
 
 
 @check
-def a_missing_header_is_an_empty_one():
-    expect(*NOT_FOUND, maps.Get, map_pb2.GetRequest(key="k"))
-    expect(*NOT_FOUND, maps.Put, map_pb2.PutRequest())
+def a_missing_header_selects_the_default_map():
+    version = maps.Put(map_pb2.PutRequest(key="k")).version
+    assert maps.Get(map_pb2.GetRequest(key="k")).value.version == version > 0
 
 
 @check
@@ -334,7 +339,7 @@ def a_stream_with_a_malformed_entry_ends():
     assert answers == [headers_pb2.OK, headers_pb2.ERROR] and end[0] == grpc.StatusCode.INVALID_ARGUMENT, (answers, end)
     request = map_pb2.BackupRequest(header=header(partition=0), entries=[entry(key, b"x", 1, 5)])
     answers, end = backup(request)
-    assert answers == [headers_pb2.ERROR] and end == NOT_FOUND, (answers, end)
+    assert answers == [headers_pb2.ERROR] and end == NO_PARTITION, (answers, end)
     assert get(key) is None
 
 

@@ -32,10 +32,12 @@ grpcurl() { "$VENV/bin/python" "$here/grpcurl.py" "$@"; }
 ombak() { :; }
 examples=$(awk '/^```$/ { take = 0 } take; /^```sh$/ { take = 1 }' "$root/docs/operating/atomix.md")
 eval "${examples//127.0.0.1:5678/127.0.0.1:$GRPC_PORT}" >"$work/examples"
+examples=$(grep '^grpcurl ' "$root/README.md")
+eval "${examples//127.0.0.1:5678/127.0.0.1:$GRPC_PORT}" >>"$work/examples"
 stop_server
 expect_no_warnings "$work"
 passed=0 failed=0
-for wanted in '"value": "YmFy"' '"SERVING"'; do
+for wanted in '"value": "YmFy"' '"value": "YmF6"' '"value": "aGk="' '"SERVING"'; do
     if grep -qF "$wanted" "$work/examples"; then
         passed=$((passed + 1))
     else

@@ -6,13 +6,11 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from pathlib import Path
 
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 FILES = ["riak.proto", "riak_kv.proto", "riak_dt.proto"]
-PREVIEW = "message MapOp { repeated MapField adds = 1; repeated MapField removes = 2; repeated MapUpdate updates = 3; }"
 SCALARS = {
     Field.TYPE_BOOL: ["true", "false"],
     Field.TYPE_BYTES: ['""', '"é\\n"', "'\\000\\xff\\'' \"b\"", '"' + "x" * 200 + '"'],
@@ -67,8 +65,7 @@ def main(ombak):
     with tempfile.TemporaryDirectory() as folder:
         for file in FILES:
             shutil.copy(f"proto/{file}", folder)
-        patched = Path(folder, "riak_dt.proto")
-        patched.write_text(re.sub(r"message MapOp \{.*?\}", PREVIEW, patched.read_text(), flags=re.DOTALL))
+        shutil.copy("proto/preview/riak_dt.proto", folder)
         compare(ombak, folder, [("82", "DtUpdateReq")], "--preview")
     print(f"encode: {len(requests)} passed, 0 failed")
 

@@ -21,21 +21,22 @@ pub(crate) use self::call::call;
 pub(crate) use self::decode::decode;
 pub(crate) use self::encode::encode;
 
-const AMBIGUOUS: &str =
-    "this update has only `adds`, which a server may read as `removes`: send it to pbc_preview_listen";
+const AMBIGUOUS: &str = "this update has only `adds`, which a server may read as `removes`: send it to the address of `serve --pbc-preview`";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PbcCommand {
     /// Write the frame of a message to standard output
     #[command(after_help = "\
-With `-` for NAME, each line of standard input has a name and a text. With `-` for TEXT, all of the input is the text.
+If NAME is `-`, each line of standard input contains a message name followed by its fields.
+If TEXT is `-`, the whole of standard input contains the fields of one message.
 
 Examples:
   ombak pbc encode RpbPingReq | nc -N 127.0.0.1 8087 | ombak pbc decode")]
     Encode(MessageArgs),
     /// Print the messages in a stream of frames
     #[command(after_help = "\
-The stream may have requests and replies. A frame that is cut or damaged is reported with its offset, and the exit code is 1.")]
+The stream may contain requests and responses.
+A truncated or corrupt frame is reported with its offset, and the exit code is 1.")]
     Decode {
         /// File with the frames [default: standard input]
         file: Option<PathBuf>,
@@ -46,8 +47,9 @@ The stream may have requests and replies. A frame that is cut or damaged is repo
     },
     /// Send a request, and print all its replies
     #[command(after_help = "\
-With `-` for NAME, each line of standard input has a name and a text. With `-` for TEXT, each has a text. All are sent on
-one connection. The exit code is 1 if any reply is an error. With --preview, the default server is pbc_preview_listen, if that is on.
+If NAME is `-`, each line of standard input contains a message name followed by its fields. If TEXT is `-`, each line
+contains only the fields. All requests share one connection. The exit code is 1 if any response is an error.
+With --preview, the command connects to pbc_preview_listen by default, if that listener is enabled.
 
 Examples:
   ombak pbc call DtUpdateReq 'type: \"counters\" bucket: \"b\" key: \"k\" op { counter_op { increment: 5 } }'
@@ -66,7 +68,7 @@ Examples:
 pub(crate) struct MessageArgs {
     /// Name or code of the message, such as DtUpdateReq
     name: String,
-    /// Its fields in protobuf's text format
+    /// Fields of the message, in protobuf text format
     text: Option<String>,
     #[command(flatten)]
     layout: LayoutArgs,
@@ -84,7 +86,7 @@ pub(crate) struct CallArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct LayoutArgs {
-    /// Use the preview layout of MapOp, which has `adds`. To decode, it holds until an update shows its own
+    /// Use the published MapOp layout, which has `adds`. When decoding, a detected layout takes precedence
     #[arg(long)]
     preview: bool,
 }

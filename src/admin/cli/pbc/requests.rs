@@ -9,7 +9,7 @@ use crate::admin::cli::target::read_text;
 use crate::api::pbc::client::ClientError;
 use crate::api::pbc::frame;
 use crate::api::pbc::message::map_op::MapOpLayout;
-use crate::api::pbc::message::text::AnyMessage;
+use crate::api::pbc::message::text::{AnyMessage, with_line_feeds};
 use crate::domain::printable;
 
 const STDIN: &str = "-";
@@ -35,7 +35,7 @@ pub(super) fn to_encode(args: &MessageArgs) -> Result<Requests, CliError> {
 pub(super) fn to_send(args: &MessageArgs) -> Result<Requests, CliError> {
     match (args.name.as_str(), args.text.as_deref()) {
         (STDIN, None) => Ok(lines(None, args.layout.layout())),
-        (STDIN, Some(_)) => Err(mistake("TEXT", "the lines of standard input have the texts".to_owned())),
+        (STDIN, Some(_)) => Err(mistake("TEXT", "must be omitted when NAME is `-`".to_owned())),
         (name, Some(STDIN)) => Ok(lines(Some(name.to_owned()), args.layout.layout())),
         (_, text) => one(args, text.unwrap_or_default()),
     }
@@ -54,7 +54,7 @@ fn lines(name: Option<String>, layout: MapOpLayout) -> Requests {
             Err(cause) if cause.kind() == io::ErrorKind::InvalidData => {
                 return Some(Err(mistake(
                     "standard input",
-                    format!("line {number} is no UTF-8: use escapes such as \\377"),
+                    format!("line {number} is not valid UTF-8: use escapes such as \\377"),
                 )));
             }
             Err(cause) => return Some(Err(CliError::Stdin { cause })),
@@ -66,7 +66,14 @@ fn lines(name: Option<String>, layout: MapOpLayout) -> Requests {
         let message = AnyMessage::parse(name.as_deref().unwrap_or(first), &text, layout);
         Some(message.map_err(|error| mistake("standard input", format!("line {number}: {error}"))))
     };
-    Box::new(io::stdin().lines().zip(1..).filter_map(parse))
+    Box::new(io::stdin().lines().flat_map(split_at_carriage_returns).zip(1..).filter_map(parse))
+}
+
+fn split_at_carriage_returns(line: io::Result<String>) -> Vec<io::Result<String>> {
+    match line {
+        Ok(line) => with_line_feeds(&line).split('\n').map(|part| Ok(part.to_owned())).collect(),
+        Err(error) => vec![Err(error)],
+    }
 }
 
 fn mistake(argument: &'static str, reason: String) -> CliError {

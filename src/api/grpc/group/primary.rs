@@ -140,8 +140,9 @@ impl Backup for Connection {
         let receiving = async {
             let mut kept = 0;
             while kept < count {
-                let answer =
-                    in_time(answers.message()).await?.ok_or_else(|| LinkError("its stream has ended".to_owned()))?;
+                let answer = in_time(answers.message())
+                    .await?
+                    .ok_or_else(|| LinkError("the replica closed the stream".to_owned()))?;
                 // After an error, the next message is the reason.
                 kept += usize::from(answer.header.unwrap_or_default().status == ResponseStatus::Ok as i32);
                 if kept < count {
@@ -173,7 +174,7 @@ fn request<T>(call: Call, message: T) -> Request<T> {
 }
 
 async fn in_time<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T, LinkError> {
-    timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| LinkError("no answer in time".to_owned()))?.map_err(lost)
+    timeout(ANSWER_TIMEOUT, answer).await.map_err(|_| LinkError("the request timed out".to_owned()))?.map_err(lost)
 }
 
 fn lost(status: Status) -> LinkError {

@@ -35,7 +35,7 @@ pub(in crate::api::grpc) struct GroupServer {
 impl GroupServer {
     async fn follow(&self, metadata: &MetadataMap, extensions: &Extensions) -> Result<Follower, Status> {
         let bare = || {
-            Status::failed_precondition("this server is a member of a group, and takes entries only from its primary")
+            Status::failed_precondition("this server is a member of a group, and accepts entries only from its primary")
         };
         let follower = self.group.follow(header::call(metadata).ok_or_else(bare)?).await.map_err(rejected)?;
         permit_member(extensions, &follower.primary)?;
@@ -96,7 +96,7 @@ impl GroupServer {
         let mut keys = HashSet::new();
         for (key, entry) in &entries {
             if !entry.digest.is_sound() || self.partitions.home_of(&key.key) != partition || !keys.insert(&key.key) {
-                return Err(Status::invalid_argument("malformed entry: no primary sends this one"));
+                return Err(Status::invalid_argument("malformed entry: not valid in a replication stream"));
             }
         }
         Ok(Some((partition, entries)))
@@ -115,7 +115,7 @@ async fn answer(
     while let Some(stored) = waiting.recv().await {
         let kept = async { stored?.await.map_err(|error| Status::internal(error.to_string())) }.await;
         let header = if kept.is_ok() { header::ok() } else { header::error() };
-        answers.send(Ok(BackupResponse { header })).await.map_err(|_| Status::cancelled("the peer left"))?;
+        answers.send(Ok(BackupResponse { header })).await.map_err(|_| Status::cancelled("the peer disconnected"))?;
         kept?;
     }
     Ok(())

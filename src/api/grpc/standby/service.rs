@@ -58,7 +58,7 @@ impl StandbyService for StandbyServer {
         let FindMissingRequest { partition, maps, keys } = request.into_inner();
         let partition = self.partition(partition)?;
         if maps.len().max(keys.len()) > KEYS_MAX {
-            return Err(Status::resource_exhausted(format!("a request may have {KEYS_MAX} keys")));
+            return Err(Status::resource_exhausted(format!("a request is limited to {KEYS_MAX} keys")));
         }
         let keys = from_wire(maps, keys)?;
         let missing = self.maps.find_missing(partition, &keys).await.map_err(|error| read_status(&error))?;
@@ -99,7 +99,9 @@ pub(in crate::api::grpc) fn from_wire(
     };
     let maps: Vec<MapName> = maps.into_iter().map(name).collect();
     let key = |KeyDigest { map, key, digest, .. }: KeyDigest| {
-        let map = maps.get(map as usize).ok_or_else(|| Status::invalid_argument("a key names no map"))?;
+        let map = maps
+            .get(map as usize)
+            .ok_or_else(|| Status::invalid_argument("a key refers to a map that is not in the request"))?;
         Ok((MapKey { map: map.clone(), key: key.into() }, header::parse_digest(digest)))
     };
     keys.into_iter().map(key).collect()

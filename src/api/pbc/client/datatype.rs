@@ -56,8 +56,15 @@ impl Client {
     ) -> Result<DataTypeReply, ClientError> {
         let return_body = request.return_body();
         let request = data_type_update(request, operation);
+        // The server cannot detect the layout of such an operation.
+        let only_removes_fields =
+            matches!(operation, Operation::Map(map) if map.updates.is_empty() && !map.removes.is_empty());
         // In protobuf, concatenating two messages merges their fields.
-        let extension = extended::DtUpdateReq { idempotency_key: idempotency_key.cloned(), ..Default::default() };
+        let extension = extended::DtUpdateReq {
+            idempotency_key: idempotency_key.cloned(),
+            released_layout: only_removes_fields.then_some(true),
+            ..Default::default()
+        };
         let payload = [&request.encode()[..], &extension.encode_to_vec()].concat().into();
         self.send_frames(&encode_frame(Frame { code: request.code().number(), payload })?).await?;
         let reply = match self.receive().await? {

@@ -32,7 +32,7 @@ pub(super) async fn answer(
         Some((Login::Tls { has_certificate }, _)) => match code {
             Some(Code::RpbStartTls) if *has_certificate => Ok(Outcome::Handshake(Reply::StartTls)),
             Some(Code::RpbStartTls) => {
-                state.caller.log_refused(&"it asks for TLS, and tls_certificate_file is not set");
+                state.caller.log_refused(&"the client requested TLS, but tls_certificate_file is not set");
                 Err(Refusal::NoCertificate)
             }
             _ => {

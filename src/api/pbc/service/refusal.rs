@@ -28,13 +28,13 @@ pub(super) enum Refusal {
     #[error("the frame is too large")]
     FrameTooLarge,
     /// The repeated fields of the message have too many elements, so it was not decoded.
-    #[error("the repeated fields of a request may have {max} elements")]
+    #[error("the repeated fields of a request are limited to {max} elements")]
     TooManyElements { max: usize },
     /// The metadata of a put exceeds a limit.
     #[error("{}", metadata_limit(*.0))]
     Metadata(LimitError),
     /// The client id is too long.
-    #[error("a client id may have {bytes_max} bytes")]
+    #[error("a client id is limited to {bytes_max} bytes")]
     ClientIdTooLarge { bytes_max: usize },
     /// The message lacks a part that the request needs.
     #[error(transparent)]
@@ -43,19 +43,19 @@ pub(super) enum Refusal {
     #[error(transparent)]
     MapOperation(#[from] MapOpError),
     /// The client asks for TLS, but it does not have to log in, or has done so already.
-    #[error("TLS cannot begin here")]
+    #[error("STARTTLS is not allowed on this connection")]
     SecurityOff,
     /// The client must begin a TLS handshake before anything else.
-    #[error("the client must begin TLS first")]
+    #[error("the client must send STARTTLS first")]
     TlsFirst,
     /// The client must begin a TLS handshake, but the server has no certificate.
-    #[error("clients must log in behind TLS, and tls_certificate_file names no certificate")]
+    #[error("authentication requires TLS, but tls_certificate_file is not set")]
     NoCertificate,
     /// The client must log in before anything else.
     #[error("the client must log in first")]
     LoginFirst,
     /// A login was wrong.
-    #[error("the login was wrong")]
+    #[error("authentication failed")]
     LoginFailed {
         /// Whether this was the last attempt on the connection.
         is_last: bool,
@@ -87,7 +87,7 @@ pub(super) enum Refusal {
     #[error("counters need a bucket that keeps siblings")]
     CounterWithoutSiblings,
     /// The request needs a data type, but the default type has only counters.
-    #[error("the default type has counters only")]
+    #[error("the default bucket type supports no data types other than counters")]
     CountersOnly,
     /// An update cannot have its idempotency key.
     #[error(transparent)]
@@ -202,17 +202,17 @@ pub(super) enum AskedBy {
 /// The reason why an index query is invalid.
 #[derive(Debug, Error)]
 pub(super) enum QueryFault {
-    #[error("a query for one value without the value")]
+    #[error("an exact-match query without a value")]
     NoValue,
     #[error("a range without a bound")]
     NoBound { from: Option<Bytes>, to: Option<Bytes> },
     #[error("{error}")]
     Pattern { pattern: Bytes, error: PatternError },
-    #[error("a pattern for integers")]
+    #[error("a regular expression in an integer index query")]
     PatternOfIntegers,
     #[error("a continuation of another query")]
     Continuation(Bytes),
-    #[error("the result is larger than a reply may be: ask for a stream, or for pages")]
+    #[error("the result exceeds the response size limit: use streaming or pagination")]
     TooLarge,
 }
 

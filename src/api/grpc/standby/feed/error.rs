@@ -9,7 +9,7 @@ use crate::engine::atomix::MapError;
 #[derive(Debug, Error)]
 pub enum FeedError {
     /// The address is malformed.
-    #[error("{to} is no address: {cause}")]
+    #[error("{to} is not a valid address: {cause}")]
     Address {
         /// The address.
         to: String,
@@ -17,13 +17,13 @@ pub enum FeedError {
         cause: tonic::transport::Error,
     },
     /// The standby uses TLS, but this feed has no TLS options.
-    #[error("the standby's address begins with https, and TLS is not set up here")]
+    #[error("the standby's address begins with https, but TLS is not configured")]
     NoTls,
     /// The options have certificates or a login, but the standby does not use TLS.
     #[error("certificates and logins need a standby whose address begins with https")]
     NotBehindTls,
     /// The standby has refused a request.
-    #[error("the standby refuses: {} ({:?})", status.message(), status.code())]
+    #[error("the standby refused replication: {} ({:?})", status.message(), status.code())]
     Refused {
         /// Its answer.
         status: Box<Status>,
@@ -46,11 +46,11 @@ pub(super) enum Lost {
 
 impl Lost {
     pub(super) fn stream_ended() -> Self {
-        Self::ForNow("a stream ended".to_owned())
+        Self::ForNow("the replication stream ended".to_owned())
     }
 
     pub(super) fn no_answer() -> Self {
-        Self::ForNow("no answer in time".to_owned())
+        Self::ForNow("the request timed out".to_owned())
     }
 }
 

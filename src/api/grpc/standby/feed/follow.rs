@@ -79,7 +79,9 @@ impl Follower {
         let partition = self.stream.partition;
         let changes = self.maps.changes(partition, self.sent, REQUEST).await?;
         if self.maps.forgotten_to(partition) > self.sent.max(self.forgotten_to) {
-            return Err(Lost::ForNow("it is so far behind that removals were forgotten".to_owned()));
+            return Err(Lost::ForNow(
+                "the replica is too far behind: tombstones that it needs have expired".to_owned(),
+            ));
         }
         if changes.is_empty() {
             // The remaining changes up to there were removals that this server has forgotten.
@@ -106,7 +108,7 @@ impl Follower {
 
     /// Handles an answer, which belongs to the oldest request.
     fn take_answer(&mut self) -> Result<(), Lost> {
-        let unasked = || Lost::ForNow("the standby answered what it was not asked".to_owned());
+        let unasked = || Lost::ForNow("the standby sent an unexpected response".to_owned());
         let answered = self.in_flight.pop_front().ok_or_else(unasked)?;
         self.note_position(answered.position);
         self.acknowledged.entries.fetch_add(answered.entries, Ordering::AcqRel);

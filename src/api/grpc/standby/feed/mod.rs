@@ -60,7 +60,7 @@ pub async fn feed(maps: Maps, mut options: FeedOptions, tell: Tell<'_>) -> Resul
             Lost::ForGood(error) => return Err(error),
             Lost::ForNow(problem) => problem,
         };
-        tracing::info!(target: "ombak::grpc::feed", to = %options.to, %problem, "a standby is lost");
+        tracing::info!(target: "ombak::grpc::feed", to = %options.to, %problem, "lost the connection to a standby");
         progress.change(|progress| {
             progress.phase = FeedPhase::Connecting;
             progress.problem = Some(problem);

@@ -42,7 +42,7 @@ impl BackupStream {
         let (requests, sent) = mpsc::channel(1);
         let mut client = MapServiceClient::new(standby);
         let opened = timeout(OPEN_TIMEOUT, client.backup(ReceiverStream::new(sent)));
-        let response = opened.await.map_err(|_| Status::unavailable("no stream is opened in time"))??;
+        let response = opened.await.map_err(|_| Status::unavailable("timed out opening a replication stream"))??;
         let node = header::node(response.metadata());
         Ok(Self { partition, node, requests, answers: response.into_inner() })
     }
@@ -59,7 +59,7 @@ impl BackupStream {
             // After such an answer the standby ends the stream, with the reason as its status.
             return Err(match self.answers.message().await {
                 Err(status) => status.into(),
-                Ok(_) => Lost::ForNow("the standby did not keep a request".to_owned()),
+                Ok(_) => Lost::ForNow("the standby failed to store a request".to_owned()),
             });
         }
         Ok(())

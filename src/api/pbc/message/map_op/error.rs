@@ -34,7 +34,7 @@ pub enum MapOpDefect {
     #[error(transparent)]
     Undecodable(#[from] prost::DecodeError),
     /// Some parts have the released layout, and others the preview layout.
-    #[error("parts are in different layouts")]
+    #[error("it mixes the released and preview layouts")]
     MixedLayouts,
     /// An update names no field.
     #[error("an update without a field")]

@@ -5,6 +5,7 @@ mod json;
 mod parse;
 mod schema;
 mod shorten;
+mod utf8;
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,11 +14,13 @@ use prost_reflect::{DynamicMessage, Value};
 use thiserror::Error;
 
 use self::schema::descriptor;
+use self::utf8::unescape_utf8;
 use super::code::Code;
 use super::generated::DtUpdateReq;
 use super::map_op::{MapOp, MapOpLayout, MapOpLayoutOption, MapOpOptions};
 
 pub(crate) use self::describe::{describe, describe_codes};
+pub(crate) use self::parse::with_line_feeds;
 pub(crate) use self::shorten::shortened;
 
 /// The decoder of protobuf gives up at this depth.
@@ -59,7 +62,7 @@ impl AnyMessage {
         let options = FormatOptions::new().pretty(true).skip_unknown_fields(false);
         // So a value can be pasted between the single quotes of a shell.
         let fields = self.fields.to_text_format_with_options(&options).replace("\\'", "\\047");
-        fields.lines().fold(format!("{}\n", self.code.name()), |text, line| text + "  " + line + "\n")
+        unescape_utf8(&fields).lines().fold(format!("{}\n", self.code.name()), |text, line| text + "  " + line + "\n")
     }
 
     /// Whether a server cannot tell the layout of this request from its bytes, although that changes its meaning.

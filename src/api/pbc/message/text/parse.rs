@@ -25,6 +25,7 @@ impl AnyMessage {
         };
         let is_meant = |code: &&Code| code.name() == name || name.parse() == Ok(code.number());
         let code = *Code::ALL.iter().find(is_meant).ok_or_else(unknown)?;
+        let text: &str = &with_line_feeds(text);
         let at = |offset, reason| TextError(format!("{name}, {}: {reason}", position(text, offset)));
         if let Some(offset) = too_deep(text) {
             return Err(at(offset, format!("more than {NESTING_MAX} messages are nested")));
@@ -32,7 +33,8 @@ impl AnyMessage {
         let fields = DynamicMessage::parse_text_format(descriptor(code, layout).ok_or_else(unknown)?, text);
         let fields = fields.map_err(|error| {
             let offset = error.labels().and_then(|mut labels| labels.next()).map_or(text.len(), |label| label.offset());
-            at(offset, format!("{error}{}", advice(&error, pool(layout)).unwrap_or_default()))
+            let reason = text.get(offset..).and_then(unexpected_character);
+            at(offset, reason.unwrap_or_else(|| format!("{error}{}", advice(&error, pool(layout)).unwrap_or_default())))
         })?;
         Ok(Self { code, layout, fields })
     }
@@ -71,21 +73,54 @@ fn nearest(name: &str, known: impl Iterator<Item = String>) -> Option<String> {
     scored.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, known)| format!("; the nearest name is {known}"))
 }
 
+/// Names a non-ASCII character at the position of an error. Text copied from a web page often contains one.
+fn unexpected_character(rest: &str) -> Option<String> {
+    let character = rest.chars().next().filter(|character| !character.is_ascii())?;
+    let (name, advice) = match character {
+        '\u{2018}'..='\u{201f}' | '«' | '»' => ("typographic quote", "use \" or '"),
+        '\u{a0}' | '\u{202f}' => ("no-break space", "use an ordinary space"),
+        _ => ("character", "only ASCII is allowed outside strings"),
+    };
+    Some(format!("unexpected {name} (U+{:04X}): {advice}", u32::from(character)))
+}
+
+/// Converts lines that end in CR alone to LF. A CR inside a string is part of the value.
+pub(crate) fn with_line_feeds(text: &str) -> String {
+    let mut converted = text.to_owned();
+    for (offset, byte) in syntax_bytes(text) {
+        if byte == b'\r' && text.as_bytes().get(offset + 1) != Some(&b'\n') {
+            converted.replace_range(offset..=offset, "\n");
+        }
+    }
+    converted
+}
+
 /// The offset of the first bracket that is nested too deep.
 fn too_deep(text: &str) -> Option<usize> {
-    // `until` is the byte that ends the current string or comment.
-    let (mut bytes, mut depth, mut until) = (text.bytes().enumerate(), 0_usize, None);
-    while let Some((offset, byte)) = bytes.next() {
-        match (until, byte) {
-            (Some(b'"' | b'\''), b'\\') => drop(bytes.next()),
-            (Some(end), _) => until = Some(end).filter(|end| *end != byte),
-            (None, b'"' | b'\'') => until = Some(byte),
-            (None, b'#') => until = Some(b'\n'),
-            (None, b'{' | b'<') if depth == NESTING_MAX => return Some(offset),
-            (None, b'{' | b'<') => depth += 1,
-            (None, b'}' | b'>') => depth = depth.saturating_sub(1),
-            (None, _) => {}
+    let mut depth = 0_usize;
+    for (offset, byte) in syntax_bytes(text) {
+        match byte {
+            b'{' | b'<' if depth == NESTING_MAX => return Some(offset),
+            b'{' | b'<' => depth += 1,
+            b'}' | b'>' => depth = depth.saturating_sub(1),
+            _ => {}
         }
     }
     None
+}
+
+/// The bytes outside strings and comments, with their offsets.
+fn syntax_bytes(text: &str) -> impl Iterator<Item = (usize, u8)> {
+    // `opener` is the byte that began the current string or comment.
+    let (mut opener, mut is_escaped) = (None, false);
+    text.bytes().enumerate().filter(move |&(_, byte)| {
+        match (opener, byte) {
+            _ if is_escaped => is_escaped = false,
+            (Some(b'"' | b'\''), b'\\') => is_escaped = true,
+            (Some(b'"'), b'"') | (Some(b'\''), b'\'') | (Some(b'#'), b'\n' | b'\r') => opener = None,
+            (None, b'"' | b'\'' | b'#') => opener = Some(byte),
+            _ => {}
+        }
+        opener.is_none()
+    })
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, Value};
 
 use super::schema::descriptor;
+use super::utf8::unescape_utf8;
 use super::{AnyMessage, DEPTH_MAX};
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::fields::Field;
@@ -24,7 +25,7 @@ pub(crate) fn shortened(code: u8, payload: &Bytes, assumed: MapOpLayout) -> Stri
         let AnyMessage { mut fields, .. } = AnyMessage::decode(code, payload, assumed).ok()?;
         fields.clear_field_by_name("password");
         shorten(&mut fields);
-        Some(fields.to_text_format())
+        Some(unescape_utf8(&fields.to_text_format()))
     };
     // The layout that the bytes show is not known yet.
     let whole = [MapOpLayout::Released, MapOpLayout::Preview].into_iter().all(has_few).then(|| text(payload));
@@ -49,10 +50,15 @@ fn flat(message: &MessageDescriptor, mut payload: &[u8]) -> Bytes {
     kept.into()
 }
 
-/// Takes the fields of a message from `left`, nested ones too. `None` if they are more, or malformed.
+/// Subtracts the number of fields, including nested ones, from `left`. Returns `None` if there are too many.
 fn count(message: &MessageDescriptor, mut payload: &[u8], depth_left: usize, left: &mut usize) -> Option<()> {
     while !payload.is_empty() {
-        let field = Field::take(&mut payload).ok().filter(|field| !field.is_group())?;
+        let remaining_bytes = payload.len();
+        let Some(field) = Field::take(&mut payload).ok().filter(|field| !field.is_group()) else {
+            // A valid `MapOp` can be malformed in the other layout. Assume the worst case of one field per byte.
+            *left = left.checked_sub(remaining_bytes)?;
+            break;
+        };
         *left = left.checked_sub(1)?;
         let kind = message.get_field(field.number).map(|known| known.kind());
         if let (Some(Kind::Message(nested)), Ok(bytes)) = (kind, field.bytes()) {

@@ -2,7 +2,7 @@
 //! (`riak-behaviour.md#update`).
 
 use super::counter::increment;
-use super::operation::operation;
+use super::operation::{LayoutHints, operation};
 use super::{refusal, untyped};
 use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::DtUpdateResp;
@@ -36,7 +36,8 @@ pub(in crate::api::pbc::service) async fn update(
 
     let (options, return_body) = (write_options(&request), request.return_body());
     let bucket = datatype::bucket(&service.engine, &bucket_name).map_err(refused_in(&bucket_name))?;
-    let operation = operation(service, state, request.op, request.context.is_some())?;
+    let hints = LayoutHints { declares_released: request.released_layout(), has_context: request.context.is_some() };
+    let operation = operation(service, state, request.op, hints)?;
     let data_type = bucket.data_type().map_err(refused_in(&bucket_name))?;
     let name = name_to_write(bucket_name, request.key)?;
 
