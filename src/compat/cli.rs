@@ -21,10 +21,10 @@ use crate::admin::config::{Config, Effective, Flags, Sources};
 #[command(name = "ombak", version, max_term_width = 100)]
 #[command(about = help::ABOUT, after_help = help::EXAMPLES)]
 pub struct Cli {
-    /// Directory of the store and of the control socket [default: ./ombak-data]
+    /// Data directory, which contains the store and the control socket [default: ./ombak-data]
     #[arg(long, value_name = "DIR", global = true, help_heading = "Global options")]
     pub data_dir: Option<PathBuf>,
-    /// Configuration file [default: OMBAK_CONFIG, or ombak.toml in the current directory, if there is one]
+    /// Configuration file [default: the file in OMBAK_CONFIG, otherwise ./ombak.toml if it exists]
     #[arg(long, value_name = "FILE", global = true, help_heading = "Global options")]
     pub config: Option<PathBuf>,
     /// What to do

@@ -69,6 +69,10 @@ fn page() -> String {
     // These two commands share only the options of their connections.
     let [mut connection, bench] = ["get", "bench"].map(|name| rows(program.find_subcommand(name).unwrap()));
     connection.retain(|row| bench.contains(row) && !global.contains(row));
+    let is_security =
+        |row: &String| ["--tls", "--user", "--password"].iter().any(|flag| row.starts_with(&format!("| `{flag}")));
+    let (security, connection): (Vec<_>, Vec<_>) = connection.into_iter().partition(is_security);
+    let shared = [("Connection options", connection), ("TLS and login options", security)];
 
     let mut page = format!("# Commands\n\nThis page is generated from the help texts: `{REGENERATE}`.\n\n");
     page += "| command | purpose |\n|---|---|\n";
@@ -76,7 +80,9 @@ fn page() -> String {
         page += &format!("| [{0}](#ombak-{0}) | {1} |\n", command.get_name(), command.get_about().unwrap());
     }
     page += &format!("\n## Global options\n{}{}", table(&global), notes(&program));
-    page += &format!("\n## Connection options\n{}", table(&connection));
+    for (heading, rows) in &shared {
+        page += &format!("\n## {heading}\n{}", table(rows));
+    }
     for command in descendants(&program) {
         let name = command.get_bin_name().unwrap();
         let about = command.get_long_about().or(command.get_about()).unwrap();
@@ -87,9 +93,11 @@ fn page() -> String {
         page += &format!("{about}\n");
         let mut own = rows(command);
         own.retain(|row| !global.contains(row));
-        if connection.iter().all(|row| own.contains(row)) {
-            own.retain(|row| !connection.contains(row));
-            own.push("| … | The [connection options](#connection-options) |\n".to_owned());
+        for (heading, rows) in &shared {
+            if rows.iter().any(|row| own.contains(row)) {
+                own.retain(|row| !rows.contains(row));
+                own.push(format!("| … | [{heading}](#{}) |\n", heading.to_lowercase().replace(' ', "-")));
+            }
         }
         page += &(table(&own) + &notes(command));
     }

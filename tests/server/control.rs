@@ -136,7 +136,10 @@ async fn requests_are_answered_until_shutdown() {
     let error = request(&data_dir, &ControlRequest::Status).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("No Ombak server is running on data directory {} (no control socket)", data_dir.display())
+        format!(
+            "No Ombak server is running on data directory {} (no control socket). Use --data-dir to select another directory",
+            data_dir.display()
+        )
     );
 }
 

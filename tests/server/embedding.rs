@@ -62,7 +62,7 @@ fn its_backup_is_restored_for_another_one() {
 fn the_command_to_stop_does_not_end_the_program_around_it() {
     let server = TestServer::start("").unwrap();
     let refusal = command(&server, "stop").unwrap_err();
-    assert!(refusal.contains("runs inside another program"), "{refusal}");
+    assert!(refusal.contains("is embedded in another program"), "{refusal}");
     assert!(command(&server, "ringready").unwrap().starts_with("TRUE"));
 }
 

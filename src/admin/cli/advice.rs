@@ -3,31 +3,37 @@
 use crate::api::pbc::client::ClientError;
 use crate::domain::printable;
 
+pub(super) const LOG_IN: &str =
+    "log in with --user NAME and --password-file FILE, and pass the server's CA certificate with --tls-ca FILE";
+
 /// Parts of error texts, each with its advice.
-const ADVICE: [(&[&str], &str); 12] = [
+const ADVICE: [(&[&str], &str); 13] = [
+    (&["no response within"], "a write may still take effect; use --timeout to wait longer"),
     (
         &["no_type", "No bucket-type named", "Error no bucket type"],
-        "the bucket type is unknown or not active: see `ombak bucket-type list`. Write a bucket with a slash in its name as default/BUCKET",
+        "the bucket type is unknown or not active: see `ombak bucket-type list`. If the bucket name \
+         contains a slash, write it as default/BUCKET",
     ),
-    (&["{unknown_field_type,"], "the name of an index ends in _bin or _int, as in age_int"),
-    (&["{field_parsing_failed,"], "an index whose name ends in _int takes integers; _bin takes any text"),
-    (
-        &["Security is enabled, please"],
-        "log in with --user NAME and --password-file FILE; --tls-ca FILE names the authority of the server's certificate",
-    ),
+    (&["{unknown_field_type,"], "an index name must end in _bin or _int, as in age_int"),
+    (&["{field_parsing_failed,"], "an _int index accepts only integers; use a _bin index for text"),
+    (&["Security is enabled, please"], LOG_IN),
     (&["Security not enabled"], "leave out --starttls and --user"),
     (&["Authentication failed"], "check --user and --password-file, and see `ombak security print-sources`"),
     (&["Permission denied: User"], "see `ombak security grant --help`"),
     (
         &["alert unknown ca", "alert bad certificate", "alert certificate", "alert unsupported certificate"],
-        "the server refuses the certificate in --tls-cert: it must be current, not revoked, and from an authority in the server's tls_ca_file",
+        "the server rejected the certificate in --tls-cert: it must be unexpired, not revoked, and signed \
+         by a CA in the server's tls_ca_file",
     ),
     (
         &["wrong version number", "packet length too long"],
         "this port does not speak TLS: check the address, and the server's tls_certificate_file",
     ),
-    (&["{too_large,"], "the object would have so many bytes: see object_size_bytes_max"),
-    (&["{too_many_siblings,"], "the object would have so many siblings: put it with its vclock, or see siblings_max"),
+    (&["{too_large,"], "the object would be larger than object_size_bytes_max"),
+    (
+        &["{too_many_siblings,"],
+        "the object would have too many siblings: pass --vclock to replace them, or raise siblings_max",
+    ),
     (&["match_found"], "the object exists, and --if-none-match was given"),
 ];
 
@@ -35,11 +41,12 @@ const ADVICE: [(&[&str], &str); 12] = [
 pub(super) fn explained(error: &ClientError) -> String {
     let text = printable::line(error.to_string());
     if let Some(missing) = not_present(&text) {
-        return format!("{missing}, and a remove without --context needs it ({text})");
+        return format!("{missing}; without --context, only existing items can be removed ({text})");
     }
     if text == "failed" {
         return format!(
-            "{text} (the type is strongly consistent: give the --vclock that `ombak get` prints now, or none for a new key)"
+            "{text} (the bucket type is strongly consistent: pass the current --vclock from `ombak get`, or \
+             omit it for a new key)"
         );
     }
     match ADVICE.iter().find(|(parts, _)| parts.iter().any(|part| text.contains(part))) {

@@ -10,6 +10,7 @@ use super::call::call;
 use super::outcome::FAILED;
 use super::target::read_text;
 use super::{CliError, Outcome};
+use crate::admin::config::with_durations_in_ms;
 use crate::admin::control::{self, BucketTypeEntry, BucketTypeState, ControlReply, PropsProblem, Request};
 use crate::domain::printable::line;
 
@@ -22,12 +23,12 @@ Examples:
   ombak bucket-type update carts '{\"props\": {\"n_val\": 1}}'
   ombak bucket-type list")]
 pub enum BucketTypeCommand {
-    /// Create a bucket type, or replace one that is ready-made or not active
+    /// Create a bucket type, or replace a predefined or inactive one
     #[command(override_usage = "ombak bucket-type create NAME ['{\"props\":{…}}']")]
     Create {
         /// Name of the bucket type
         name: String,
-        /// Properties as JSON: {"props": {"datatype": "map"}}; - reads them from standard input
+        /// Properties as JSON, such as {"props": {"datatype": "map"}}, or - to read standard input
         #[arg(value_name = "JSON")]
         props_json: Option<String>,
     },
@@ -42,11 +43,12 @@ pub enum BucketTypeCommand {
     Update {
         /// Name of the bucket type
         name: String,
-        /// Properties as JSON: {"props": {"n_val": 1}}; - reads them from standard input
+        /// Properties as JSON, such as {"props": {"n_val": 1}}, or - to read standard input. Durations accept units,
+        /// such as "1d"
         #[arg(value_name = "JSON")]
         props_json: String,
     },
-    /// Print the state and the properties of a bucket type
+    /// Print a bucket type's status and properties
     #[command(override_usage = "ombak bucket-type status NAME [--json]")]
     Status {
         /// Name of the bucket type
@@ -55,7 +57,7 @@ pub enum BucketTypeCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Print all bucket types
+    /// List all bucket types
     List {
         /// Print JSON
         #[arg(long)]
@@ -74,8 +76,11 @@ pub(super) async fn run_without(
     hidden: &[String],
 ) -> Result<Outcome, CliError> {
     let mut warning = None;
-    let mut read =
-        |given: String| read_text("JSON", given.as_ref()).inspect(|props| warning = control::unknown_properties(props));
+    let mut read = |given: String| {
+        read_text("JSON", given.as_ref())
+            .map(with_durations_in_ms)
+            .inspect(|props| warning = control::unknown_properties(props))
+    };
     let request = match command.to_owned() {
         BucketTypeCommand::Create { name, props_json } => {
             // As in Riak, an empty argument means no properties.

@@ -8,23 +8,23 @@ use super::Outcome;
 /// A command for a cluster.
 #[derive(Debug, Subcommand)]
 pub enum CassandraCommand {
-    /// Create the tables that servers need, or print the statements that create them
+    /// Create Ombak's tables, or print the CQL statements that create them
     Schema(SchemaArgs),
-    /// List the actors and their leases, or retire one
+    /// List the actor slots and their leases, or retire a slot
     ///
-    /// A server leases an actor to write, and a slot is the number of an actor. There are as many as servers ran at the
-    /// same time.
+    /// Each server leases a numbered slot, which gives it the actor ID that identifies its writes. Slots are reused, so
+    /// a new one is created only when all existing slots are taken.
     Slots(SlotsArgs),
-    /// Find objects and index entries that failed writes have left incomplete, and repair them
+    /// Find and repair objects and index entries left incomplete by failed writes
     ///
-    /// This reads all objects. Servers can run meanwhile.
+    /// This reads every object. Servers can keep running during the check.
     Check(CheckArgs),
 }
 
 /// The arguments of `ombak cassandra slots`.
 #[derive(Debug, Args)]
 pub struct SlotsArgs {
-    /// Retire the actor in this slot of this datacenter, so that no server leases it again; its holder leases another one
+    /// Permanently retire this slot in the local datacenter. If a server holds the slot, it switches to another one
     #[arg(long, value_name = "SLOT", conflicts_with = "json")]
     pub retire: Option<u32>,
     /// Print JSON
@@ -47,13 +47,14 @@ Examples:
   ombak cassandra schema --apply
   ombak cassandra schema --print --for cassandra-4 | cqlsh 10.0.0.1")]
 pub struct SchemaArgs {
-    /// Create the keyspace and the tables, unless they exist, and store the settings that servers share; the user in the configuration needs the permission
+    /// Create the keyspace and tables if they are missing, and store the settings that all servers share. The
+    /// configured Cassandra user needs permission to create them
     #[arg(long)]
     pub apply: bool,
-    /// Print the statements, without a connection to the cluster
+    /// Print the CQL statements without connecting to the cluster
     #[arg(long)]
     pub print: bool,
-    /// The database for which the statements are
+    /// Database to generate the statements for
     #[arg(long = "for", value_name = "DATABASE", default_value = "cassandra-5", conflicts_with = "apply")]
     pub database: DatabaseArg,
 }

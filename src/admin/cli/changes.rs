@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
@@ -14,7 +15,7 @@ use tempfile::NamedTempFile;
 use tokio::time::sleep;
 
 use super::connection::ServerArgs;
-use super::http_client::{Break, HttpClient, PAUSE, whole};
+use super::http_client::{Break, HttpClient, PAUSE};
 use super::output::{escaped, warn, write};
 use super::target::BucketArgs;
 use super::{CliError, Outcome};
@@ -26,7 +27,7 @@ use crate::support::text_file;
 
 /// The exit code when the token is refused, so that a script can begin anew.
 const GONE: u8 = 3;
-const WAIT_MS: u32 = 10_000;
+const WAIT_MS: u64 = 10_000;
 /// No page of Ombak is so large.
 const PAGE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Without `--follow`, the command gives up after so many attempts in a row.
@@ -34,11 +35,11 @@ const ATTEMPTS_MAX: usize = 30;
 
 #[derive(Debug, Args)]
 #[command(
-    mut_arg("host", |host| host.help("HTTP listener to talk to [default: http_listen, or https_listen with TLS]")),
     mut_arg("starttls", |starttls| starttls.hide(true)),
     after_help = "\
-The bucket needs the property changes_retention_ms. Prints a line of JSON for each key that has changed; without a token,
-first for all present keys. If the server goes away, it connects again. Exits with 3 if changes since the token are lost.
+Prints one line of JSON for each changed key. The bucket must have the changes_retention_ms property.
+Without a token, the output starts with all existing keys. The command reconnects if the connection
+is lost. The exit code is 3 if the changes since the token are no longer available.
 
 Examples:
   ombak changes maps/users --since now --follow
@@ -47,19 +48,19 @@ Examples:
 pub(crate) struct ChangesArgs {
     #[command(flatten)]
     bucket: BucketArgs,
-    /// Begin after this token, or `now`
+    /// Resume from this token, or use `now` to read only new changes
     #[arg(long, value_name = "TOKEN")]
     since: Option<String>,
-    /// Wait for further changes
+    /// Keep running and print new changes as they happen
     #[arg(long, short)]
     follow: bool,
-    /// Keep the token in this file. Once it exists, it counts instead of --since
+    /// Save the resume token in this file. A token already in the file overrides --since
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Only keys that begin with this
+    /// Show only keys with this prefix
     #[arg(long)]
     prefix: Option<OsString>,
-    /// Print the objects too
+    /// Include each object's value
     #[arg(long)]
     values: bool,
     #[command(flatten)]
@@ -67,7 +68,7 @@ pub(crate) struct ChangesArgs {
 }
 
 pub(crate) async fn run(args: &ChangesArgs, config: &Config) -> Result<Outcome, CliError> {
-    let (name, server) = (args.bucket.name()?, args.server.http_server(config)?);
+    let (name, server) = (args.bucket.name()?, args.server.http_server(config).await?);
     let [bucket_type, bucket] = [&name.bucket_type, &name.bucket].map(|name| segment(name));
     let prefix = percent_encode(args.prefix.as_deref().unwrap_or_default().as_bytes(), NON_ALPHANUMERIC);
     let path =
@@ -113,7 +114,8 @@ impl Reader<'_> {
             let since =
                 self.since.iter().map(|since| format!("&since={}", percent_encode(since.as_bytes(), NON_ALPHANUMERIC)));
             let path = format!("{}&wait_ms={wait_ms}{}", self.path, since.collect::<String>());
-            let page = whole(client.get(&path).await?, PAGE_BYTES_MAX).await?;
+            let body = client.get(&path, Duration::from_millis(wait_ms)).await?;
+            let page = client.whole(body, PAGE_BYTES_MAX).await?;
             let (lines, next, has_more) = parse(&page).ok_or(Break::Output(CliError::UnexpectedReply))?;
             if !write(lines.as_bytes()).map_err(Break::Output)? {
                 return Ok(());
@@ -143,12 +145,12 @@ fn parse(page: &[u8]) -> Option<(String, String, bool)> {
 /// The token in a file. One with anything else is refused, since it would be overwritten.
 fn load(file: &Path) -> io::Result<Option<String>> {
     if file.metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(io::Error::other("it is no regular file"));
+        return Err(io::Error::other("not a regular file"));
     }
     match text_file::read(file).as_deref().map(str::trim) {
         Ok("") => Ok(None),
         Ok(token) if Token::decode(token.as_bytes()).is_some() => Ok(Some(token.to_owned())),
-        Ok(_) => Err(io::Error::other("it has something other than a token")),
+        Ok(_) => Err(io::Error::other("the file does not contain a valid token")),
         Err(error) if error.kind() == ErrorKind::NotFound => beside(file).map(|_| None),
         Err(error) => Err(io::Error::other(error.to_string())),
     }

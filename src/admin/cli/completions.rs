@@ -11,7 +11,7 @@ Examples:
   source <(ombak completions bash)
   ombak completions fish > ~/.config/fish/completions/ombak.fish")]
 pub(crate) struct CompletionsArgs {
-    /// Shell
+    /// Shell to generate the script for
     shell: Shell,
 }
 

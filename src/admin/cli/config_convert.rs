@@ -12,7 +12,7 @@ use crate::support::text_file;
 /// The arguments of `ombak config convert`.
 #[derive(Debug, Args)]
 pub struct ConvertArgs {
-    /// Riak's riak.conf, or - for standard input
+    /// Path to riak.conf, or - for standard input
     file: PathBuf,
 }
 

@@ -6,18 +6,41 @@ use super::config_convert::ConvertArgs;
 use super::{CliError, Outcome};
 use crate::admin::config::{Effective, Settings};
 
-/// Look at the configuration
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigSubcommand {
+    /// Print the effective configuration as TOML, with a description of each key and the source of its value
+    Show {
+        /// Print only the keys that were set in the file, the environment or a flag
+        #[arg(long)]
+        changed: bool,
+    },
+    /// Validate the configuration and the files it refers to, without starting the server
+    ///
+    /// The exit code is 0 if the configuration is valid, and 1 otherwise.
+    Check,
+    /// Convert a riak.conf to ombak.toml format and print the result
+    ///
+    /// Settings that were not converted are listed in comments at the end of the output. Settings that need your
+    /// attention are also reported on standard error.
+    #[command(after_help = "Examples:\n  ombak config convert /etc/riak/riak.conf > ombak.toml")]
+    Convert(ConvertArgs),
+}
+
+/// Prints the keys that were set.
+pub(crate) fn changed(settings: &Settings) -> Outcome {
+    Outcome { warning: settings.deprecation_warning(), ..Outcome::done(settings.changes_to_toml()) }
+}
+
+// The released form of `ConfigSubcommand`. Its variants cannot gain fields.
+/// Show, check or convert the configuration
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum ConfigCommand {
-    /// Print the configuration in effect as TOML, with the meaning of each key and the layer that set it
+    /// Print the effective configuration as TOML
     Show,
-    /// Check the configuration and the files that it names, and start nothing: exit code 0 if they are valid, 1 if not
+    /// Validate the configuration
     Check,
-    /// Print an ombak.toml with the settings of a riak.conf
-    ///
-    /// Comments at its end name each setting that was not converted. Those that need your decision go to standard error too.
-    #[command(after_help = "Examples:\n  ombak config convert /etc/riak/riak.conf > ombak.toml")]
+    /// Convert a riak.conf to an ombak.toml
     Convert(ConvertArgs),
 }
 
@@ -40,7 +63,7 @@ impl ConfigCommand {
 pub(crate) fn run(command: &ConfigCommand, effective: &Effective) -> Result<Outcome, CliError> {
     let text = match command {
         ConfigCommand::Show => effective.to_toml(),
-        ConfigCommand::Check => "The keys are valid. The files that they name were not read\n".to_owned(),
+        ConfigCommand::Check => "The keys are valid. The files that they refer to were not checked\n".to_owned(),
         ConfigCommand::Convert(args) => return args.run(),
     };
     Ok(Outcome { warning: effective.deprecation_warning(), ..Outcome::done(text) })

@@ -2,25 +2,32 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use zeroize::Zeroizing;
 
 use super::CliError;
-use crate::admin::config::{Config, MapOpLayout, OFF, Settings};
-use crate::api::pbc::client::{Client, ClientError, Entry, Login};
+use super::listeners::{Listener, connectable};
+use crate::admin::config::{Config, MapOpLayout, OFF, Settings, parse_duration};
+use crate::api::pbc::client::{Client, ClientError, Entry, Login, with_timeout};
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
+
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 
 /// The server that a command talks to.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(super) struct ServerArgs {
-    /// Server to talk to [default: the first address of pbc_listen]
+    /// Server address [default: the server running on the data directory, otherwise the configured listen address]
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) host: Option<String>,
+    /// Fail if the server does not respond within this time [default: 60]
+    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
+    pub(super) timeout: Option<Duration>,
     #[command(flatten)]
     security: SecurityArgs,
-    /// Begin in plain text and then ask for TLS, as Riak's clients do
+    /// Connect in plain text and then upgrade to TLS, as Riak clients do (Protocol Buffers connections only)
     #[arg(long, help_heading = "Security")]
     starttls: bool,
 }
@@ -28,22 +35,22 @@ pub(super) struct ServerArgs {
 // The options of TLS and of a login, for any peer. A doc comment would become the help of commands.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(crate) struct SecurityArgs {
-    /// Use TLS; each of the other options implies it
+    /// Connect with TLS. Any other TLS or login option implies this
     #[arg(long, help_heading = "Security")]
     tls: bool,
-    /// CAs that may sign the peer's certificate [default: tls_ca_file, or those of the system]
+    /// CA certificates for verifying the server [default: tls_ca_file, otherwise the system's CAs]
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     tls_ca: Option<PathBuf>,
     /// Client certificate
     #[arg(long, value_name = "FILE", requires = "tls_key", help_heading = "Security")]
     tls_cert: Option<PathBuf>,
-    /// Key of the client certificate
+    /// Private key for the client certificate
     #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = "Security")]
     tls_key: Option<PathBuf>,
-    /// User to log in as at the peer
+    /// User name to log in with
     #[arg(long, value_name = "NAME", help_heading = "Security")]
     user: Option<String>,
-    /// File with the user's password in its first line
+    /// Read the password from the first line of this file
     #[arg(long, value_name = "FILE", requires = "user", help_heading = "Security")]
     password_file: Option<PathBuf>,
 }
@@ -77,57 +84,100 @@ impl SecurityArgs {
 pub(super) struct Server {
     pub(super) address: String,
     pub(super) entry: Entry,
+    pub(super) timeout: Duration,
+    is_preview_listener: bool,
 }
 
 impl ServerArgs {
-    pub(super) fn server(&self, config: &Config) -> Result<Server, CliError> {
-        self.server_or(config, |_| Ok(config.pbc_listen.first().map_or("", String::as_str)))
+    pub(super) fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(TIMEOUT_DEFAULT)
     }
 
-    /// The same, but the default is a listener for HTTP.
-    pub(super) fn http_server(&self, config: &Config) -> Result<Server, CliError> {
-        self.server_or(config, |speaks_tls| {
-            let (key, listen) =
-                if speaks_tls { ("https_listen", &config.https_listen) } else { ("http_listen", &config.http_listen) };
-            let reason = format!("is needed, because {key} is off");
-            if listen == OFF { Err(CliError::Argument { argument: "--host", reason }) } else { Ok(listen) }
-        })
+    /// Whether an address, TLS or a login was requested.
+    pub(super) fn selects_listener(&self) -> bool {
+        self.host.is_some() || self.starttls || self.security != SecurityArgs::default()
     }
 
-    /// `default` tells the listener to use without `--host`, with TLS or without.
-    pub(super) fn server_or<'a>(
-        &self,
-        config: &Config,
-        default: impl FnOnce(bool) -> Result<&'a str, CliError>,
-    ) -> Result<Server, CliError> {
-        let login = self.security.login()?;
-        let files = self.security.tls_files_for(config, self.starttls);
-        let tls = files.as_ref().map(TlsClient::new).transpose()?;
+    /// Selects a PBC listener.
+    pub(super) async fn server(&self, config: &Config) -> Result<Server, CliError> {
+        self.select(Listener::PBC, first_pbc_address(config), config).await
+    }
+
+    /// Selects the listener for the preview layout if there is one, and otherwise the ordinary PBC listener.
+    pub(super) async fn preview_server(&self, settings: &Settings) -> Result<Server, CliError> {
+        let (config, configured) = (&settings.config, &settings.extra.pbc_preview_listen);
+        let address = if self.host.is_some() {
+            None
+        } else if Listener::PBC.is_selected_by_environment(first_pbc_address(config)) {
+            (configured != OFF).then(|| connectable(configured))
+        } else {
+            Listener::PREVIEW.address(configured, &config.data_dir, self.timeout()).await?
+        };
+        match address {
+            Some(address) => Ok(Server { is_preview_listener: true, ..self.server_at(address, config)? }),
+            None => self.server(config).await,
+        }
+    }
+
+    /// Selects an HTTP listener, or an HTTPS listener if TLS was requested.
+    pub(super) async fn http_server(&self, config: &Config) -> Result<Server, CliError> {
+        match self.security.tls_files_for(config, self.starttls) {
+            Some(_) => self.select(Listener::HTTPS, &config.https_listen, config).await,
+            None => self.select(Listener::HTTP, &config.http_listen, config).await,
+        }
+    }
+
+    async fn select(&self, listener: Listener, configured: &str, config: &Config) -> Result<Server, CliError> {
         let address = match &self.host {
             Some(host) => host.clone(),
-            None => connectable(default(tls.is_some())?),
+            None => listener.address(configured, &config.data_dir, self.timeout()).await?.ok_or_else(|| {
+                let (key, data_dir) = (listener.key, config.data_dir.display());
+                let reason = format!("is required, because {key} is off for the server on data directory {data_dir}");
+                CliError::Argument { argument: "--host", reason }
+            })?,
         };
-        Ok(Server { address, entry: Entry { tls, asks_for_tls: self.starttls, login } })
+        self.server_at(address, config)
+    }
+
+    fn server_at(&self, address: String, config: &Config) -> Result<Server, CliError> {
+        let login = self.security.login()?;
+        let files = self.security.tls_files_for(config, self.starttls);
+        let entry = Entry { tls: files.as_ref().map(TlsClient::new).transpose()?, asks_for_tls: self.starttls, login };
+        Ok(Server { address, entry, timeout: self.timeout(), is_preview_listener: false })
     }
 }
 
+fn first_pbc_address(config: &Config) -> &str {
+    config.pbc_listen.first().map_or(OFF, String::as_str)
+}
+
 impl Server {
-    /// Whether the configuration says that it reads every `MapOp` in the preview layout.
+    /// Whether the server is known to read every `MapOp` in the preview layout.
     pub(super) fn reads_preview(&self, settings: &Settings) -> bool {
-        settings.config.map_op_layout == MapOpLayout::Preview
+        self.is_preview_listener
+            || settings.config.map_op_layout == MapOpLayout::Preview
             || self.address == connectable(&settings.extra.pbc_preview_listen)
     }
 
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
-        Client::connect_with(&self.address, &self.entry).await
+        let connected = with_timeout(Some(self.timeout), Client::connect_with(&self.address, &self.entry)).await;
+        let mut client = connected.map_err(|cause| ClientError::Connect { address: self.address.clone(), cause })??;
+        client.set_timeout(self.timeout);
+        Ok(client)
     }
 }
 
 #[cfg(test)]
 impl From<String> for Server {
     fn from(address: String) -> Self {
-        Self { address, entry: Entry::default() }
+        Self { address, entry: Entry::default(), timeout: TIMEOUT_DEFAULT, is_preview_listener: false }
     }
+}
+
+/// Parses a timeout. A number without a unit means seconds.
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text, "s")?;
+    if timeout.as_millis() == 0 { Err("must be at least 1ms".to_owned()) } else { Ok(timeout) }
 }
 
 /// Reads a password from the first line of a file.
@@ -141,15 +191,6 @@ pub(super) fn read_password(file: &Path) -> Result<Zeroizing<String>, CliError> 
         let _ = writeln!(io::stderr(), "ombak: {warning}");
     }
     Ok(password)
-}
-
-/// Replaces the address of a listener on all interfaces by the loopback address.
-fn connectable(listen: &str) -> String {
-    match listen.rsplit_once(':') {
-        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
-        Some(("[::]", port)) => format!("[::1]:{port}"),
-        _ => listen.to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use crate::api::pbc::client::RpbDelReq;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints nothing. An object that does not exist is deleted without complaint. Counters, sets and maps are
-deleted in the same way.
+Prints nothing on success, even if the object did not exist. This command also deletes counters,
+sets and maps.
 
 Examples:
   ombak del users alice
@@ -19,7 +19,7 @@ Examples:
 pub struct DelArgs {
     #[command(flatten)]
     target: Target,
-    /// Context that `get` has printed; without it, everything is deleted
+    /// Vector clock from `get`. Only the values returned by that read are deleted [default: delete all values]
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     vclock: Option<Bytes>,
 }

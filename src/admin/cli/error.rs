@@ -50,7 +50,7 @@ pub enum CliError {
         reason: String,
     },
     /// The server sent a reply of another kind.
-    #[error("the server's reply does not fit the request")]
+    #[error("unexpected response from the server")]
     UnexpectedReply,
     /// There is no such object.
     #[error("not found")]

@@ -13,9 +13,9 @@ use crate::domain::datatype::value::Kind;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints {\"type\": \"map\", \"value\": {...}, \"context\": \"...\"}. Give the context to `update` with removes,
-so that they remove only what was read. The fields of a map carry their type in their name, as in
-`visits_counter`. Bytes that are not UTF-8 are printed as {\"base64\": \"...\"}.
+Prints {\"type\": \"map\", \"value\": {...}, \"context\": \"...\"}. When you remove members or fields, pass the
+context to `update` so that concurrent additions are kept. Map field names end in their type, as in
+`visits_counter`. Values that are not valid UTF-8 are printed as {\"base64\": \"...\"}.
 
 Examples:
   ombak fetch maps/users alice
@@ -23,10 +23,10 @@ Examples:
 pub struct FetchArgs {
     #[command(flatten)]
     target: Target,
-    /// Leave out the context
+    /// Omit the causal context from the output
     #[arg(long)]
     no_context: bool,
-    /// Replicas that must answer: a number, one, quorum or all
+    /// Number of replicas that must respond: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     r: Option<u32>,
 }

@@ -19,8 +19,9 @@ use crate::domain::printable;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints {\"siblings\": [...], \"vclock\": \"...\"}; give the vclock to `put` or `del` to replace what was read.
-Bytes that are not UTF-8 are printed as {\"base64\": \"...\"}.
+Prints {\"siblings\": [...], \"vclock\": \"...\"}. Pass the vclock to `put` or `del` to replace or delete
+these values. Values that are not valid UTF-8 are printed as {\"base64\": \"...\"}. To read a counter,
+set or map, use `ombak fetch`.
 
 Examples:
   ombak get users alice
@@ -29,16 +30,16 @@ Examples:
 pub struct GetArgs {
     #[command(flatten)]
     target: Target,
-    /// Leave out the values
+    /// Print only metadata, without values
     #[arg(long)]
     head: bool,
-    /// Print only the value, byte for byte; a terminal gets escapes for control characters
+    /// Print only the raw value. Control characters are escaped if the output is a terminal
     #[arg(long, conflicts_with = "head")]
     raw: bool,
-    /// Which value --raw prints if there are several, counted from 1
+    /// Sibling to print with --raw, numbered from 1
     #[arg(long, value_name = "N", requires = "raw")]
     sibling: Option<NonZeroUsize>,
-    /// Replicas that must answer: a number, one, quorum or all
+    /// Number of replicas that must respond: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     r: Option<u32>,
 }
@@ -62,7 +63,13 @@ pub(crate) async fn run(args: &GetArgs, config: &Config) -> Result<Outcome, CliE
         return print_raw(&reply.content, args.sibling);
     }
     let siblings = if args.head { Values::LeftOut } else { Values::Shown };
-    Ok(Outcome::json(&object(&reply.content, reply.vclock.as_deref(), siblings)))
+    let warning = reply.content.iter().find_map(data_type_warning);
+    Ok(Outcome { warning, ..Outcome::json(&object(&reply.content, reply.vclock.as_deref(), siblings)) })
+}
+
+fn data_type_warning(content: &RpbContent) -> Option<String> {
+    let is_data_type = content.content_type.as_ref().is_some_and(|name| name.starts_with(b"application/riak_"));
+    is_data_type.then(|| "this is an encoded data type: `ombak fetch` prints its value".to_owned())
 }
 
 fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Outcome, CliError> {
@@ -77,8 +84,7 @@ fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Ou
             _ => CliError::failed(format!("this sibling is a tombstone: choose another, from 1 to {count}")),
         });
     }
-    let is_data_type = content.content_type.as_ref().is_some_and(|name| name.starts_with(b"application/riak_"));
-    let warning = is_data_type.then(|| "this is an encoded data type: `ombak fetch` prints its value".to_owned());
+    let warning = data_type_warning(content);
     if std::io::stdout().is_terminal() {
         return Ok(Outcome { warning, ..Outcome::done(printable::lines(&content.value)) });
     }

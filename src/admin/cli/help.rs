@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
-pub(crate) const ABOUT: &str = "A server that Riak clients connect to unchanged, and the commands to look after it";
+pub(crate) const ABOUT: &str = "A Riak-compatible CRDT server, with client and administration commands";
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -14,8 +14,8 @@ Examples:
   ombak bucket-type create carts '{\"props\": {\"datatype\": \"set\"}}'
   ombak bucket-type activate carts
 
-Every key of the configuration can also be set in the environment, as OMBAK_ and the key in capitals.
-`ombak config show` lists them with their meaning.";
+You can set any configuration key with an environment variable, such as OMBAK_DATA_DIR for data_dir.
+Run `ombak config show` to list all keys.";
 
 /// The headings, each with its commands. A command that is not named here comes under the last one.
 const GROUPS: [(&str, &[&str]); 7] = [

@@ -12,14 +12,13 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value as Json;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 use super::CliError;
+use super::advice::LOG_IN;
 use super::connection::Server;
+use crate::api::pbc::client::with_timeout;
 use crate::support::tls::Protocols;
 
-/// A server that is silent for so long counts as lost.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause before the next connection.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 const PROBLEM_BYTES_MAX: usize = 1024 * 1024;
@@ -45,12 +44,17 @@ pub(super) fn problem(json: &[u8]) -> Option<Break> {
     Some(match problem["status"].as_u64()? {
         500.. => Break::Lost(detail),
         410 => Break::Gone(detail),
-        _ => Break::Refused(detail),
+        status => refused(status, detail),
     })
 }
 
-pub(super) async fn in_time<T>(work: impl Future<Output = T>) -> Result<T, Break> {
-    timeout(PATIENCE, work).await.map_err(|_| lost("the server does not answer"))
+/// The error for a rejected request. If the server requires a login, it names the flags for that.
+pub(super) fn refused(status: u64, reason: String) -> Break {
+    Break::Refused(if matches!(status, 401 | 426) { format!("{reason} ({LOG_IN})") } else { reason })
+}
+
+pub(super) async fn in_time<T>(timeout: Duration, work: impl Future<Output = T>) -> Result<T, Break> {
+    with_timeout(Some(timeout), work).await.map_err(lost)
 }
 
 pub(super) struct HttpClient<'a> {
@@ -64,10 +68,15 @@ impl<'a> HttpClient<'a> {
         server: &'a Server,
         work: impl AsyncFnOnce(Self) -> Result<(), Break>,
     ) -> Result<(), Break> {
-        let stream = in_time(TcpStream::connect(&server.address)).await?.map_err(lost)?;
+        let stream = in_time(server.timeout, TcpStream::connect(&server.address)).await?.map_err(lost)?;
         let Some(tls) = &server.entry.tls else { return Self::over(stream, server, work).await };
         let host = server.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
-        Self::over(in_time(tls.connect(host, stream, Protocols::HTTP_1)).await?.map_err(lost)?, server, work).await
+        Self::over(
+            in_time(server.timeout, tls.connect(host, stream, Protocols::HTTP_1)).await?.map_err(lost)?,
+            server,
+            work,
+        )
+        .await
     }
 
     async fn over(
@@ -87,22 +96,23 @@ impl<'a> HttpClient<'a> {
         }
     }
 
-    /// The body of a successful answer.
-    pub(super) async fn get(&mut self, path: &str) -> Result<Incoming, Break> {
-        let (head, body) = in_time(self.send(Method::GET, path, None)).await??.into_parts();
+    /// The body of a successful response. `wait` is the duration of a long poll, which extends the timeout.
+    pub(super) async fn get(&mut self, path: &str, wait: Duration) -> Result<Incoming, Break> {
+        let (head, body) = self.send(Method::GET, path, None, wait).await?.into_parts();
         if head.status.is_success() {
             return Ok(body);
         }
-        Err(problem(&whole(body, PROBLEM_BYTES_MAX).await?)
-            .unwrap_or_else(|| lost(format_args!("the answer is {}", head.status))))
+        Err(problem(&self.whole(body, PROBLEM_BYTES_MAX).await?)
+            .unwrap_or_else(|| lost(format_args!("the server responded with {}", head.status))))
     }
 
-    /// Sends a request, perhaps with a body of some media type. This waits for as long as the server takes.
+    /// Sends a request, perhaps with a body of some media type. `wait` extends the timeout.
     pub(super) async fn send(
         &mut self,
         method: Method,
         path: &str,
         body: Option<(&str, String)>,
+        wait: Duration,
     ) -> Result<Response<Incoming>, Break> {
         let mut request = Request::builder().method(method).uri(path).header("host", &self.server.address);
         if let Some((media_type, _)) = &body {
@@ -114,15 +124,16 @@ impl<'a> HttpClient<'a> {
         }
         let request =
             request.body(body.unwrap_or_default().1.into()).map_err(|error| Break::Refused(error.to_string()))?;
-        self.sender.ready().await.map_err(lost)?;
-        self.sender.send_request(request).await.map_err(lost)
+        let timeout = self.server.timeout.saturating_add(wait);
+        in_time(timeout, self.sender.ready()).await?.map_err(lost)?;
+        in_time(timeout, self.sender.send_request(request)).await?.map_err(lost)
     }
-}
 
-pub(super) async fn whole(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, Break> {
-    let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
-    while let Some(frame) = in_time(body.frame()).await? {
-        bytes.extend_from_slice(&frame.map_err(lost)?.into_data().unwrap_or_default());
+    pub(super) async fn whole(&self, body: Incoming, bytes_max: usize) -> Result<Vec<u8>, Break> {
+        let (mut body, mut bytes) = (Limited::new(body, bytes_max), Vec::new());
+        while let Some(frame) = in_time(self.server.timeout, body.frame()).await? {
+            bytes.extend_from_slice(&frame.map_err(lost)?.into_data().unwrap_or_default());
+        }
+        Ok(bytes)
     }
-    Ok(bytes)
 }

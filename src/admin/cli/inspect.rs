@@ -21,12 +21,12 @@ use crate::domain::datatype::value::{Kind, Part, ValueSink};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Asks the server of the data directory, through its control socket. Every question but `count` costs what it shows,
-however large the object is; `count` reads all of it, in the memory of a page.
+Uses the control socket in the data directory. The server reads only the requested part of the
+object, except that `count` scans the whole set or map.
 
-With --field the question is about a field of a map. Fields carry their type in their name, as in `visits_counter`;
-each further --field goes one map deeper. Bytes that are not UTF-8 are printed as {\"base64\": \"...\"}, and a field
-name that is not UTF-8 is given as `base64:...` before its type.
+Use --field to select a map field, and repeat it for nested maps. Field names end in their type, as
+in `visits_counter`. If a field name is not valid UTF-8, write it as `base64:...` followed by the type
+suffix. Values that are not valid UTF-8 are printed as {\"base64\": \"...\"}.
 
 Examples:
   ombak inspect sets/b followers is-member alice
@@ -37,19 +37,19 @@ Examples:
 pub struct InspectArgs {
     #[command(flatten)]
     object: ObjectArgs,
-    /// Question
+    /// What to print
     #[arg(value_enum, value_name = "QUESTION")]
     question: QuestionName,
-    /// Member for `is-member`
+    /// Set member to look for with `is-member`
     #[arg(value_name = "MEMBER", required_if_eq("question", "is-member"))]
     member: Option<OsString>,
-    /// Field of the map; repeat this option for a field inside that field
+    /// Map field to inspect. Repeat the option to select a field in a nested map
     #[arg(long = "field", value_name = "NAME_TYPE")]
     path: Vec<String>,
-    /// Member at which `members` begins; it need not exist
+    /// Start the `members` listing at this value, which does not have to be in the set
     #[arg(long, value_name = "MEMBER")]
     from: Option<OsString>,
-    /// Largest number of members
+    /// Maximum number of members to print
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=i64::from(control::MEMBERS_MAX)))]
     limit: u32,
 }
@@ -58,13 +58,13 @@ pub struct InspectArgs {
 enum QuestionName {
     /// Print the value, unless it is too large
     Value,
-    /// Print whether a set has a member
+    /// Print whether a set contains the given member
     IsMember,
-    /// Print the number of members of a set, or of fields of a map
+    /// Print the number of members in a set or fields in a map
     Count,
-    /// Print a range of the members of a set, sorted
+    /// Print a range of set members in sorted order
     Members,
-    /// Print the context, the actors, the siblings and the layout of the whole object
+    /// Print the object's causal context, actors, siblings and storage layout
     State,
 }
 
@@ -98,7 +98,7 @@ fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {
         (!args.path.is_empty(), !is(QuestionName::State), "--field"),
     ] {
         if given && !fits {
-            return Err(CliError::Argument { argument, reason: "does not go with this question".to_owned() });
+            return Err(CliError::Argument { argument, reason: "cannot be used with this question".to_owned() });
         }
     }
     let question = match args.question {

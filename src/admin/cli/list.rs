@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
@@ -10,20 +9,20 @@ use serde_json::json;
 
 use super::connection::ServerArgs;
 use super::output::ListPrinter;
-use super::target::{BucketArgs, parse_timeout};
+use super::target::BucketArgs;
 use super::{CliError, Outcome};
 use crate::admin::config::Config;
 use crate::api::json::value::bytes;
 use crate::api::pbc::client::{IndexQuery, Listing};
 
 #[derive(Debug, Args)]
+#[command(mut_arg("timeout", |timeout| timeout.help(
+    "Time limit for the whole listing [default: the server's limit, or 60 seconds without a response]"
+)))]
 struct ListArgs {
-    /// Print JSON, which has the exact bytes of each name; lines have escapes for control characters
+    /// Print JSON, which preserves names exactly. The default output escapes control characters
     #[arg(long)]
     json: bool,
-    /// Time for the whole list [default: that of the server]
-    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
-    timeout: Option<Duration>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -57,22 +56,23 @@ Examples:
 pub struct IndexArgs {
     #[command(flatten)]
     bucket: BucketArgs,
-    /// Index: a name that ends in _bin or _int, or $key
+    /// Index name ending in _bin or _int, or $key to query by object key
     index: OsString,
-    /// Term to find, or the first of a range
+    /// Index value to match, or the start of a range
     term: OsString,
-    /// Last term of the range
+    /// End of the range (inclusive)
     last: Option<OsString>,
-    /// Print the term and a tab before each key
+    /// Print the matching index value before each key, separated by a tab
     #[arg(long, requires = "last")]
     return_terms: bool,
-    /// Find only terms that match this regular expression
+    /// Return only results whose index value matches this regular expression
     #[arg(long, value_name = "PATTERN", requires = "last")]
     term_regex: Option<OsString>,
-    /// Largest number of results; a continuation then goes to standard error, or into the JSON
+    /// Maximum number of results. The continuation token for the next page is printed on standard error, or included in
+    /// the JSON output
     #[arg(long, alias = "max-results", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
-    /// Go on where the same query has reached its limit
+    /// Continuation token from the previous page
     #[arg(long, value_name = "TEXT")]
     continuation: Option<OsString>,
     #[command(flatten)]
@@ -108,8 +108,8 @@ pub(crate) async fn index(args: &IndexArgs, config: &Config) -> Result<Outcome, 
 }
 
 async fn print(name: &str, listing: Listing, args: &ListArgs, config: &Config) -> Result<Outcome, CliError> {
-    let mut client = args.server.server(config)?.connect().await?;
-    let mut pages = client.call_stream(&listing.request(args.timeout)).await?;
+    let mut client = args.server.server(config).await?.connect().await?;
+    let mut pages = client.call_stream(&listing.request(args.server.timeout)).await?;
     let mut printer = ListPrinter::new(name, args.json);
     let mut continuation = None;
     while let Some(page) = pages.next_page().await? {

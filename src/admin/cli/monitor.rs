@@ -15,23 +15,25 @@ use crate::domain::printable;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A line has the time, the front end, the client, the user, the duration, the outcome with the reason of an error, and the
-request. Long values are cut, and passwords are left out. If lines are read too slowly, one says how many were lost.
+Each line shows the time, protocol, client, user, duration, outcome (with any error message) and
+request. Long values are truncated and passwords are omitted. If the output is read too slowly, the
+server drops lines and reports how many it dropped.
 
 Examples:
   ombak monitor --errors
   ombak monitor --bucket maps/users --prefix al --json")]
 pub(crate) struct MonitorArgs {
-    /// Only requests for this bucket, whose type is `default` if none is given, or gRPC calls for the Atomix map [NAMESPACE/]NAME
+    /// Show only requests for this bucket (TYPE defaults to `default`). To select an Atomix map instead, pass
+    /// [NAMESPACE/]NAME
     #[arg(long, value_name = "[TYPE/]BUCKET")]
     bucket: Option<OsString>,
-    /// Only requests for a key that begins with this
+    /// Show only requests for keys with this prefix
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
-    /// Only requests that fail
+    /// Show only failed requests
     #[arg(long)]
     errors: bool,
-    /// End after so many requests
+    /// Exit after this many requests
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
     /// Print each line as JSON
@@ -47,7 +49,7 @@ pub(crate) async fn run(args: &MonitorArgs, data_dir: &Path) -> Result<Outcome, 
     while left > 0 {
         let reply = replies.next_of_kind().await.map_err(|error| match error {
             ControlError::Io { .. } => {
-                CliError::failed("the server has stopped, and lines that were not yet sent are lost".to_owned())
+                CliError::failed("the server has stopped; the last requests may be missing from the output".to_owned())
             }
             error => error.into(),
         })?;

@@ -8,10 +8,9 @@ use clap::Args;
 use tokio::time::{sleep, timeout};
 
 use super::call::{call, result};
-use super::connection::ServerArgs;
+use super::connection::{ServerArgs, parse_timeout};
 use super::outcome::FAILED;
 use super::output::warn;
-use super::target::parse_timeout;
 use super::{CliError, Outcome};
 use crate::admin::config::Config;
 use crate::admin::control::{self, ControlError, NodeState, Request};
@@ -20,12 +19,12 @@ use crate::api::pbc::client::ClientError;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const WHICH_SERVER: &str = "\
-Asks the server of the data directory, which needs no login. With --host or an option for security, it sends a ping to the
-port for clients instead.";
+By default, this command uses the control socket in the data directory and needs no login. With
+--host, or any TLS or login option, it pings the Protocol Buffers port instead.";
 
 #[derive(Debug, Args)]
 pub struct TimeoutArgs {
-    /// Fail after this time without an answer
+    /// Fail if the server does not respond within this time
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_timeout)]
     timeout: Duration,
 }
@@ -34,44 +33,40 @@ pub struct TimeoutArgs {
 #[command(after_help = WHICH_SERVER)]
 pub struct PingArgs {
     #[command(flatten)]
-    limit: TimeoutArgs,
-    #[command(flatten)]
     server: ServerArgs,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = WHICH_SERVER)]
+#[command(mut_arg("timeout", |timeout| timeout.help("Maximum time to wait [default: no limit]")))]
 pub struct WaitArgs {
-    /// Service of Riak; all are up when the server is ready
+    /// Riak service to wait for. All services become available when the server is ready
     #[arg(default_value = "riak_kv", value_parser = ["riak_kv", "riak_pipe", "yokozuna"])]
     service: String,
-    /// Name of the node, as Riak takes it; it has no effect
+    /// Node name, accepted for compatibility with Riak and ignored
     node: Option<String>,
-    /// Fail after this time [default: wait forever]
-    #[arg(long, value_name = "SECONDS", value_parser = parse_timeout)]
-    timeout: Option<Duration>,
     #[command(flatten)]
     server: ServerArgs,
 }
 
 impl TimeoutArgs {
     async fn bound<T>(&self, work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
-        let late = |_| CliError::failed(format!("the server has not answered in {:?}", self.timeout));
+        let late = |_| CliError::failed(format!("the server did not respond within {:?}", self.timeout));
         timeout(self.timeout, work).await.map_err(late)?
     }
 }
 
 /// Reaches the server. Returns why it is not ready, if it says so.
 async fn probe(server: &ServerArgs, config: &Config) -> Result<Option<String>, CliError> {
-    if *server == ServerArgs::default() {
+    if !server.selects_listener() {
         return Ok(call::<NodeState>(&config.data_dir, &Request::Node).await?.problem);
     }
-    server.server(config)?.connect().await?.ping().await?;
+    server.server(config).await?.connect().await?.ping().await?;
     Ok(None)
 }
 
 pub(crate) async fn ping(args: &PingArgs, config: &Config) -> Result<Outcome, CliError> {
-    args.limit.bound(probe(&args.server, config)).await?;
+    TimeoutArgs { timeout: args.server.timeout() }.bound(probe(&args.server, config)).await?;
     Ok(Outcome::done("pong\n"))
 }
 
@@ -108,7 +103,7 @@ pub(crate) async fn wait_for_service(args: &WaitArgs, config: &Config) -> Result
             sleep(RETRY_INTERVAL).await;
         }
     };
-    let Some(limit) = args.timeout else { return waiting.await };
+    let Some(limit) = args.server.timeout else { return waiting.await };
     let late = |_| CliError::failed(format!("{service} is not up after {limit:?}"));
     timeout(limit, waiting).await.map_err(late)?
 }

@@ -8,28 +8,30 @@ use clap::Subcommand;
 use super::call::call;
 use super::target::{BucketArgs, read_text};
 use super::{CliError, Outcome};
+use crate::admin::config::with_durations_in_ms;
 use crate::admin::control::{Request, WireBytes};
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-These commands ask the server of the data directory, through its control socket.
+These commands connect to the running server through the control socket in the data directory.
 
 Examples:
   ombak props get maps/users
   ombak props set users '{\"props\": {\"allow_mult\": true}}'
   ombak props reset users")]
 pub enum PropsCommand {
-    /// Print the properties as JSON, in the form that `set` takes
+    /// Print a bucket's properties in the JSON format that `set` accepts
     Get(BucketArgs),
-    /// Change some properties; the bucket then no longer follows changes of its type
+    /// Set bucket properties. Later changes to the bucket type no longer affect this bucket
     Set {
         #[command(flatten)]
         bucket: BucketArgs,
-        /// Properties as JSON: {"props": {"n_val": 1}}; - reads them from standard input
+        /// Properties as JSON, such as {"props": {"n_val": 1}}, or - to read standard input. Durations accept units,
+        /// such as "1d"
         #[arg(value_name = "JSON")]
         props_json: OsString,
     },
-    /// Give the bucket the properties of its type again
+    /// Reset a bucket so that it inherits all properties from its bucket type
     Reset(BucketArgs),
 }
 
@@ -39,7 +41,7 @@ pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outco
     let change = match command {
         PropsCommand::Get(_) => return Ok(Outcome::json(&call(data_dir, &Request::BucketProps { bucket }).await?)),
         PropsCommand::Set { props_json, .. } => {
-            Request::SetBucketProps { bucket, props_json: read_text("JSON", props_json)? }
+            Request::SetBucketProps { bucket, props_json: with_durations_in_ms(read_text("JSON", props_json)?) }
         }
         PropsCommand::Reset(_) => Request::ResetBucketProps { bucket },
     };

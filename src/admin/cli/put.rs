@@ -16,7 +16,8 @@ use crate::domain::key::DEFAULT_TYPE;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints nothing unless --return-body is given. Without --vclock, a bucket with siblings gets one more.
+Prints nothing unless --return-body is given. If the bucket allows siblings, a put without --vclock
+adds a sibling instead of replacing the existing value.
 
 Examples:
   ombak put users alice '{\"name\": \"Alice\"}' --content-type application/json
@@ -25,27 +26,27 @@ Examples:
 pub struct PutArgs {
     #[command(flatten)]
     target: Target,
-    /// Value; - reads it from standard input
+    /// Value to store, or - to read standard input
     value: OsString,
     /// Media type of the value
     #[arg(long, value_name = "TYPE", default_value = "text/plain")]
     content_type: String,
-    /// Context that `get` has printed; this write replaces the values of that read
+    /// Vector clock from `get`. The new value replaces the values returned by that read
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     vclock: Option<Bytes>,
-    /// Metadata; may be given more than once
+    /// User metadata entry (can be repeated)
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     meta: Vec<RpbPair>,
-    /// Entry of a secondary index, with a name that ends in _bin or _int; may be given more than once
+    /// Secondary index entry. The name must end in _bin or _int (can be repeated)
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     index: Vec<RpbPair>,
-    /// Link to another object; may be given more than once
+    /// Link to another object (can be repeated)
     #[arg(long, value_name = "BUCKET/KEY/TAG", value_parser = parse_link)]
     link: Vec<RpbLink>,
-    /// Replicas that must confirm: a number, one, quorum or all
+    /// Number of replicas that must acknowledge the write: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     w: Option<u32>,
-    /// Print the object as it is after the write
+    /// Print the object after the write
     #[arg(long)]
     return_body: bool,
     /// Fail if the object exists

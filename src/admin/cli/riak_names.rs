@@ -12,13 +12,13 @@ const GLOBAL_OPTIONS: [&str; 2] = ["--data-dir", "--config"];
 const MISSING: [(&[&str], &str); 3] = [
     (
         &["start", "daemon", "restart", "reboot"],
-        "Ombak does not detach itself; run `ombak serve` under a supervisor, or with &",
+        "Ombak does not run as a daemon; run `ombak serve` under a supervisor, or in the background with &",
     ),
     (
         &["cluster", "join", "leave", "down", "member-status", "ring-status", "handoff"],
-        "Ombak has no ring of nodes; see `ombak status`, and `ombak cassandra --help` for several servers",
+        "Ombak has no ring of nodes; see `ombak status`, or `ombak cassandra --help` to run multiple servers",
     ),
-    (&["stat", "top", "diag", "vnode-status"], "this command of Riak is not here; see `ombak status --json`"),
+    (&["stat", "top", "diag", "vnode-status"], "this Riak command is not supported; see `ombak status --json`"),
 ];
 
 /// The command line of `ombak` that means the same as this one, which begins with the name of the program.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
@@ -10,7 +11,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value as Json, json};
 
 use super::connection::ServerArgs;
-use super::http_client::{Break, HttpClient, lost, whole};
+use super::http_client::{Break, HttpClient, lost, refused};
 use super::output::escaped;
 use super::target::parse_bucket;
 use super::{CliError, Outcome};
@@ -31,19 +32,18 @@ Examples:
   ombak search query people 'age_counter:[18 TO *]' --sort 'name_register asc'
   ombak search delete people maps/users")]
 pub(crate) enum SearchCommand {
-    /// Make an index unless it exists, and attach buckets to it; their present objects are indexed too
+    /// Create an index if it does not exist, and attach buckets to it. Existing objects are also indexed
     Create(CreateArgs),
-    /// Print a line for each hit: its bucket, its key and its stored fields
+    /// Search an index and print the bucket, key and stored fields of each result
     Query(QueryArgs),
-    /// Print a line for each index: its name and its schema
+    /// List the indexes and their schemas
     List(HttpArgs),
-    /// Detach buckets from an index, and delete it; their objects stay
+    /// Detach the given buckets and delete the index. The objects are not deleted
     Delete(IndexArgs),
 }
 
 #[derive(Debug, Args)]
 #[command(
-    mut_arg("host", |host| host.help("HTTP listener to talk to [default: http_listen, or https_listen with TLS]")),
     mut_arg("starttls", |starttls| starttls.hide(true))
 )]
 pub(crate) struct HttpArgs {
@@ -56,7 +56,7 @@ pub(crate) struct IndexArgs {
     /// Name of the index
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     index: String,
-    /// Bucket type and bucket, or a bucket of the type `default`
+    /// Bucket type and bucket name. Omit TYPE/ to use the `default` type
     #[arg(value_name = "TYPE/BUCKET")]
     buckets: Vec<OsString>,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(crate) struct IndexArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Solr schema, which is stored under the name of the index [default: the schema _yz_default]
+    /// Solr schema file. The schema is given the same name as the index [default: the built-in _yz_default schema]
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
     #[command(flatten)]
@@ -76,28 +76,28 @@ pub(crate) struct CreateArgs {
 pub(crate) struct QueryArgs {
     /// Name of the index
     index: String,
-    /// Query in Solr's syntax; write `--` before one that begins with a minus
+    /// Query in Solr syntax. If the query starts with a minus sign, put `--` before it
     #[arg(default_value = "*:*")]
     query: String,
-    /// Field of the words that name none
+    /// Field to search when a query term does not specify one
     #[arg(long, visible_alias = "df", value_name = "NAME")]
     default_field: Option<String>,
-    /// Order, such as 'age_counter desc,name_register asc' [default: score desc]
+    /// Sort order, such as 'age_counter desc,name_register asc' [default: score desc]
     #[arg(long, value_name = "ORDER")]
     sort: Option<String>,
-    /// Stored fields to print, with commas between them [default: all]
+    /// Comma-separated list of stored fields to print [default: all]
     #[arg(long, value_name = "NAMES")]
     fields: Option<String>,
-    /// Largest number of hits, up to 1000
+    /// Maximum number of results, up to 1000
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
-    /// Leave out so many hits
+    /// Number of results to skip
     #[arg(long, value_name = "N", default_value_t = 0)]
     start: u32,
-    /// Print the answer of /v1, with the total and the scores
+    /// Print the full JSON response, including the total count and the scores
     #[arg(long)]
     json: bool,
-    /// Add the objects to the JSON
+    /// Include each object's value in the JSON output
     #[arg(long, requires = "json")]
     values: bool,
     #[command(flatten)]
@@ -112,7 +112,7 @@ pub(crate) async fn run(command: &SearchCommand, config: &Config) -> Result<Outc
         SearchCommand::Query(QueryArgs { http, .. }) | SearchCommand::List(http) => (http, &[][..]),
     };
     let buckets: Vec<_> = buckets.iter().map(Bucket::new).collect::<Result<_, _>>()?;
-    let (server, mut outcome) = (http.server.http_server(config)?, Outcome::default());
+    let (server, mut outcome) = (http.server.http_server(config).await?, Outcome::default());
     let done = HttpClient::with(&server, async |client| {
         let mut api = Api(client);
         match command {
@@ -131,7 +131,7 @@ pub(crate) async fn run(command: &SearchCommand, config: &Config) -> Result<Outc
         Err(Break::Output(error)) => Err(error),
         Err(Break::Refused(reason) | Break::Gone(reason)) => Err(CliError::failed(reason)),
         Err(Break::Lost(reason)) => {
-            Err(CliError::failed(format!("cannot ask {}, as HOST:PORT of an HTTP listener: {reason}", server.address)))
+            Err(CliError::failed(format!("HTTP request to {} failed: {reason}", server.address)))
         }
     }
 }
@@ -162,19 +162,22 @@ struct Api<'a>(HttpClient<'a>);
 
 impl Api<'_> {
     async fn ask(&mut self, method: Method, path: &str, body: Option<(&str, String)>) -> Result<Json, Break> {
-        let (head, body) = self.0.send(method, path, body).await?.into_parts();
-        let body = whole(body, ANSWER_BYTES_MAX).await?;
+        let (head, body) = self.0.send(method, path, body, Duration::ZERO).await?.into_parts();
+        let body = self.0.whole(body, ANSWER_BYTES_MAX).await?;
         let json = serde_json::from_slice::<Json>(&body);
         match head.status {
             StatusCode::OK => json.map_err(lost),
             StatusCode::NO_CONTENT => Ok(Json::Null),
             StatusCode::NOT_FOUND if path == "/search/index" => {
-                Err(Break::Refused("search is off: see the key `search`".into()))
+                Err(Break::Refused("search is off: set `search = true` in the server's configuration".into()))
             }
-            _ => Err(Break::Refused(match json.unwrap_or_default()["detail"].as_str() {
-                Some(detail) => detail.into(),
-                None => String::from_utf8_lossy(&body).trim().into(),
-            })),
+            status => Err(refused(
+                status.as_u16().into(),
+                match json.unwrap_or_default()["detail"].as_str() {
+                    Some(detail) => detail.into(),
+                    None => String::from_utf8_lossy(&body).trim().into(),
+                },
+            )),
         }
     }
 
@@ -194,7 +197,7 @@ impl Api<'_> {
             let present = &props["search_index"];
             if present != index && indexes.iter().any(|other| other["name"] == *present) {
                 return Err(Break::Refused(format!(
-                    "{name} is attached to the index {present} by its property search_index"
+                    "{name} is already attached to the index {present} (see the bucket property search_index)"
                 )));
             }
             all.push(props);
@@ -213,12 +216,12 @@ impl Api<'_> {
         let n_val = known.or(props.first()).map(|it| &it["n_val"]);
         if let Some((bucket, _)) = buckets.iter().zip(&props).find(|(_, props)| Some(&props["n_val"]) != n_val) {
             let n_val = n_val.map(shown).unwrap_or_default();
-            return Err(Break::Refused(format!("{} does not have the n_val of the index, {n_val}", bucket.name)));
+            return Err(Break::Refused(format!("{} must have the same n_val as the index ({n_val})", bucket.name)));
         }
         if let Some(file) = &args.schema {
             if let Some(other) = indexes.iter().find(|other| other["name"] != index && other["schema"] == index) {
                 return Err(Break::Refused(format!(
-                    "the index {} has a schema of this name: choose another",
+                    "the index {} already uses a schema with this name: choose another index name",
                     other["name"]
                 )));
             }
@@ -269,7 +272,11 @@ impl Api<'_> {
             .map(|(bucket, _)| bucket);
         let names: BTreeSet<_> = attached.clone().map(|bucket| bucket.id.clone()).collect();
         if refusal != attached_text(&Vec::from_iter(names)) {
-            let hint = if refusal.contains("associate buckets") { ": name them all as TYPE/BUCKET" } else { "" };
+            let hint = if refusal.contains("associate buckets") {
+                ": list all attached buckets as TYPE/BUCKET arguments"
+            } else {
+                ""
+            };
             return Err(Break::Refused(refusal + hint));
         }
         let mut detached = Vec::new();
@@ -313,8 +320,9 @@ impl Api<'_> {
             let [bucket_type, bucket, key, fields] = ["type", "bucket", "key", "fields"].map(|name| shown(&hit[name]));
             format!("{bucket_type}/{bucket}\t{key}\t{fields}\n")
         };
-        let warning =
-            page["next"].as_u64().map(|next| format!("there are {} hits: go on with --start {next}", page["total"]));
+        let warning = page["next"]
+            .as_u64()
+            .map(|next| format!("there are {} hits: use --start {next} for the next page", page["total"]));
         Ok(Outcome {
             text: page["hits"].as_array().into_iter().flatten().map(line).collect(),
             warning,

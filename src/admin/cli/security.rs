@@ -22,37 +22,37 @@ Examples:
   ombak security enable --check
   ombak security print-grants alice")]
 pub enum SecurityCommand {
-    /// Print whether clients must log in
+    /// Show whether security is enabled
     Status,
-    /// Make clients log in from now on
+    /// Enable security, so that clients must log in
     Enable {
-        /// Change nothing if nobody could log in
+        /// Do not enable security if no user would be able to log in
         #[arg(long)]
         check: bool,
     },
-    /// Serve clients without login from now on
+    /// Disable security, so that clients can connect without logging in
     Disable,
     /// Add a user
     AddUser {
         /// Name of the user, which is stored in lower case
         name: String,
-        /// Options: groups=A,B, password=TEXT, or any other, which is only stored and shown
+        /// Options such as groups=A,B and password=TEXT. Other options are stored but have no effect
         #[arg(value_name = "KEY=VALUE")]
         options: Vec<String>,
         #[command(flatten)]
         password: PasswordArgs,
     },
-    /// Change a user
+    /// Change a user's password, groups or other options
     AlterUser {
         /// Name of the user
         name: String,
-        /// Options: groups=A,B replaces all groups, and password=TEXT the password
+        /// Options to change: groups=A,B replaces the user's groups, and password=TEXT sets a new password
         #[arg(value_name = "KEY=VALUE", required_unless_present_any = ["password_file", "ask_password"])]
         options: Vec<String>,
         #[command(flatten)]
         password: PasswordArgs,
     },
-    /// Delete a user with all its grants
+    /// Delete a user and the user's grants
     DelUser {
         /// Name of the user
         name: String,
@@ -61,11 +61,11 @@ pub enum SecurityCommand {
     AddGroup {
         /// Name of the group, which is stored in lower case
         name: String,
-        /// Options: groups=A,B, or any other, which is only stored and shown
+        /// Options such as groups=A,B. Other options are stored but have no effect
         #[arg(value_name = "KEY=VALUE")]
         options: Vec<String>,
     },
-    /// Change a group
+    /// Change a group's options
     AlterGroup {
         /// Name of the group
         name: String,
@@ -73,28 +73,28 @@ pub enum SecurityCommand {
         #[arg(value_name = "KEY=VALUE", required = true)]
         options: Vec<String>,
     },
-    /// Delete a group with all its grants
+    /// Delete a group and its grants
     DelGroup {
         /// Name of the group
         name: String,
     },
-    /// Set how users from a network must log in
+    /// Set the authentication method for users who connect from a network
     AddSource {
-        /// Names of users separated by commas, or all
+        /// Comma-separated user names, or `all`
         #[arg(value_name = "all|USERS")]
         users: String,
         /// Network, such as 10.0.0.0/8
         #[arg(value_name = "CIDR")]
         network: String,
-        /// Method: trust, password or certificate
+        /// Authentication method: trust, password or certificate
         method: String,
-        /// Options of the method
+        /// Options for the authentication method
         #[arg(value_name = "KEY=VALUE")]
         options: Vec<String>,
     },
-    /// Delete the setting for users from a network
+    /// Delete an authentication rule created with add-source
     DelSource {
-        /// Names of users separated by commas, or all
+        /// Comma-separated user names, or `all`
         #[arg(value_name = "all|USERS")]
         users: String,
         /// Network, exactly as in add-source
@@ -107,7 +107,7 @@ pub enum SecurityCommand {
         /// The words of the grant
         #[arg(
             required = true,
-            help = "Permissions and names have commas between them: riak_kv.get,riak_kv.put on maps to bob,eve"
+            help = "Permissions, target and recipients, for example: riak_kv.get,riak_kv.put on maps to bob,eve"
         )]
         words: Vec<String>,
     },
@@ -115,7 +115,7 @@ pub enum SecurityCommand {
     #[command(override_usage = "ombak security revoke PERMISSIONS on any|TYPE [BUCKET] from all|NAMES")]
     Revoke {
         /// The words of the revoke
-        #[arg(required = true, help = "As it was granted, with `from` in place of `to`")]
+        #[arg(required = true, help = "Same syntax as `grant`, with `from` instead of `to`")]
         words: Vec<String>,
     },
     /// Print all users
@@ -132,16 +132,16 @@ pub enum SecurityCommand {
         /// Name of the group
         name: String,
     },
-    /// Print how users must log in
+    /// List the authentication rules for each user and network
     PrintSources,
-    /// Print the permissions of a user or a group, and where they come from
+    /// Print the direct and inherited permissions of a user or group
     PrintGrants {
-        /// Name, with the prefix user/ or group/ if there are both
+        /// User or group name. Add the prefix user/ or group/ if the name is ambiguous
         name: String,
     },
-    /// Print the accepted cipher suites of TLS 1.2
+    /// List the accepted TLS 1.2 cipher suites
     Ciphers {
-        /// A new list, which Riak accepts. Here it is refused
+        /// Not supported. Unlike Riak, Ombak does not allow changing the cipher list
         list: Option<String>,
     },
 }
@@ -152,7 +152,7 @@ pub struct PasswordArgs {
     /// Read the password from the first line of a file
     #[arg(long, value_name = "FILE", conflicts_with = "ask_password")]
     password_file: Option<PathBuf>,
-    /// Ask for the password
+    /// Prompt for the password
     #[arg(long)]
     ask_password: bool,
 }

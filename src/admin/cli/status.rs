@@ -1,5 +1,6 @@
 //! `ombak status`: prints whether a server runs, and what its store does.
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use clap::Args;
@@ -7,6 +8,7 @@ use serde_json::json;
 
 use super::call::call;
 use super::outcome::STORE_FAILED;
+use super::status_summary::summary;
 use super::{CliError, Outcome};
 use crate::admin::control::{self, ControlReply, Notice, Request};
 
@@ -16,6 +18,9 @@ pub struct StatusArgs {
     /// Print JSON that includes all metrics
     #[arg(long)]
     pub(super) json: bool,
+    /// Print the store's counters instead of a summary. This is the default when the output is not a terminal
+    #[arg(long, short)]
+    verbose: bool,
 }
 
 pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
@@ -52,11 +57,16 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
         counts.push_str(&format!("{name}: {text}\n"));
         counts.extend(problem.map(|problem| format!("{name}: PROBLEM: {problem}\n")));
     }
-    // The store of a cluster has no log.
-    if syncs > 0 {
-        counts.push_str(&format!("{writes} writes made durable by {syncs} syncs of its log\n"));
+    let is_summary = !args.verbose && io::stdout().is_terminal();
+    if is_summary {
+        counts += &summary(uptime_s, &metrics);
+    } else {
+        // The store of a cluster has no log.
+        if syncs > 0 {
+            counts.push_str(&format!("{writes} writes made durable by {syncs} syncs of its log\n"));
+        }
+        measures.iter().for_each(|(what, number)| counts.push_str(&format!("{number} {what}\n")));
     }
-    measures.iter().for_each(|(what, number)| counts.push_str(&format!("{number} {what}\n")));
     for file in damaged {
         counts.push_str(&format!("{file} is damaged, and some requests fail: see `ombak repair --help`\n"));
     }
@@ -65,6 +75,9 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
         _ => "until it is restarted",
     };
     let text = match failure {
+        None if is_summary => {
+            format!("Ombak {version} is running on data directory {data_dir} as process {process_id}\n{counts}")
+        }
         None => format!(
             "Ombak {version} is running on data directory {data_dir} as process {process_id} for {uptime_s} s\n{counts}"
         ),

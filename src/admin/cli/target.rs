@@ -3,7 +3,6 @@
 use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +11,7 @@ use clap::Args;
 
 use super::CliError;
 use super::connection::ServerArgs;
-use crate::admin::config::{Config, parse_duration};
+use crate::admin::config::Config;
 use crate::api::pbc::client::Client;
 use crate::domain::key::BucketName;
 use crate::support::text_file;
@@ -29,7 +28,7 @@ pub(super) struct Target {
 /// The bucket of a command.
 #[derive(Debug, Args)]
 pub struct BucketArgs {
-    /// Bucket type and bucket, or a bucket of the type `default`
+    /// Bucket type and bucket name. Omit TYPE/ to use the `default` type
     #[arg(value_name = "TYPE/BUCKET")]
     bucket: OsString,
 }
@@ -86,7 +85,7 @@ impl Target {
     }
 
     pub(super) async fn connect(&self, config: &Config) -> Result<Client, CliError> {
-        Ok(self.server.server(config)?.connect().await?)
+        Ok(self.server.server(config).await?.connect().await?)
     }
 }
 
@@ -99,12 +98,6 @@ pub(crate) fn parse_quorum(text: &str) -> Result<u32, String> {
         "default" => Ok(u32::MAX - 4),
         _ => text.parse().map_err(|_| "must be a number, one, quorum, all or default".to_owned()),
     }
-}
-
-/// Parses a timeout. A number without a unit means seconds.
-pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
-    let timeout = parse_duration(text, "s")?;
-    if timeout.as_millis() == 0 { Err("must be at least 1ms".to_owned()) } else { Ok(timeout) }
 }
 
 /// Parses a context as the commands print it.

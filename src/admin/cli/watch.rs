@@ -1,5 +1,7 @@
 //! `ombak watch`: prints the state of an object, again after each change.
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 use clap::Args;
 use http_body_util::BodyExt;
@@ -16,14 +18,16 @@ use crate::api::json::url_name::segment;
 
 /// No event of Ombak is so large.
 const EVENT_BYTES_MAX: usize = 1024 * 1024;
+/// The server sends heartbeats on an idle watch, so this much silence means that the connection is lost.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 #[command(
-    mut_arg("host", |host| host.help("HTTP listener to talk to [default: http_listen, or https_listen with TLS]")),
     mut_arg("starttls", |starttls| starttls.hide(true)),
     after_help = "\
-Prints a line of JSON for the present state, and one after changes: the object, {\"type\":null} if there is none,
-or \"too_large\" for one above about 32 KiB. If the server goes away, it connects again.
+Prints the object as one line of JSON, and prints it again when it changes. A missing object is
+printed as {\"type\":null}. An object larger than about 32 KiB is reported as \"too_large\". The command
+reconnects if the connection is lost.
 
 Examples:
   ombak watch maps/users alice
@@ -32,7 +36,7 @@ Examples:
 pub struct WatchArgs {
     #[command(flatten)]
     object: ObjectArgs,
-    /// End after so many events
+    /// Exit after this many events
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     events: Option<u64>,
     #[command(flatten)]
@@ -42,7 +46,7 @@ pub struct WatchArgs {
 pub(crate) async fn run(args: &WatchArgs, config: &Config) -> Result<Outcome, CliError> {
     let name = args.object.object()?;
     let [bucket_type, bucket, key] = [&name.bucket_type, &name.bucket, &name.key].map(|name| segment(name));
-    let server = args.server.http_server(config)?;
+    let server = args.server.http_server(config).await?;
     let mut watcher = Watcher {
         path: format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}/watch"),
         printed: 0,
@@ -56,9 +60,7 @@ pub(crate) async fn run(args: &WatchArgs, config: &Config) -> Result<Outcome, Cl
             Err(Break::Refused(reason) | Break::Gone(reason)) => return Err(CliError::failed(reason)),
             Err(Break::Lost(reason)) if watcher.printed == 0 => {
                 let address = &server.address;
-                return Err(CliError::failed(format!(
-                    "cannot watch at {address}, as HOST:PORT of an HTTP listener: {reason}"
-                )));
+                return Err(CliError::failed(format!("cannot watch over HTTP at {address}: {reason}")));
             }
             Err(Break::Lost(reason)) if watcher.printed > before => warn(format_args!("{reason}; connecting again")),
             Err(Break::Lost(_)) => {}
@@ -76,10 +78,12 @@ struct Watcher {
 impl Watcher {
     /// Prints the events of one connection.
     async fn print(&mut self, mut client: HttpClient<'_>) -> Result<(), Break> {
-        let mut body = client.get(&self.path).await?;
+        let mut body = client.get(&self.path, Duration::ZERO).await?;
         let mut pending = BytesMut::new();
         while pending.len() <= EVENT_BYTES_MAX {
-            let frame = in_time(body.frame()).await?.ok_or_else(|| lost("the server has ended the watch"))?;
+            let frame = in_time(HEARTBEAT_TIMEOUT, body.frame())
+                .await?
+                .ok_or_else(|| lost("the server has ended the watch"))?;
             pending.extend(frame.map_err(|_| lost("the connection is lost"))?.into_data());
             while let Some(end) = memmem::find(&pending, b"\n\n") {
                 let event = &pending.split_to(end + 2)[..end];

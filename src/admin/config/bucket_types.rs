@@ -27,7 +27,7 @@ const SWITCHES: [&str; 9] = [
 /// The properties that take a duration with units.
 const DURATIONS: [&str; 2] = ["expire_after_ms", "changes_retention_ms"];
 
-const FORMS: &str = "must be a table, a list of texts, or a text such as \"carts=set,users=map\"";
+const FORMS: &str = "must be a table, a list of strings, or a string such as \"carts=set,users=map\"";
 
 /// The properties of each type, as a JSON object.
 pub(super) type BucketTypes = BTreeMap<String, Json>;
@@ -72,8 +72,8 @@ fn of_list(text: &str) -> Result<BucketTypes, String> {
         // Any other character is more likely a wrong separator, and a type cannot be removed.
         if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c)) {
             return Err(format!(
-                "{item:?} is neither NAME nor NAME=DATATYPE. Put commas between types. \
-                 A name with more than letters, digits and _-. needs a table"
+                "{item:?} is neither NAME nor NAME=DATATYPE. Separate types with commas. Use a table if a name \
+                 contains characters other than letters, digits, `_`, `-` and `.`"
             ));
         }
         if types.insert(name.to_owned(), props).is_some() {
@@ -85,7 +85,7 @@ fn of_list(text: &str) -> Result<BucketTypes, String> {
 
 fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), String> {
     let mut props = match value {
-        _ if name.is_empty() => return Err("a type has no name".to_owned()),
+        _ if name.is_empty() => return Err("a bucket type name is empty".to_owned()),
         toml::Value::String(data_type) => json!({ "datatype": data_type }),
         // This is the form that `bucket-type create` takes.
         toml::Value::Table(table) if table.len() == 1 && table.contains_key("props") => json!(table["props"]),
@@ -104,6 +104,19 @@ fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), Stri
         }
     }
     Ok((name, props))
+}
+
+/// Converts durations such as `"1d"` in `{"props":{…}}` to milliseconds. Invalid input is left for the server to reject.
+pub(crate) fn with_durations_in_ms(props_json: String) -> String {
+    let Ok(mut json) = serde_json::from_str::<Json>(&props_json) else { return props_json };
+    let mut is_changed = false;
+    for property in DURATIONS {
+        if let Some(Ok(ms)) = json["props"][property].as_str().map(|text| parse_duration_in(text, "ms")) {
+            json["props"][property] = ms.into();
+            is_changed = true;
+        }
+    }
+    if is_changed { json.to_string() } else { props_json }
 }
 
 /// All declarations. An empty `dir` means none. The error and each warning are one line, which names its file.
@@ -138,7 +151,7 @@ pub(crate) fn declarations(
         all.push(found);
     }
     if all.len() == types.len() {
-        warnings.push(format!("bucket_types_dir {} has no file NAME.dt", dir.display()));
+        warnings.push(format!("bucket_types_dir {} contains no .dt files", dir.display()));
     }
     Ok(all)
 }
@@ -171,15 +184,17 @@ fn files(dir: &Path, visited: &mut HashSet<PathBuf>) -> io::Result<Vec<PathBuf>>
 }
 
 fn read(path: &Path) -> io::Result<Declaration> {
-    let name =
-        path.file_stem().and_then(|name| name.to_str()).ok_or_else(|| io::Error::other("its name is not UTF-8"))?;
+    let name = path
+        .file_stem()
+        .and_then(|name| name.to_str())
+        .ok_or_else(|| io::Error::other("the file name is not UTF-8"))?;
     let props_json = match text_file::read(path)?.trim() {
-        "" => return Err(io::Error::other("it is empty; write a data type such as map, or {\"props\":{…}}")),
+        "" => return Err(io::Error::other("the file is empty; write a data type such as map, or {\"props\":{…}}")),
         json if json.starts_with('{') => json.to_owned(),
         word if !word.contains(|c: char| c.is_whitespace() || c == '{') => {
             json!({ "props": { "datatype": word } }).to_string()
         }
-        _ => return Err(io::Error::other("line 1 is no JSON, and the file is not just a data type such as map")),
+        _ => return Err(io::Error::other("line 1: expected a JSON object or a data type such as map")),
     };
     Ok(Declaration { name: name.to_owned(), props_json, source: format!("file {}", path.display()) })
 }

@@ -16,7 +16,10 @@ pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, Stri
         return Err(("pbc_preview_listen", reason));
     }
     if preview != OFF && !extra.serves_riak() {
-        return Err(("pbc_preview_listen", "needs group_local_objects in a member of a group".to_owned()));
+        return Err((
+            "pbc_preview_listen",
+            "requires group_local_objects when the server is a group member".to_owned(),
+        ));
     }
     in_range("idempotency_retention_ms", extra.idempotency_retention_ms, 1, 48 * 3_600_000)?;
     in_range("search_retention_ms", extra.search_retention_ms, 1000, 366 * 24 * 3_600_000)?;
@@ -47,12 +50,13 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
         return Err(("data_dir", "must not be empty".to_owned()));
     }
     if config.node_name.is_empty() || config.node_name.chars().any(|c| c.is_control() || c.is_whitespace()) {
-        let reason = "must be a name without blanks, for example riak@127.0.0.1".to_owned();
+        let reason = "must be a name without spaces, for example riak@127.0.0.1".to_owned();
         return Err(("node_name", reason));
     }
     if !is_server_version(&config.server_version) {
         let reason = format!(
-            "`{}` is not three integers with dots, the first above 0, for example 3.2.0: clients split and compare them",
+            "`{}` is not a version that clients can parse: use three integers with a major version above 0, \
+             for example 3.2.0",
             config.server_version
         );
         return Err(("server_version", reason));
@@ -117,7 +121,7 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
         address.is_some_and(|address| !address.is_empty() && !address.contains(char::is_whitespace))
     };
     if !config.otlp_endpoint.is_empty() && !is_url(&config.otlp_endpoint) {
-        let reason = format!("`{}` is no URL such as http://127.0.0.1:4317", config.otlp_endpoint);
+        let reason = format!("`{}` is not a valid URL, such as http://127.0.0.1:4317", config.otlp_endpoint);
         return Err(("otlp_endpoint", reason));
     }
     in_range("otlp_sample_one_in", config.otlp_sample_one_in.into(), 1, u32::MAX.into())?;
@@ -175,7 +179,8 @@ fn check_http(config: &Config) -> Result<(), (&'static str, String)> {
         origin == "*" || host.is_some_and(|host| !host.is_empty() && !host.contains('/'))
     };
     if let Some(origin) = config.http_allowed_origins.iter().find(|origin| !is_origin(origin)) {
-        let reason = format!("`{origin}` is no origin, for example https://example.org, without a path");
+        let reason =
+            format!("`{origin}` is not a valid origin: use a URL without a path, for example https://example.org");
         return Err(("http_allowed_origins", reason));
     }
     in_range("http_headers_max", config.http_headers_max as u64, 16, 100_000)?;
@@ -190,11 +195,12 @@ fn check_security(config: &Config) -> Result<(), (&'static str, String)> {
     }
     // If `http_listen` has its default, the server does not listen there when TLS is required.
     if config.tls_required && config.http_listen != OFF && config.http_listen != Config::default().http_listen {
-        let reason = "has no TLS, which tls_required asks for: set it to \"off\", and https_listen to the address";
+        let reason =
+            "plain HTTP cannot be used with tls_required: set this key to \"off\" and use https_listen instead";
         return Err(("http_listen", reason.to_owned()));
     }
     if !config.tls_crl_files.is_empty() && config.tls_ca_file.as_os_str().is_empty() {
-        return Err(("tls_crl_files", "needs tls_ca_file, whose certificates the lists are about".to_owned()));
+        return Err(("tls_crl_files", "needs tls_ca_file, with the CAs that issued the revocation lists".to_owned()));
     }
     in_range("handshakes_max", config.handshakes_max as u64, 1, 1_000_000)?;
     in_range("authentication_timeout_ms", config.authentication_timeout_ms.into(), 1, 3_600_000)?;
@@ -219,19 +225,19 @@ fn check_cassandra(config: &Config) -> Result<(), (&'static str, String)> {
             && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
     };
     if !is_name(&config.cassandra_keyspace) {
-        return Err(("cassandra_keyspace", "must be a name of small letters, digits and underscores".to_owned()));
+        return Err(("cassandra_keyspace", "must contain only lowercase letters, digits and underscores".to_owned()));
     }
     let names_keyspace = |entry: &&String| keyspace_by_n_val(entry).is_some_and(|(_, keyspace)| is_name(keyspace));
     if let Some(entry) = config.cassandra_keyspaces_by_n_val.iter().find(|entry| !names_keyspace(entry)) {
         return Err(("cassandra_keyspaces_by_n_val", format!("`{entry}` is not N=KEYSPACE, for example 5=ombak_n5")));
     }
     if config.cassandra_username.is_empty() != config.cassandra_password_file.as_os_str().is_empty() {
-        return Err(("cassandra_password_file", "a user and the password are set together".to_owned()));
+        return Err(("cassandra_password_file", "the user name and the password file must be set together".to_owned()));
     }
     let is_named = |path: &std::path::Path| !path.as_os_str().is_empty();
     let has_certificate = is_named(&config.cassandra_tls_certificate_file);
     if has_certificate != is_named(&config.cassandra_tls_key_file) {
-        return Err(("cassandra_tls_key_file", "a certificate and its key are set together".to_owned()));
+        return Err(("cassandra_tls_key_file", "the certificate and its private key must be set together".to_owned()));
     }
     if has_certificate && !is_named(&config.cassandra_tls_ca_file) {
         return Err(("cassandra_tls_certificate_file", "needs cassandra_tls_ca_file".to_owned()));
@@ -246,7 +252,10 @@ fn check_cassandra(config: &Config) -> Result<(), (&'static str, String)> {
 /// Refuses keys that only the embedded store uses. They would have no effect.
 fn check_without_embedded(config: &Config) -> Result<(), (&'static str, String)> {
     if config.grpc_listen != OFF {
-        return Err(("grpc_listen", "must be \"off\" with store = \"cassandra\", which has no maps".to_owned()));
+        return Err((
+            "grpc_listen",
+            "must be \"off\" with store = \"cassandra\", which does not support Atomix maps".to_owned(),
+        ));
     }
     let defaults = Config::default();
     for (key, is_default) in [
@@ -277,7 +286,7 @@ fn check_grpc(config: &Config) -> Result<(), (&'static str, String)> {
         return Err(("grpc_protocols", format!("`{protocol}` is not NAMESPACE/NAME")));
     }
     if config.tls_certificate_file.as_os_str().is_empty() != config.tls_key_file.as_os_str().is_empty() {
-        return Err(("tls_key_file", "a certificate and its key are set together".to_owned()));
+        return Err(("tls_key_file", "the certificate and its private key must be set together".to_owned()));
     }
     check_security(config)?;
     in_range("map_partitions", config.map_partitions.into(), 1, 1024)?;

@@ -23,8 +23,10 @@ impl ExtraConfig {
 pub(crate) fn parse_partitions(text: &str, count: u32) -> Result<Vec<u32>, String> {
     let number = |text: &str| match text.trim().parse() {
         Ok(number) if (1..=count).contains(&number) => Ok(number),
-        Ok(number) => Err(format!("there is no partition {number}: map_partitions is {count}, and the first is 1")),
-        Err(_) => Err("must be numbers of partitions and ranges of them, such as 1-4,7".to_owned()),
+        Ok(number) => {
+            Err(format!("there is no partition {number}: partitions are numbered from 1 to {count} (map_partitions)"))
+        }
+        Err(_) => Err("must be a list of partition numbers or ranges, such as 1-4,7".to_owned()),
     };
     let mut numbers = Vec::new();
     for range in text.split(',') {
@@ -49,7 +51,10 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
     if !extra.group_partitions.is_empty() {
         parse_partitions(&extra.group_partitions, config.map_partitions).map_err(|reason| (partitions.0, reason))?;
         if extra.group_cluster.is_empty() {
-            return refuse(partitions.0, "needs group_cluster, which the groups with the other partitions have too");
+            return refuse(
+                partitions.0,
+                "needs group_cluster, set to the same name in all groups that share the partitions",
+            );
         }
     }
     for (key, name) in names.into_iter().chain(Some(cluster).filter(|(_, name)| !name.is_empty())) {
@@ -57,7 +62,7 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
         if !is_plain || !(1..=64).contains(&name.len()) {
             return refuse(
                 key,
-                "a member of a group needs a name of 1 to 64 letters, digits, dots, hyphens and underscores",
+                "must be a name of 1 to 64 letters, digits, dots, hyphens and underscores when the server is a group member",
             );
         }
     }
@@ -66,7 +71,10 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
         address.is_some_and(|address| is_host_and_port(address.trim_end_matches('/')))
     };
     if let Some(url) = extra.group_etcd_endpoints.iter().find(|url| !is_url(url)) {
-        return Err(("group_etcd_endpoints", format!("`{url}` is no URL with a port, such as http://10.0.0.1:2379")));
+        return Err((
+            "group_etcd_endpoints",
+            format!("`{url}` is not a URL with a port, such as http://10.0.0.1:2379"),
+        ));
     }
     let is_named = |path: &Path| !path.as_os_str().is_empty();
     let has_tls_files = is_named(&extra.group_etcd_tls_ca_file) || is_named(&extra.group_etcd_tls_certificate_file);
@@ -82,24 +90,24 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
         (
             config.durability != Durability::Fsync,
             "durability",
-            "must be \"fsync\" in a group, whose members rely on each other's disks",
+            "must be \"fsync\" in a group, because replication relies on durable writes",
         ),
         (
             extra.group_etcd_username.is_empty() == is_named(&extra.group_etcd_password_file),
             "group_etcd_password_file",
-            "a user and the password are set together",
+            "the user name and the password file must be set together",
         ),
         (
             is_named(&extra.group_etcd_tls_certificate_file) != is_named(&extra.group_etcd_tls_key_file),
             "group_etcd_tls_key_file",
-            "a certificate and its key are set together",
+            "the certificate and its private key must be set together",
         ),
         (
             has_tls_files && extra.group_etcd_endpoints.iter().any(|url| url.starts_with("http:")),
             "group_etcd_endpoints",
-            "the files for TLS need URLs with https",
+            "the etcd TLS settings require https URLs",
         ),
-        (!extra.group_lease_ms.is_multiple_of(1000), "group_lease_ms", "etcd counts in whole seconds"),
+        (!extra.group_lease_ms.is_multiple_of(1000), "group_lease_ms", "must be a whole number of seconds"),
     ];
     if let Some((_, key, reason)) = faults.into_iter().find(|(is_found, ..)| *is_found) {
         return refuse(key, reason);

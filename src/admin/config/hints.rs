@@ -6,7 +6,7 @@ use super::riak::keys::counterpart;
 /// What to write in place of an unknown key. The parts of a key inside a table are joined with dots.
 pub(super) fn for_unknown_key(key: &str) -> String {
     if let Some((ours, _)) = counterpart(key) {
-        return format!("that is a key of riak.conf, and Ombak's is `{ours}`");
+        return format!("this is a riak.conf key; the Ombak equivalent is `{ours}`");
     }
     let in_section = key.strip_prefix(SECTION).and_then(|rest| rest.strip_prefix('_')).map(|rest| (SECTION, rest));
     if let Some((section, rest)) = in_section.or(key.rsplit_once('.')).filter(|(_, rest)| is_known(rest)) {
@@ -28,15 +28,15 @@ pub(super) fn for_syntax(text: &str, line: usize, message: &str) -> String {
         keys.filter_map(|key| Some(format!("`{}` for `{}`", counterpart(key)?.0, key.escape_debug()))).collect();
     if !of_riak.is_empty() {
         return format!(
-            "this looks like a riak.conf, but Ombak reads TOML, with values in quotes and its own keys: {}. \
-             `ombak config convert` converts the file",
+            "this looks like a riak.conf, but Ombak uses TOML with quoted strings and different key names: \
+             {}. Run `ombak config convert` to convert the file",
             of_riak.join(", ")
         );
     }
     let line = text.lines().nth(line - 1).unwrap_or_default();
     let is_typographic = |c: &char| "“”„‘’\u{200b}".contains(*c) || c.is_whitespace() && !c.is_ascii();
     if let Some(found) = line.chars().find(is_typographic) {
-        return format!("{message}; the line has {found:?}, but TOML needs plain quotes and blanks");
+        return format!("{message}; the line has {found:?}, but TOML requires ASCII quotes and spaces");
     }
     match assignment(line) {
         Some((key, value))

@@ -41,272 +41,272 @@ config_keys! {
     Config, KEY_DOCS;
 
     data_dir: PathBuf = PathBuf::from("./ombak-data"),
-        "Directory of the store and the control socket. It is created when missing. A relative path starts at the current directory.";
+        "Directory that contains the store and the control socket. It is created if it does not exist. A relative path is resolved from the current directory.";
     store: StoreKind = StoreKind::Embedded,
-        "Where objects are kept: \"embedded\", in data_dir, or \"cassandra\", in a Cassandra cluster that up to cassandra_servers_max servers share.";
+        "Storage backend. \"embedded\" stores data in data_dir. \"cassandra\" stores it in a Cassandra cluster, which up to cassandra_servers_max Ombak servers can share.";
     #[serde(deserialize_with = "deserialize_addresses")]
     cassandra_contact_points: Vec<String> = Vec::new(),
-        "Some nodes of the cluster (HOST:PORT): a list, or a comma-separated string.";
+        "List of Cassandra nodes (HOST:PORT) used to discover the cluster.";
     cassandra_datacenter: String = String::new(),
-        "The datacenter of the cluster whose nodes are asked.";
+        "Cassandra datacenter that this server sends queries to.";
     cassandra_keyspace: String = "ombak".to_owned(),
-        "The keyspace of the tables.";
+        "Keyspace that contains Ombak's tables.";
     cassandra_replication: String = String::new(),
-        "Replicas in each datacenter, such as \"'dc1': 3\". If it is set, a server creates the tables when they are missing; only one server may do that at a time.";
+        "Replication factor for each datacenter, such as \"'dc1': 3\". If set, the server creates missing tables at startup. Start only one server until the tables exist.";
     cassandra_username: String = String::new(),
-        "User of the cluster, if it requires a login.";
+        "User name for Cassandra, if the cluster requires authentication.";
     cassandra_password_file: PathBuf = PathBuf::new(),
-        "File with the user's password in its first line.";
+        "File whose first line is the Cassandra password.";
     cassandra_tls_ca_file: PathBuf = PathBuf::new(),
-        "Certificates in PEM of the CAs that sign the certificates of the cluster's nodes. If it is set, the server connects to the nodes over TLS.";
+        "PEM file with the CA certificates for verifying Cassandra nodes. Setting it enables TLS for connections to Cassandra.";
     cassandra_tls_certificate_file: PathBuf = PathBuf::new(),
-        "Certificate in PEM of this server, followed by its chain, for nodes that require client certificates.";
+        "PEM file with the client certificate and its chain, for Cassandra nodes that require one.";
     cassandra_tls_key_file: PathBuf = PathBuf::new(),
-        "The private key of that certificate, in PEM.";
+        "PEM file with the private key for cassandra_tls_certificate_file.";
     cassandra_write_deadline_ms: u64 = 5000,
-        "How long a write may take. After that time, it is never acknowledged. All servers of a cluster need the same value.";
+        "Time limit for a write to Cassandra. A write that takes longer is never acknowledged. Must be the same on all servers.";
     cassandra_clock_skew_ms_max: u64 = 250,
-        "The greatest difference between the clocks of two servers. A server whose clock differs too much from those of the cluster refuses writes. All servers of a cluster need the same value.";
+        "Maximum clock difference between any two servers. A server rejects writes if its clock is too far from the cluster's clocks. Must be the same on all servers.";
     cassandra_lease_ms: u64 = 15_000,
-        "How long a server may write before it must renew its lease in the cluster. When a server dies, another can take its actor after that time. All servers of a cluster need the same value.";
+        "Duration of the lease that a server must hold in order to write. If a server crashes, another server can reuse its actor ID after this time. Must be the same on all servers.";
     cassandra_servers_max: u32 = 256,
-        "How many servers may write at the same time.";
+        "Maximum number of Ombak servers that can write concurrently.";
     #[serde(deserialize_with = "deserialize_addresses")]
     cassandra_keyspaces_by_n_val: Vec<String> = Vec::new(),
-        "Keyspaces for the objects of bucket types with other replication factors, such as \"5=ombak_n5\": a list, or a comma-separated string. A bucket type stays in its keyspace. All servers need the same value.";
+        "List of additional keyspaces for bucket types that need a different replication factor. For example, \"5=ombak_n5\" stores types with n_val 5 in ombak_n5. A bucket type never moves to another keyspace. Must be the same on all servers.";
     cassandra_datacenters: WritingDatacenters = WritingDatacenters::Single,
-        "The datacenters whose servers write: \"single\" for one; \"each\" for all, and each write waits for all of them; \"local\" for all, and each write waits only for its own. All servers need the same value.";
+        "Write mode for multiple datacenters. With \"single\", only one datacenter accepts writes. With \"each\", all datacenters accept writes, and every write waits for all of them. With \"local\", all accept writes, and a write waits only for the local datacenter. Must be the same on all servers.";
     cassandra_quorum_floor: bool = true,
-        "Whether plain objects are read and written with more than half of the replicas even if a request asks for fewer. Without that, acknowledged writes can be lost.";
+        "Whether reads and writes of plain objects always use a majority of replicas, even if the request asks for fewer. If disabled, acknowledged writes can be lost.";
     cassandra_conditional: ConditionScope = ConditionScope::Server,
-        "Where the conditions of a put hold: among the puts of one \"server\", or of the whole \"cluster\". The latter costs two lightweight transactions for each of these puts. All servers need the same value. If the key is not set, the keyspace decides: a new one gets \"cluster\", and one from before 0.3.0 keeps \"server\".";
+        "Scope in which conditional puts are atomic: one \"server\" or the whole \"cluster\". \"cluster\" costs two lightweight transactions per conditional put. Must be the same on all servers. If unset, the keyspace's stored setting applies: \"cluster\" for new keyspaces, and \"server\" for those created before 0.3.0.";
     #[serde(deserialize_with = "deserialize_addresses")]
     pbc_listen: Vec<String> = vec!["127.0.0.1:8087".to_owned()],
-        "Addresses (HOST:PORT) on which Riak clients are served over Protocol Buffers: a list, or a comma-separated string. Port 0 picks a free one.";
+        "List of addresses (HOST:PORT) for Riak's Protocol Buffers API. Port 0 selects a free port.";
     http_listen: String = "127.0.0.1:8098".to_owned(),
-        "Address (HOST:PORT) on which Riak clients are served over HTTP, or \"off\". Port 0 picks a free one.";
+        "Listen address (HOST:PORT) for the HTTP API, or \"off\". Port 0 selects a free port.";
     https_listen: String = "off".to_owned(),
-        "Address (HOST:PORT) on which they are served over HTTPS, with the certificate in tls_certificate_file, or \"off\". Where clients must log in they can do so here only.";
+        "Listen address (HOST:PORT) for HTTPS, or \"off\". Requires tls_certificate_file. When security is enabled, HTTP clients must use this address to log in.";
     metrics_listen: String = "off".to_owned(),
-        "Address (HOST:PORT) that serves only health and metrics, over HTTP, or \"off\". The other HTTP addresses serve them too.";
+        "Address (HOST:PORT) of a separate HTTP listener for health checks and metrics, or \"off\". Both are also available on the other HTTP listeners.";
     metrics_token_file: PathBuf = PathBuf::new(),
-        "File with a token of at least 16 characters. If it is set, metrics are only for clients that send the token (Authorization: Bearer) and, while security is on, for users.";
+        "File containing a bearer token of at least 16 characters. If set, clients must send the token in the Authorization header to read metrics. When security is enabled, they can log in as a user instead.";
     #[serde(deserialize_with = "deserialize_addresses")]
     http_allowed_origins: Vec<String> = Vec::new(),
-        "Origins whose web pages may read and change data over HTTP, such as `https://example.org`: a list, or a comma-separated string. \"*\" is every page that a browser near this server opens.";
+        "List of origins whose web pages may read and write data over HTTP (CORS), such as `https://example.org`. \"*\" gives access to any website opened in a browser that can reach this server.";
     #[serde(deserialize_with = "deserialize_addresses")]
     http_hosts: Vec<String> = Vec::new(),
-        "Names with dots under which clients reach an HTTP listener on a loopback address: a list, or a comma-separated string. Addresses and names without dots need no entry; \"*\" is any name.";
+        "List of additional host names accepted in the Host header when an HTTP listener is bound to a loopback address. IP addresses and names without dots are always accepted. \"*\" accepts any name.";
     http_active_content: bool = false,
-        "Whether browsers may run pages and scripts that are stored as values.";
+        "Whether browsers may run HTML pages and scripts that are stored as object values.";
     http_headers_max: usize = 1000,
-        "Headers of one HTTP request.";
+        "Maximum number of headers in an HTTP request.";
     http_header_size_bytes_max: usize = 128 * 1024,
-        "Size of the request line and all headers of one HTTP request, in bytes.";
+        "Maximum combined size of an HTTP request line and its headers.";
     grpc_listen: String = "127.0.0.1:5678".to_owned(),
-        "Address (HOST:PORT) on which Atomix maps are served over gRPC, or \"off\". Port 0 picks a free one.";
+        "Listen address (HOST:PORT) for the Atomix gRPC API, or \"off\". Port 0 selects a free port.";
     grpc_advertised: String = String::new(),
-        "Address (HOST:PORT) that the partition and cluster services tell gRPC clients; empty means the one that is listened on.";
+        "Address (HOST:PORT) advertised to gRPC clients by the partition and cluster services. If empty, the listen address is used.";
     grpc_group_name: String = "default".to_owned(),
-        "Name of the partition group where a request names none.";
+        "Partition group name to use when a request does not specify one.";
     #[serde(deserialize_with = "deserialize_addresses")]
     grpc_protocols: Vec<String> = Vec::new(),
-        "Protocols (NAMESPACE/NAME) whose maps are served: a list, or a comma-separated string. Empty means all.";
+        "List of Atomix protocols (NAMESPACE/NAME) to serve maps for. If empty, all protocols are served.";
     grpc_partition_auto: bool = false,
-        "Whether partition 0 in a map's request stands for the one that the key belongs to.";
+        "Whether the server selects the partition from the key when an Atomix request specifies partition 0.";
     tls_certificate_file: PathBuf = PathBuf::new(),
-        "Certificate in PEM, followed by its chain. With it and tls_key_file the server speaks TLS.";
+        "PEM file with the server certificate followed by its chain. Set this and tls_key_file to enable TLS.";
     tls_key_file: PathBuf = PathBuf::new(),
-        "Key of the certificate, in PEM.";
+        "PEM file with the private key for tls_certificate_file.";
     tls_ca_file: PathBuf = PathBuf::new(),
-        "File or directory with the certificates of the CAs whose client certificates are accepted. They also complete the server's own chain. Ombak's commands and `ombak map backup` trust servers by it.";
+        "File or directory with the CA certificates for verifying client certificates. They are also used to complete the server's certificate chain, and by commands (including `ombak map backup`) to verify servers.";
     #[serde(deserialize_with = "deserialize_addresses")]
     tls_crl_files: Vec<String> = Vec::new(),
-        "Certificate revocation lists (CRLs) in PEM: a list of files, or a comma-separated string. With any, a CA needs a current list for its client certificates to be accepted.";
+        "List of PEM files with certificate revocation lists (CRLs). If set, a client certificate is accepted only if there is a current CRL from its CA.";
     tls_required: bool = false,
-        "Whether each connection must begin with a TLS handshake; plain HTTP is not served then. Otherwise a client may also begin without, and ask for TLS as Riak's clients do.";
+        "Whether every connection must start with a TLS handshake. This disables plain HTTP. If false, clients can also connect in plain text and then upgrade to TLS, as Riak clients do.";
     handshakes_max: usize = 1000,
-        "TLS handshakes at a time, over all connections. Further ones wait, and those that take longer than 2 seconds give way to them.";
+        "Maximum number of concurrent TLS handshakes. At the limit, new handshakes wait, and handshakes older than 2 seconds are aborted to make room.";
     authentication_timeout_ms: u32 = 30_000,
-        "How long a client that has to log in may take from its connection until it is authenticated, its handshake included.";
+        "Time limit for a new connection to complete the TLS handshake and log in, when a login is required.";
     password_hash: PasswordHash = PasswordHash::Pbkdf2,
-        "How new passwords are hashed: \"pbkdf2\" as in Riak, or \"argon2id\".";
+        "Hash algorithm for new passwords: \"pbkdf2\" (as in Riak) or \"argon2id\".";
     password_checks_max: usize = 0,
-        "Passwords that are checked at a time; 0 means one less than there are CPUs, and at least one.";
+        "Maximum number of concurrent password checks. 0 means the number of CPUs minus one, with a minimum of one.";
     auth_failures_per_minute_max: u32 = 60,
-        "Failed logins of one user from one address in a minute. Above that, the user has one login from there answered every 5 seconds.";
+        "Maximum number of failed logins per minute for each combination of user and client address. Above the limit, login attempts are throttled to one every 5 seconds.";
     security_file: PathBuf = PathBuf::new(),
-        "File with commands of `ombak security`, one per line, which the first start of a data directory runs.";
+        "File of `ombak security` commands, one per line. The server runs them the first time it starts on a data directory.";
     node_name: String = "riak@127.0.0.1".to_owned(),
-        "The node name that clients are told.";
+        "Node name reported to clients.";
     server_version: String = "3.2.0".to_owned(),
-        "The Riak version that clients are told: three integers with dots, the first above 0. Clients decide by it which features they use.";
+        "Riak version reported to clients, which use it to detect features. The format is MAJOR.MINOR.PATCH, and MAJOR must be at least 1.";
     create_default_types: bool = true,
-        "Whether the first start creates and activates the bucket types counters, sets, gsets, hlls and maps.";
+        "Whether to create and activate the bucket types counters, sets, gsets, hlls and maps on first startup.";
     delete_mode: DeleteMode = DeleteMode::After { delay_ms: 3000 },
-        "How long a deleted object's tombstone is kept: a number of milliseconds, \"immediate\" or \"keep\".";
+        "How long to keep the tombstone of a deleted object: a duration, \"immediate\" or \"keep\".";
     tombstones_waiting_bytes_max: usize = 32 * 1024 * 1024,
-        "Memory for tombstones that wait to be reaped, in bytes. The embedded store finds those that do not fit by a search. Over Cassandra, they begin to wait at the next read of their keys.";
+        "Memory limit for the queue of tombstones awaiting removal. If the queue overflows, the embedded store finds the remaining tombstones by scanning. With Cassandra, they are queued when their keys are next read.";
     map_op_layout: MapOpLayout = MapOpLayout::Auto,
-        "Which wire layout of MapOp is accepted: \"auto\" takes both and tells them apart, \"released\" and \"preview\" refuse the other.";
+        "Accepted wire layout for MapOp messages. \"auto\" accepts both layouts and detects which one a client uses. \"released\" or \"preview\" accepts only that layout.";
     ring_size: u32 = 64,
-        "Number of partitions that preflists are computed with: a power of two from 8 to 1024.";
+        "Number of partitions used to compute Riak preference lists. Must be a power of two from 8 to 1024.";
     n_val_default: u32 = 3,
-        "The n_val of buckets and bucket types that set none.";
+        "Default n_val (number of replicas) for buckets and bucket types.";
     bucket_defaults_n_val: u32 = 0,
-        "Replicas of an object in a bucket of the default type; 0 means n_val_default.";
+        "Number of replicas for buckets of the default type. 0 means use n_val_default.";
     bucket_defaults_allow_mult: bool = false,
-        "Whether a bucket of the default type keeps concurrent values as siblings.";
+        "Whether buckets of the default type keep concurrent values as siblings.";
     bucket_defaults_last_write_wins: bool = false,
-        "Whether in a bucket of the default type the last write replaces everything.";
+        "Whether each write replaces all existing values of the object, in buckets of the default type.";
     bucket_defaults_r: Replicas = Replicas::Quorum,
-        "Replicas that a read waits for: a number, \"one\", \"quorum\" or \"all\".";
+        "Number of replicas that must respond to a read: a number, \"one\", \"quorum\" or \"all\".";
     bucket_defaults_w: Replicas = Replicas::Quorum,
-        "Replicas that a write waits for.";
+        "Number of replicas that must acknowledge a write.";
     bucket_defaults_pr: Replicas = Replicas::Number(0),
-        "Primary replicas that a read waits for.";
+        "Number of primary replicas that must respond to a read.";
     bucket_defaults_pw: Replicas = Replicas::Number(0),
-        "Primary replicas that a write waits for.";
+        "Number of primary replicas that must acknowledge a write.";
     bucket_defaults_dw: Replicas = Replicas::Quorum,
-        "Replicas that have a write on disk before it is answered.";
+        "Number of replicas that must store a write on disk before it is acknowledged.";
     bucket_defaults_rw: Replicas = Replicas::Quorum,
-        "Replicas that both halves of a delete wait for.";
+        "Number of replicas that must respond to the read and write phases of a delete.";
     bucket_defaults_basic_quorum: bool = false,
-        "Whether a majority of \"not found\" ends a read early.";
+        "Whether a read returns as soon as a majority of replicas report \"not found\".";
     bucket_defaults_notfound_ok: bool = true,
-        "Whether \"not found\" counts as an answer to a read.";
+        "Whether a \"not found\" response counts towards the read quorum.";
     bucket_defaults_precommit: String = String::new(),
-        "Hooks that must agree to a write, separated by spaces: MODULE:FUNCTION, or the name of a function in JavaScript.";
+        "Space-separated precommit hooks, each written as MODULE:FUNCTION or a JavaScript function name. Ombak cannot run custom hooks, so setting one makes writes fail.";
     bucket_defaults_postcommit: String = String::new(),
-        "Hooks that are told of a write, in the same form.";
+        "Space-separated postcommit hooks, each written as MODULE:FUNCTION or a JavaScript function name. They appear in the bucket properties, but Ombak never runs them.";
     list_keys_chunk: usize = 100,
-        "Number of keys in one frame of a key listing.";
+        "Number of keys per response message in a key listing.";
     list_buckets_chunk: usize = 1000,
-        "Number of buckets in one frame of a streamed bucket listing.";
+        "Number of buckets per response message in a streamed bucket listing.";
     list_buckets_enabled: bool = true,
-        "Whether buckets may be listed in one reply.";
+        "Whether to allow non-streaming bucket listings.";
     stream_list_buckets_enabled: bool = true,
-        "Whether buckets may be listed as a stream.";
+        "Whether to allow streaming bucket listings.";
     stream_list_keys_enabled: bool = true,
-        "Whether the keys of a bucket may be listed as a stream, or in pages under /v1.";
+        "Whether to allow streaming key listings, and paginated key listings in the /v1 API.";
     secondary_index_enabled: bool = true,
-        "Whether index queries may be answered in one reply.";
+        "Whether to allow non-streaming secondary index queries.";
     stream_secondary_index_enabled: bool = true,
-        "Whether index queries may be answered as a stream.";
+        "Whether to allow streaming secondary index queries.";
     index_timeout_ms: u32 = 0,
-        "How long an index query or a bucket fold may take if the request names no timeout; 0 means forever.";
+        "Default timeout for secondary index queries and bucket folds. 0 disables the timeout.";
     frame_size_bytes_max: usize = 128 * 1024 * 1024,
-        "Largest frame that is accepted; at least twice object_size_bytes_max, so that an object too large is refused by name.";
+        "Maximum size of a request frame. Must be at least twice object_size_bytes_max, so that the server can read an oversized object and return a specific error.";
     connections_max: usize = 10_000,
-        "Connections served at once; further ones wait.";
+        "Maximum number of concurrent client connections. Additional connections wait.";
     connection_requests_max: usize = 1024,
-        "Requests of one connection that may wait for the disk before the server stops reading from it.";
+        "Maximum number of requests per connection that can be waiting for the disk. At the limit, the server pauses reading from that connection.";
     requests_in_flight_max: usize = 65_536,
-        "Requests of all connections that may be in flight or wait for the disk.";
+        "Maximum number of requests in progress across all connections, including those waiting for the disk.";
     buffered_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory for requests, answers, exports and imports of more than 64 KiB, over all connections, in bytes. What does not fit waits; what is larger than this runs alone. In a small process, the value 268435456 is lowered to an eighth of the memory that the store leaves. Any other is taken as it is.";
+        "Total memory for buffering requests, responses, exports and imports larger than 64 KiB. Operations wait until memory is available, and an operation larger than the limit runs alone. The default value is capped at one eighth of the memory not reserved for the store. Other values are not adjusted.";
     idle_timeout_ms: u32 = 0,
-        "How long a connection may be idle before it is closed; 0 means forever, which connection pools expect.";
+        "Time after which an idle connection is closed. 0 keeps idle connections open, which connection pools expect.";
     keepalive_ms: u32 = 15_000,
-        "How long a client may be silent before TCP keepalive probes whether it is still there, in whole seconds; 0 means forever. Work for a client ends when the system reports the connection as broken.";
+        "Idle time before TCP keepalive probes are sent, in whole seconds. 0 disables keepalive. When a broken connection is detected, its requests are cancelled.";
     frame_timeout_ms: u32 = 300_000,
-        "How long a request may take to arrive, from its first byte to its last. Over gRPC it is how long a request may take until it is answered.";
+        "Time limit for receiving a request, from its first byte to its last. For gRPC, the limit also includes processing the request.";
     write_timeout_ms: u32 = 60_000,
-        "How long a client may read nothing of a reply that waits for it before its connection is closed.";
+        "Time after which a connection is closed if the client has stopped reading a pending response.";
     key_size_bytes_max: usize = 65_536,
-        "Longest key that an object may be stored under, and longest name of a bucket that may be written to.";
+        "Maximum length of an object key or bucket name in a write.";
     update_elements_max: usize = 200_000,
-        "Members and fields that one update of a data type may name, including those of nested maps. A plain object may have as many links, metadata and index entries, and at least 250000.";
+        "Maximum number of set members and map fields in one data type update, including nested maps. Links, metadata and index entries in a plain object are limited to this value or 250000, whichever is larger.";
     member_size_bytes_max: usize = 1024 * 1024,
-        "Longest member that may be added to a set, gset or hll.";
+        "Maximum size of a member added to a set, gset or hll.";
     field_name_size_bytes_max: usize = 65_536,
-        "Longest name that a field of a map may have.";
+        "Maximum length of a map field name.";
     update_names_bytes_max: usize = 64 * 1024 * 1024,
-        "Bytes that the names of the fields around an update's members and fields may take. They count once for each member and field. Half of this is the limit for the names of type, bucket, key and index of a plain object, counted for each index entry.";
+        "Maximum total size of the field paths in one map update. Each updated member or field has a path, made up of the names of its enclosing fields. A plain object's index entries are limited to half this size, where each entry counts the length of the bucket type, bucket, key and index name.";
     context_actors_max: usize = 4096,
-        "Actors that the causal context of a request may name. An object has one for each data directory that has written to it.";
+        "Maximum number of actors in a request's causal context. An object has one actor for each data directory that has written to it.";
     object_size_bytes_max: usize = 50 * 1024 * 1024,
-        "Largest object that may be stored, in the size that it has in Riak: with siblings, metadata and clock.";
+        "Maximum size of a stored object. As in Riak, the size includes siblings, metadata and the vector clock.";
     object_size_bytes_warn: usize = 5 * 1024 * 1024,
-        "Size above which storing an object is logged as a warning.";
+        "Log a warning when storing an object larger than this.";
     siblings_max: usize = 100,
-        "Siblings that an object may have at most.";
+        "Maximum number of siblings per object.";
     siblings_warn: usize = 25,
-        "Number of siblings above which storing an object is logged as a warning.";
+        "Log a warning when storing an object with more siblings than this.";
     map_depth_max: usize = 32,
-        "How deep maps may be nested, from 1 to 48.";
+        "Maximum nesting depth of maps, from 1 to 48.";
     mapreduce_enabled: bool = true,
         "Whether MapReduce jobs are accepted.";
     mapreduce_timeout_ms_max: u64 = 86_400_000,
-        "How long a MapReduce job may take, whatever it asks for.";
+        "Maximum run time of a MapReduce job, even if the job requests a longer timeout.";
     mapreduce_inputs_max: usize = 10_000_000,
-        "Inputs that a MapReduce job may have, listed ones included.";
+        "Maximum number of inputs to a MapReduce job, including inputs produced by key listings.";
     mapreduce_memory_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory that the results between the phases of one MapReduce job may take, in bytes. Large jobs that run at once share it, and as much again for their inputs and arguments.";
+        "Memory limit for the intermediate results of a MapReduce job. Large concurrent jobs share this memory. They also share a second pool of the same size for inputs and arguments.";
     mapreduce_terms_max: usize = 2_000_000,
-        "Values that one MapReduce job may consist of, and one batch of results of a JavaScript function.";
+        "Maximum number of values in a MapReduce job definition, or in one batch of results from a JavaScript function.";
     mapreduce_depth_max: usize = 64,
-        "Phases that a MapReduce job may have, and how deep its Erlang terms may be nested, from 1 to 128.";
+        "Maximum number of phases in a MapReduce job, and maximum nesting depth of its Erlang terms. From 1 to 128.";
     mapreduce_map_tasks_max: usize = 8,
-        "Tasks that read and map the objects of one MapReduce job at the same time.";
+        "Maximum number of concurrent map tasks per MapReduce job.";
     mapreduce_javascript: bool = false,
-        "Whether phases in JavaScript run, as in Riak 2. Otherwise they are refused, as in Riak 3.";
+        "Whether to run JavaScript MapReduce phases, as Riak 2 does. If false, they are rejected, as in Riak 3.";
     mapreduce_javascript_engines_max: usize = 8,
-        "JavaScript engines that run at the same time, over all jobs.";
+        "Maximum number of concurrent JavaScript engines across all jobs.";
     mapreduce_javascript_memory_bytes_max: usize = 64 * 1024 * 1024,
-        "Memory that a JavaScript engine may take.";
+        "Memory limit for each JavaScript engine.";
     mapreduce_javascript_timeout_ms_max: u64 = 5_000,
-        "How long a JavaScript function may run on one batch: at most 64 objects of a map phase, or the gathered inputs of a reduce phase.";
+        "Time limit for a JavaScript function to process one batch. A batch is up to 64 objects in a map phase, or the collected inputs of a reduce phase.";
     map_partitions: u32 = 8,
-        "Number of partitions of the Atomix maps, from 1 to 1024. It cannot change once the data directory holds maps.";
+        "Number of partitions for Atomix maps, from 1 to 1024. It cannot be changed once the data directory contains Atomix maps.";
     map_key_size_bytes_max: usize = 65_536,
-        "Longest key of an Atomix map.";
+        "Maximum size of a key in an Atomix map.";
     map_value_size_bytes_max: usize = 3 * 1024 * 1024,
-        "Largest value in an Atomix map.";
+        "Maximum size of a value in an Atomix map.";
     map_name_size_bytes_max: usize = 4096,
-        "Longest of the four names in the header of a map's request.";
+        "Maximum length of each name or namespace in an Atomix request header.";
     map_tombstone_retention_ms: u64 = 86_400_000,
-        "How long the tombstone of an Atomix key is kept, counted while the server runs. A standby that missed a purged tombstone is compared key by key.";
+        "How long to keep the tombstone of a deleted Atomix key. Only time when the server is running counts. If a tombstone is purged before a standby receives it, the standby is resynchronised by comparing all keys.";
     grpc_message_size_bytes_max: usize = 4 * 1024 * 1024,
-        "Largest gRPC message that is accepted; it holds the largest value with its key and names.";
+        "Maximum size of an incoming gRPC message. Must be large enough for the largest allowed value, key and header.";
     grpc_connections_max: usize = 1000,
-        "gRPC connections served at once; further ones wait.";
+        "Maximum number of concurrent gRPC connections. Additional connections wait.";
     grpc_streams_per_connection_max: u32 = 256,
-        "Requests and streams that one gRPC connection may have open; further ones wait.";
+        "Maximum number of concurrent requests and streams per gRPC connection. Additional requests wait.";
     grpc_requests_in_flight_max: usize = 1024,
-        "gRPC requests in flight, over all connections; further ones wait.";
+        "Maximum number of gRPC requests in progress across all connections. Additional requests wait.";
     grpc_open_streams_max: usize = 256,
-        "Open backup, partition and cluster streams, over all connections; further ones are refused.";
+        "Maximum number of open backup, partition and cluster streams across all gRPC connections. Additional streams are rejected.";
     grpc_backup_entries_max: usize = 1024,
-        "Entries that one request of a Backup stream may have.";
+        "Maximum number of entries per request in a gRPC Backup stream.";
     grpc_backup_requests_in_flight_max: usize = 64,
-        "Requests of one Backup stream that are in flight; further ones wait.";
+        "Maximum number of requests in progress per gRPC Backup stream. Additional requests wait.";
     request_timeout_ms_default: u32 = 60_000,
-        "How long a write waits for its turn at an object, and a read for its memory, if the request names no timeout.";
+        "Timeout for requests that do not specify one. It limits how long a write waits for an object lock and how long a read waits for memory.";
     slow_request_ms: u32 = 1000,
-        "Requests that take longer than this to answer are logged, with the rows that they read and wrote; 0 means none.";
+        "Log requests that take longer than this, with the number of rows read and written. 0 disables the slow request log.";
     shutdown_delay_ms: u32 = 0,
-        "How long the server still serves clients after it was told to stop. Meanwhile `/readyz` says that it is not ready, so that load balancers send new clients elsewhere.";
+        "How long to keep serving clients after a shutdown request. During this time, `/readyz` fails so that load balancers send new clients elsewhere.";
     access_log: bool = false,
-        "Whether every request is logged when its answer leaves, with its client, its bucket, its outcome and its time.";
+        "Whether to log every completed request with its client, bucket, outcome and duration.";
     drain_timeout_ms: u64 = 10_000,
-        "How long requests in flight may take to finish when the server is told to stop.";
+        "How long to wait for requests in progress to finish during shutdown.";
     durability: Durability = Durability::Fsync,
-        "When a write is answered: \"fsync\", once it is on disk; \"relaxed:MS\", at once, so that a power failure may lose the writes of the last MS milliseconds.";
+        "When to acknowledge a write. \"fsync\" waits until the write is on disk. \"relaxed:MS\" acknowledges it immediately, so a power failure can lose the last MS milliseconds of writes.";
     store_memory_bytes_max: u64 = 0,
-        "Memory that the store may take for memtables, the block cache, filters and indexes, in bytes. 0 means a quarter of the machine's memory, or of the cgroup's limit or of ulimit -d.";
+        "Memory limit for the store's memtables, block cache, filters and indexes. 0 means a quarter of the available memory, taking cgroup limits and `ulimit -d` into account.";
     cache_size_bytes: u64 = 0,
-        "The part of store_memory_bytes_max for the block cache, in bytes. 0 means what the other parts leave.";
+        "Size of the block cache, which counts towards store_memory_bytes_max. 0 gives the cache all remaining store memory.";
     log: String = "info,fjall=warn,lsm_tree=warn,lsm_tree::compaction=off,scylla=warn,scylla::client::session_builder=error,scylla::cluster::metadata=off".to_owned(),
-        "What is logged: a level, or directives such as \"info,ombak::session=debug\". Without a bare level, other modules keep the default, which leaves out routine flushes and compactions.";
+        "Log level, or a list of filter directives such as \"info,ombak::session=debug\". If you set levels only for specific modules, the other modules keep their defaults. By default, routine flushes and compactions are not logged.";
     log_format: LogFormat = LogFormat::Text,
-        "How a log line looks: \"text\" or \"json\".";
+        "Log format: \"text\" or \"json\".";
     otlp_endpoint: String = String::new(),
-        "URL of a collector that gets the spans of requests with OTLP over gRPC, such as `http://127.0.0.1:4317`. Empty means none. With https, the collector's certificate must come from a CA in tls_ca_file, or from one that the system trusts if that is not set.";
+        "URL of an OpenTelemetry collector that receives request traces over OTLP/gRPC, such as `http://127.0.0.1:4317`. If empty, traces are not exported. For https URLs, the collector is verified with tls_ca_file if set, otherwise with the system's CAs.";
     otlp_sample_one_in: u32 = 1,
-        "Of the requests that belong to no trace of their client, one in this many starts a trace. All others follow the choice of their client.";
+        "Trace one in this many requests. Requests that carry a trace context follow the client's sampling decision instead.";
     worker_threads: usize = 0,
-        "Threads that serve requests; 0 means one per CPU.";
+        "Number of threads that serve requests. 0 means one per CPU.";
 }
 
 config_keys! {
@@ -315,91 +315,91 @@ config_keys! {
     ExtraConfig, EXTRA_KEY_DOCS;
 
     pbc_preview_listen: String = "off".to_owned(),
-        "Address (HOST:PORT) of a further listener for Protocol Buffers, which reads every MapOp in the preview layout, or \"off\".";
+        "Address (HOST:PORT) of an additional Protocol Buffers listener, or \"off\". This listener decodes every MapOp with the preview layout (adds = 1, removes = 2, updates = 3).";
     #[serde(deserialize_with = "deserialize_addresses")]
     trusted_proxies: Vec<String> = Vec::new(),
-        "Addresses or networks of the proxies whose Forwarded, X-Forwarded-For and PROXY protocol name the client: a list, or a comma-separated string.";
+        "List of proxy addresses or networks that are trusted to report the client's address, using the Forwarded header, the X-Forwarded-For header or the PROXY protocol.";
     #[serde(deserialize_with = "deserialize_addresses")]
     proxy_protocol: Vec<String> = Vec::new(),
-        "Listeners on which trusted_proxies must begin with the PROXY protocol: pbc, pbc_preview, http, https, metrics, grpc, or single addresses of pbc_listen. A list, or a comma-separated string.";
+        "List of listeners on which connections from trusted_proxies must start with a PROXY protocol header. Each entry is pbc, pbc_preview, http, https, metrics, grpc, or an address from pbc_listen.";
     #[serde(deserialize_with = "deserialize_bucket_types")]
     bucket_types: BucketTypes = BucketTypes::new(),
-        "Bucket types that each start creates and activates: a table of names, each with a data type or a table of properties, or a string such as \"carts=set,users=map\".";
+        "Bucket types to create and activate at startup. Use a string such as \"carts=set,users=map\", or a table that maps each name to a data type or a table of properties.";
     bucket_types_dir: PathBuf = PathBuf::new(),
-        "Directory whose files NAME.dt declare further bucket types. Each holds a data type, or properties as JSON.";
+        "Directory of NAME.dt files that declare additional bucket types. Each file contains a data type name or JSON properties.";
     list_keys_enabled: bool = true,
-        "Whether the keys of a bucket may be listed in one answer, with keys=true in Riak's HTTP API.";
+        "Whether to allow non-streaming key listings (keys=true in Riak's HTTP API).";
     expire_after_ms_default: u64 = 0,
-        "Objects expire this long after their last write, in every bucket of every type that does not set the property expire_after_ms. 0 means never.";
+        "Default time after its last write at which an object expires. It applies to all buckets, of any type, that do not set the expire_after_ms property. 0 disables expiry.";
     idempotency_retention_ms: u64 = 3_600_000,
-        "How long the idempotency key of a write is kept, up to two days. A retry within this time has no further effect.";
+        "How long to remember a write's idempotency key, up to two days. A retry within this time is not applied again.";
     idempotency_keys_max: usize = 20_000_000,
-        "Idempotency keys that a server may have stored. Beyond this, writes with new keys are refused.";
+        "Maximum number of idempotency keys stored per server. At the limit, writes with new idempotency keys are rejected.";
     watchers_max: usize = 8000,
-        "Watches, and streams and long polls of change feeds, at once; further ones are refused. Over HTTP/1.1, each takes one of connections_max.";
+        "Maximum total number of concurrent watches, change feed streams and long polls. Additional requests are rejected. With HTTP/1.1, each also counts towards connections_max.";
     watch_interval_ms: u32 = 1000,
-        "How often a watched object is read to find changes by other servers over Cassandra, and its expiry. At least 50.";
+        "How often to poll a watched object. Polling detects expiry and, with Cassandra, writes by other servers. The minimum is 50.";
     search: bool = true,
-        "Whether Riak Search is served. Without it, its requests are unknown as in Riak 3, and this server does not update its indexes.";
+        "Whether to enable Riak Search. If false, search requests are rejected as in Riak 3, and this server stops updating its search indexes.";
     search_wait_ms: u32 = 15_000,
-        "How long a search query waits for an index that is not complete, and then for its turn, before it gets an error.";
+        "How long a search query can wait before it fails, both for an index that is still being built and in the query queue.";
     search_retention_ms: u64 = 3_600_000,
-        "How long the names of written objects are kept for search indexes, from a second to a year. An index that falls further behind is built anew. Over Cassandra, the lowest value of all servers counts.";
+        "How long to keep the log of changed keys that is used to update search indexes, from one second to one year. An index that falls further behind is rebuilt. With Cassandra, the lowest value on any server applies.";
     #[serde(deserialize_with = "deserialize_addresses")]
     group_etcd_endpoints: Vec<String> = Vec::new(),
-        "URLs of an etcd cluster, such as `http://10.0.0.1:2379`: a list, or a comma-separated string. With group_name and group_member, the server is a member of a group that replicates the Atomix maps.";
+        "List of etcd URLs, such as `http://10.0.0.1:2379`. Set this, group_name and group_member to join a replication group for Atomix maps.";
     group_name: String = String::new(),
-        "Name of the group, the same on all members: up to 64 letters, digits, dots, hyphens and underscores.";
+        "Name of the replication group, which must be the same on all members. Use up to 64 letters, digits, dots, hyphens and underscores.";
     group_member: String = String::new(),
-        "Name of this member, in the same form. With security on, it is the common name in tls_certificate_file.";
+        "Name of this group member, in the same format as group_name. When security is enabled, it must match the common name in tls_certificate_file.";
     group_cluster: String = String::new(),
-        "Name of a cluster, in the same form. Groups with the same one and the same etcd serve one set of Atomix maps.";
+        "Name of the cluster that this group belongs to, in the same format as group_name. Groups that share a cluster name and etcd serve one set of Atomix maps together.";
     group_partitions: String = String::new(),
-        "The partitions of this group in its cluster, such as \"1-4\" or \"1,3,5-6\". Empty means all. They cannot change once the group is founded.";
+        "Partitions that this group serves within its cluster, such as \"1-4\" or \"1,3,5-6\". If empty, it serves all partitions. This cannot be changed after the group is created.";
     group_local_objects: bool = false,
-        "Whether a member also serves Riak's requests. Their objects stay on this member alone.";
+        "Whether a group member also serves Riak requests. Riak objects are stored only on this member and are not replicated.";
     group_in_sync_min: usize = 0,
-        "Members that must be in sync for the group to serve, up to 5. 0 means 2 in a group of three or more, and otherwise 1.";
+        "Minimum number of in-sync members required to serve requests, up to 5. The value 0 selects 2 for groups of three or more members, and 1 for smaller groups.";
     group_lease_ms: u32 = 3000,
-        "How long etcd keeps a member that it does not hear from, in whole seconds from 2 on. A failover after a crash takes about as long.";
+        "Duration of a member's etcd lease. Must be a whole number of seconds, and at least 2 seconds. Failover after a crash takes about this long.";
     group_lag_ms_max: u32 = 2000,
-        "How long writes wait for a replica that is slow or unresponsive, before it is no longer in sync.";
+        "How long writes wait for a slow or unresponsive replica before it is marked as out of sync.";
     group_etcd_username: String = String::new(),
-        "User to log in as at etcd.";
+        "User name for etcd.";
     group_etcd_password_file: PathBuf = PathBuf::new(),
-        "File with that user's password in its first line.";
+        "File whose first line is the etcd password.";
     group_etcd_tls_ca_file: PathBuf = PathBuf::new(),
-        "CAs that may sign the certificates of etcd, for URLs with https. Empty means those of the system.";
+        "CA certificates for verifying etcd servers with https URLs. If empty, the system's CAs are used.";
     group_etcd_tls_certificate_file: PathBuf = PathBuf::new(),
         "Client certificate for etcd.";
     group_etcd_tls_key_file: PathBuf = PathBuf::new(),
-        "Key of that certificate.";
+        "Private key for group_etcd_tls_certificate_file.";
     archive_url: String = String::new(),
-        "Where the server keeps a continuous backup of the embedded store: `s3://BUCKET/PREFIX` or `file:///DIR`. Empty means nowhere.";
+        "Destination for continuous backups of the embedded store: `s3://BUCKET/PREFIX` or `file:///DIR`. If empty, archiving is disabled.";
     archive_interval_ms: u32 = 1000,
-        "How often new writes go to the archive, and how often a standby looks for them. At least 50.";
+        "How often the server uploads new writes to the archive, and how often a standby checks for them. The minimum is 50.";
     archive_retention_ms: u64 = 7 * 24 * 3_600_000,
-        "How far back the archive can restore. At least 1000.";
+        "How long the archive keeps data for point-in-time recovery. The minimum is 1000.";
     archive_base_interval_ms: u64 = 24 * 3_600_000,
-        "How often the archive gets a new base, if there were writes. It gets one sooner when its log has outgrown the last one. At least 1000.";
+        "How often to upload a new base backup, if data has changed. One is uploaded sooner if the archived log grows larger than the last base backup. The minimum is 1000.";
     archive_backlog_bytes_max: u64 = 1024 * 1024 * 1024,
-        "Disk space in data_dir for writes that the archive still lacks, in bytes. Beyond that they are dropped, and the archive gets a gap and a new base. At least 1 MiB.";
+        "Maximum disk space in data_dir for writes waiting to be archived. If it is exceeded, the server discards the backlog and uploads a new base backup, leaving a gap in the archive. The minimum is 1 MiB.";
     archive_s3_endpoint: String = String::new(),
-        "URL of the S3 server, such as `http://127.0.0.1:3900`. Empty means that in AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, or else Amazon's.";
+        "URL of the S3 server, such as `http://127.0.0.1:3900`. Defaults to AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL if set, otherwise to Amazon S3.";
     archive_s3_region: String = String::new(),
-        "Region of the bucket. Empty means that in AWS_REGION or AWS_DEFAULT_REGION, or else us-east-1.";
+        "Region of the S3 bucket. Defaults to AWS_REGION or AWS_DEFAULT_REGION if set, otherwise to us-east-1.";
     archive_s3_credentials_file: PathBuf = PathBuf::new(),
-        "File in the form of `~/.aws/credentials`, with the profile in AWS_PROFILE or `default`. It is read again for each request. Empty means AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else the file in AWS_SHARED_CREDENTIALS_FILE.";
+        "Credentials file in the format of `~/.aws/credentials`, reloaded for each request. AWS_PROFILE selects the profile, which is otherwise `default`. If no file is set, the server uses AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and falls back to AWS_SHARED_CREDENTIALS_FILE.";
     archive_s3_instance_role: bool = false,
-        "Whether the credentials come from the role of the instance, task or pod in AWS.";
+        "Whether to obtain S3 credentials from the IAM role of the AWS instance, task or pod.";
     archive_s3_ca_file: PathBuf = PathBuf::new(),
-        "CAs that may sign the certificate of the S3 server. Empty means those of the system.";
+        "CA certificates for verifying the S3 server. If empty, the system's CAs are used.";
     standby_of_archive: String = String::new(),
-        "URL of an archive. An empty store is restored from it, follows it, and takes no writes until `ombak promote`.";
+        "URL of an archive to follow as a standby. The server restores the archive into its empty store and keeps applying new writes from it. The server is read-only until you run `ombak promote`.";
     standby_of_history: String = String::new(),
-        "The history to begin with, if that archive has several.";
+        "ID of the history (backup timeline) that a new standby restores, if the archive contains more than one.";
     standby_without_atomix_maps: bool = false,
-        "Whether a standby leaves out the Atomix maps, which Cassandra cannot hold.";
+        "Whether a standby skips the Atomix maps in the archive. The Cassandra store does not support Atomix maps.";
 }
 
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.

@@ -50,7 +50,7 @@ impl Sources {
         let in_home = path.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/'));
         match self.variable("HOME").and_then(OsStr::to_str).zip(in_home) {
             Some((home, rest)) => Ok(format!("{home}{rest}")),
-            None if path.starts_with(['~', '$']) => Err(format!("{path:?} cannot be expanded: write the whole path")),
+            None if path.starts_with(['~', '$']) => Err(format!("{path:?} cannot be expanded: use the full path")),
             None => Ok(path.to_owned()),
         }
     }

@@ -30,7 +30,7 @@ use self::layers::{Layer, env_layer, file_layer, flag_layer, text_layer, to_dict
 use self::normalize::normalize;
 
 pub(crate) use self::archive::{ArchiveUrl, parse_history};
-pub(crate) use self::bucket_types::{Declaration, declarations};
+pub(crate) use self::bucket_types::{Declaration, declarations, with_durations_in_ms};
 pub use self::error::{ConfigError, Origin};
 pub(crate) use self::group::parse_partitions;
 pub use self::keys::{Config, ExtraConfig, key_docs};
@@ -78,7 +78,16 @@ impl Settings {
     /// # Errors
     /// When a file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
     pub fn load(sources: &Sources) -> Result<Self, ConfigError> {
-        Self::of_layers([file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?], sources)
+        Self::load_with(sources, None)
+    }
+
+    /// Like [`Self::load`], with the value of `--pbc-preview`. [`Flags`] is public and cannot gain a field for it.
+    pub(crate) fn load_with(sources: &Sources, pbc_preview_listen: Option<String>) -> Result<Self, ConfigError> {
+        let (file, env, mut flags) = (file_layer(sources)?, env_layer(sources)?, flag_layer(&sources.flags)?);
+        if let Some(address) = pbc_preview_listen {
+            flags.values.insert("pbc_preview_listen".to_owned(), address.into());
+        }
+        Self::of_layers([file, env, flags], sources)
     }
 
     /// The text of a file over some defaults, without the environment.
@@ -132,7 +141,12 @@ impl Settings {
 
     /// Does the same as [`Effective::to_toml`], with all keys.
     pub fn to_toml(&self) -> String {
-        self.effective.to_toml_with(toml::Table::try_from(&self.extra).unwrap_or_default())
+        self.effective.to_toml_with(toml::Table::try_from(&self.extra).unwrap_or_default(), false)
+    }
+
+    /// Like [`Self::to_toml`], but only with the keys that a file, a variable or a flag has set.
+    pub(crate) fn changes_to_toml(&self) -> String {
+        self.effective.to_toml_with(toml::Table::try_from(&self.extra).unwrap_or_default(), true)
     }
 }
 
@@ -175,15 +189,15 @@ impl Effective {
 
     /// The configuration as a TOML file with the same values. Comments give the meaning and the layer of each.
     pub fn to_toml(&self) -> String {
-        self.to_toml_with(toml::Table::new())
+        self.to_toml_with(toml::Table::new(), false)
     }
 
-    fn to_toml_with(&self, mut values: toml::Table) -> String {
+    fn to_toml_with(&self, mut values: toml::Table, only_set_keys: bool) -> String {
         values.extend(toml::Table::try_from(&self.config).unwrap_or_default());
-        let (mut text, mut section) = (String::new(), format!("[{SECTION}]\n\n"));
+        let (mut text, mut section) = (String::new(), String::new());
         for (key, doc) in Settings::key_docs() {
             let origin = self.origin(key);
-            if let Some(value) = values.get(key) {
+            if let Some(value) = values.get(key).filter(|_| !only_set_keys || origin != Origin::Default) {
                 let (text, key) = match key.strip_prefix(SECTION) {
                     Some(rest) => (&mut section, &rest[1..]),
                     None => (&mut text, key),
@@ -197,7 +211,7 @@ impl Effective {
                 let _ = writeln!(text, "# {doc}\n# Set by: {origin}\n{line}\n");
             }
         }
-        text + &section
+        if section.is_empty() { text } else { format!("{text}[{SECTION}]\n\n{section}") }
     }
 }
 

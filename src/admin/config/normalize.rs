@@ -98,7 +98,9 @@ fn log_filter(text: &str, default: &str) -> Result<String, String> {
         return Ok(directives.join(","));
     }
     if let Some(word) = directives.iter().find(|one| !is_module(one)) {
-        return Err(format!("{word:?} is no level: use off, error, warn, info, debug or trace, or MODULE=LEVEL"));
+        return Err(format!(
+            "{word:?} is not a log level: use off, error, warn, info, debug or trace, or MODULE=LEVEL"
+        ));
     }
     let is_named = |of_default: &str| {
         let mut modules = directives.iter().map(|one| one.split('=').next().unwrap_or_default());

@@ -23,15 +23,18 @@ impl ExtraConfig {
 
 pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
     if let Some(text) = extra.trusted_proxies.iter().find(|text| network(text).is_none()) {
-        return Err(("trusted_proxies", format!("`{text}` is no address or network, for example 10.0.0.0/24")));
+        return Err(("trusted_proxies", format!("`{text}` is not an IP address or a network such as 10.0.0.0/24")));
     }
     let is_listener = |entry: &&String| LISTENERS.contains(&entry.as_str()) || config.pbc_listen.contains(entry);
     if let Some(entry) = extra.proxy_protocol.iter().find(|entry| !is_listener(entry)) {
-        let reason = format!("`{entry}` is none of {}, and no address of pbc_listen", LISTENERS.join(", "));
+        let reason = format!("`{entry}` must be one of {}, or an address from pbc_listen", LISTENERS.join(", "));
         return Err(("proxy_protocol", reason));
     }
     if !extra.proxy_protocol.is_empty() && extra.trusted_proxies.is_empty() {
-        return Err(("proxy_protocol", "needs trusted_proxies, the addresses that may send it".to_owned()));
+        return Err((
+            "proxy_protocol",
+            "needs trusted_proxies, the addresses that may send PROXY protocol headers".to_owned(),
+        ));
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use clap::builder::{BoolishValueParser, TypedValueParser};
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     refuse_bare_fraction(text)?;
     let size = parse_size::Config::new().with_binary().parse_size(text.trim().trim_start_matches('+'));
-    size.map_err(|_| format!("{text:?} is no size, such as 4096, \"64KB\" or \"1.5GB\""))
+    size.map_err(|_| format!("{text:?} is not a valid size, such as 4096, \"64KB\" or \"1.5GB\""))
 }
 
 /// Parses a duration, such as `500ms`, `30s` or `1h 30m`. A number without a unit counts in `unit`, such as `s`.
@@ -19,7 +19,7 @@ pub(crate) fn parse_duration(text: &str, unit: &str) -> Result<Duration, String>
         lower += unit;
     }
     humantime::parse_duration(&lower)
-        .map_err(|_| format!("{text:?} is no duration, such as \"500ms\", \"30s\" or \"1h 30m\""))
+        .map_err(|_| format!("{text:?} is not a valid duration, such as \"500ms\", \"30s\" or \"1h 30m\""))
 }
 
 /// Parses a duration into a number of `unit`. Nothing is rounded, since 0 often means forever.
@@ -27,7 +27,7 @@ pub(crate) fn parse_duration_in(text: &str, unit: &str) -> Result<u64, String> {
     refuse_bare_fraction(text)?;
     let (nanos, of_unit) = (parse_duration(text, unit)?.as_nanos(), parse_duration("1", unit)?.as_nanos());
     if nanos % of_unit != 0 {
-        return Err(format!("{text:?} is no multiple of 1{unit}"));
+        return Err(format!("{text:?} is not a multiple of 1{unit}"));
     }
     u64::try_from(nanos / of_unit).map_err(|_| format!("{text:?} is too long"))
 }

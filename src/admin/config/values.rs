@@ -238,7 +238,7 @@ impl<'de> Visitor<'de> for AddressesVisitor {
     type Value = Vec<String>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of addresses, or one text with commas between them")
+        f.write_str("a list or a comma-separated string")
     }
 
     fn visit_str<E: de::Error>(self, value: &str) -> Result<Vec<String>, E> {

@@ -140,7 +140,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
     if let (Request::Backup { .. } | Request::PinTables, Some(group)) = (&request, &served.group)
         && let Err(doubt) = group.confirm_in_sync().await
     {
-        let advice = "use another member, or stop this one to save what it has";
+        let advice = "back up another member, or stop this member to back up its data offline";
         return Ok(Answer::failed(format!("{doubt}, so its backup may lack writes: {advice}")));
     }
     Ok(match request {
@@ -225,7 +225,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
 /// The server signals itself, because a command in another container cannot.
 fn stop(served: &Served) -> Answer {
     if served.is_embedded {
-        return Answer::failed("this server runs inside another program, and only that can stop it");
+        return Answer::failed("this server is embedded in another program and can be stopped only by that program");
     }
     // A second signal would cut off the requests in flight.
     let is_first = served.admin.report.health.begin_stop();

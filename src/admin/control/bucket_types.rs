@@ -58,8 +58,9 @@ pub(crate) fn declared_type(name: &str, props: &str, n_val_default: u32) -> Resu
     }
     if let Some(names) = unknown_names(&change) {
         return Err(format!(
-            "unknown properties: {names}. Check the spelling. In TOML, the server's keys belong above [bucket_types], \
-             and a name with a dot needs quotes. `ombak bucket-type update` sets custom properties"
+            "unknown properties: {names}. Check the spelling. In TOML, put server settings above \
+             [bucket_types], and quote names that contain a dot. To set custom properties, use `ombak \
+             bucket-type update`"
         ));
     }
     let known = DataType::ALL.map(DataType::name);

@@ -50,14 +50,20 @@ impl RemoteBackup {
 pub(super) async fn serve(format: u32, without_security: bool, served: &Served, to: &mut Connection) -> io::Result<()> {
     let (engine, writer) = (&served.admin.engine, &mut to.writer);
     if format != VERSION {
-        return fail(writer, format!("the server writes dumps of the format {VERSION}: use its own `ombak`")).await;
+        return fail(
+            writer,
+            format!(
+                "the server uses dump format {VERSION}: run the backup with the same `ombak` version as the server"
+            ),
+        )
+        .await;
     }
     let memory = Allowance::new(&engine.budget().answers, Duration::MAX);
     let mut backup = match engine.snapshot().await {
         Ok(snapshot) => Backup::start(snapshot, without_security, memory, Spill::in_dir(&served.data_dir)),
         Err(error) => return fail(writer, error.to_string()).await,
     };
-    tracing::info!(target: "ombak::control::dump_stream", without_security, "a backup begins");
+    tracing::info!(target: "ombak::control::dump_stream", without_security, "backup started");
     loop {
         let Chunk { records, progress, memory: _memory } = match backup.next().await {
             Ok(chunk) => chunk,
@@ -74,6 +80,6 @@ pub(super) async fn serve(format: u32, without_security: bool, served: &Served, 
 }
 
 async fn fail(writer: &mut OwnedWriteHalf, reason: String) -> io::Result<()> {
-    tracing::warn!(target: "ombak::control::dump_stream", reason, "a backup failed");
+    tracing::warn!(target: "ombak::control::dump_stream", reason, "backup failed");
     write_unhurried(writer, &BackupReply::Failed { reason }).await
 }

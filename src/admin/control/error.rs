@@ -10,7 +10,7 @@ use super::message::LINE_SIZE_BYTES_MAX;
 pub enum ControlError {
     /// No server runs on this data directory.
     #[error(
-        "No Ombak server is running on data directory {} (no control socket)",
+        "No Ombak server is running on data directory {} (no control socket). Use --data-dir to select another directory",
         data_dir.display()
     )]
     NoServer {
@@ -18,7 +18,7 @@ pub enum ControlError {
         data_dir: PathBuf,
     },
     /// The socket cannot be created.
-    #[error("cannot make the control socket in {}: {cause}", data_dir.display())]
+    #[error("cannot create the control socket in {}: {cause}", data_dir.display())]
     Bind {
         /// The directory.
         data_dir: PathBuf,
@@ -26,7 +26,7 @@ pub enum ControlError {
         cause: std::io::Error,
     },
     /// The path of the socket is taken by another kind of file.
-    #[error("{} is in the way of the control socket", path.display())]
+    #[error("cannot create the control socket: {} exists and is not a socket", path.display())]
     NotASocket {
         /// The file.
         path: PathBuf,

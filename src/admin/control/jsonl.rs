@@ -38,7 +38,9 @@ impl LinesReply {
         match self {
             Self::Done { objects } => Ok(Ok(objects)),
             Self::Failed { reason } => Ok(Err(reason)),
-            Self::Ready => Err(ControlError::BadReply { reason: "it is ready instead of done".to_owned() }),
+            Self::Ready => Err(ControlError::BadReply {
+                reason: "expected a completion message, but received a ready message".to_owned(),
+            }),
         }
     }
 }

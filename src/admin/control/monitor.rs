@@ -42,7 +42,7 @@ pub(crate) async fn request_monitor(data_dir: &Path, filter: RequestFilter) -> R
 /// The client sets the pace, so writes have no timeout.
 pub(super) async fn serve(filter: RequestFilter, to: &mut Connection) -> io::Result<()> {
     let Some(monitor) = Monitor::start(filter) else {
-        let reason = format!("{MONITORS_MAX} monitors run already");
+        let reason = format!("the limit of {MONITORS_MAX} concurrent monitors has been reached");
         return write_reply(&mut to.writer, &MonitorReply::Failed { reason }).await;
     };
     write_reply(&mut to.writer, &MonitorReply::Started).await?;

@@ -60,7 +60,9 @@ impl RemoteImport {
         Ok(match self.replies.next_of_kind().await {
             Ok(RiakReply::Event { event }) => event,
             Ok(RiakReply::Failed { reason }) => Event::Ended(Err(reason)),
-            Ok(RiakReply::Ready) => return Err(ControlError::BadReply { reason: "it is ready twice".to_owned() }),
+            Ok(RiakReply::Ready) => {
+                return Err(ControlError::BadReply { reason: "received a second ready message".to_owned() });
+            }
             Err(ControlError::Io { .. }) => {
                 Event::Ended(Err("the server has stopped: run the import again".to_owned()))
             }
@@ -89,7 +91,7 @@ pub(super) async fn serve(
     let keys = match plan.has_keys.then_some(keys).transpose() {
         Ok(keys) => keys,
         Err(error) => {
-            let reason = format!("the server cannot keep the keys in a temporary file: {error}");
+            let reason = format!("the server cannot write the keys to a temporary file: {error}");
             return write_reply(writer, &RiakReply::Failed { reason }).await;
         }
     };

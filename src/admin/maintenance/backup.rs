@@ -26,16 +26,16 @@ use crate::support::telemetry::task::spawn_blocking;
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("target").required(true))]
 pub struct BackupArgs {
-    /// File for the dump, or - for standard output. A file that exists is replaced once the dump is complete
+    /// Output file, or - for standard output. An existing file is replaced only when the dump is complete
     #[arg(long, value_name = "FILE", group = "target")]
     to: Option<PathBuf>,
-    /// Make a data directory of hard links instead of a dump. It must be new or empty
+    /// Create a hard-linked copy of the data directory instead of a dump. DIR must be new or empty
     #[arg(long, value_name = "DIR", group = "target", conflicts_with_all = ["without_security", "rate_limit"])]
     checkpoint: Option<PathBuf>,
-    /// Leave out users, groups, sources and grants
+    /// Exclude users, groups, authentication sources and grants
     #[arg(long)]
     without_security: bool,
-    /// Most data to read in a second, before compression, such as 20MB [default: no limit]
+    /// Maximum amount of uncompressed data to read per second, such as 20MB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     rate_limit: Option<u64>,
 }
@@ -73,7 +73,7 @@ impl BackupArgs {
 
     async fn dump(&self, to: &Path, config: &Config) -> Result<Outcome, CliError> {
         if to == "-" && io::stdout().is_terminal() {
-            let reason = "a dump is no text: name a file, or redirect the output".to_owned();
+            let reason = "cannot write a binary dump to a terminal: specify a file or redirect the output".to_owned();
             return Err(CliError::Argument { argument: "--to", reason });
         }
         let of_store = |snapshot| {
@@ -103,7 +103,7 @@ impl BackupArgs {
         let is_file = output.is_partial_file();
         let (Progress { objects, map_entries, .. }, size_bytes) = tokio::select! {
             biased;
-            Ok(()) = interrupted(), if is_file => return Err(failed("the backup was interrupted, and left no file")),
+            Ok(()) = interrupted(), if is_file => return Err(failed("the backup was interrupted; no file was created")),
             copied = self.copy(source, &output, to) => copied?,
         };
         output.commit().map_err(|error| unwritten(to, error))?;

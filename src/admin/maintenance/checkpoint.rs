@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: usize = 10;
 
 pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError> {
     if config.store != StoreKind::Embedded {
-        return Err(failed("a checkpoint is for the embedded store; over Cassandra use `ombak backup --to`"));
+        return Err(failed("checkpoints require the embedded store; with Cassandra, use `ombak backup --to`"));
     }
     let (store, _spinner) = (embedded_options(config)?, terminal::spinner("making a checkpoint"));
     let mut attempts = 1;
@@ -36,7 +36,7 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
             Ok(linked) => break (linked, source),
             Err(CheckpointError::Changed(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
             Err(CheckpointError::Open(error)) => return Err(not_opened(error)),
-            Err(error) => return Err(failed(format!("cannot make the checkpoint {}: {error}", to.display()))),
+            Err(error) => return Err(failed(format!("cannot create the checkpoint {}: {error}", to.display()))),
         }
     };
     let lack = match source {
@@ -45,7 +45,10 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
     };
     let copied = (linked.copied_bytes > 0).then(|| {
         let copied = HumanBytes(linked.copied_bytes);
-        format!("{copied} were copied: hard links need a place on the same mount as the data directory")
+        format!(
+            "{copied} were copied instead of hard-linked, because the checkpoint is not on the same mount as \
+         the data directory"
+        )
     });
     let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));
     let warning = lack.into_iter().chain(copied).reduce(|first, second| format!("{first}; {second}"));

@@ -13,7 +13,7 @@ use crate::store::embedded::{EmbeddedOptions, OpenError, offline};
 use crate::store::records::{self, MAP_GROUP};
 
 pub(super) const NOT_EMBEDDED: &str =
-    "this command is for the embedded store; Cassandra has `nodetool` and `ombak cassandra check`";
+    "this command is for the embedded store; with Cassandra, use `nodetool` or `ombak cassandra check`";
 
 pub(super) fn embedded_options(config: &Config) -> Result<EmbeddedOptions, CliError> {
     if config.store != StoreKind::Embedded {

@@ -24,10 +24,10 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// The arguments of `ombak export`.
 #[derive(Debug, Args)]
 pub struct ExportArgs {
-    /// Bucket type and bucket, or a bucket of the type `default` [default: all buckets]
+    /// Bucket to export. Omit TYPE/ to use the `default` type [default: all buckets]
     #[arg(value_name = "TYPE/BUCKET")]
     bucket: Option<OsString>,
-    /// File for the lines, or - for standard output. A file that exists is replaced once the export is complete
+    /// Output file, or - for standard output. An existing file is replaced only when the export is complete
     #[arg(long, value_name = "FILE", default_value = "-")]
     to: PathBuf,
 }
@@ -65,7 +65,7 @@ impl ExportArgs {
         let mut sink = Sink { writer, is_terminal, undecided: Vec::new(), error: None };
         let ended = tokio::select! {
             biased;
-            Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted, and left no file")),
+            Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted; no file was created")),
             ended = write_all(bucket, &mut sink, settings) => ended,
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
@@ -75,7 +75,8 @@ impl ExportArgs {
         }
         let count = ended?;
         let is_empty_bucket = count == 0 && self.bucket.is_some();
-        let warning = is_empty_bucket.then(|| "the bucket has no objects; a full name is TYPE/BUCKET".to_owned());
+        let warning =
+            is_empty_bucket.then(|| "the bucket has no objects; to select a bucket type, write TYPE/BUCKET".to_owned());
         output.commit().map_err(unwritten)?;
         let text = if is_file { format!("Exported {} to {to}\n", objects_text(count)) } else { String::new() };
         Ok(Outcome { warning, ..Outcome::done(text) })

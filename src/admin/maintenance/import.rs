@@ -22,20 +22,21 @@ use crate::support::text_file::Lines;
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum ImportCommand {
-    /// Read JSON Lines, as `ombak export` writes them
+    /// Import JSON Lines in the format written by `ombak export`
     ///
-    /// Each line replaces the object of its key, so an import can be repeated. Other objects stay. Bucket types must
-    /// exist. The first bad line ends the import, and the lines before it are imported.
+    /// Each line replaces the object with the same key, so it is safe to repeat an import. Other objects are not
+    /// changed. The bucket types must already exist. The import stops at the first invalid line, and earlier lines
+    /// remain imported.
     #[non_exhaustive]
     Jsonl {
-        /// The file, or - for standard input
+        /// Input file, or - for standard input
         file: PathBuf,
     },
-    /// Copy bucket types, properties and objects from a running Riak, to which nothing is written
+    /// Copy bucket types, properties and objects from a running Riak cluster without modifying it
     ///
-    /// Data types keep their causal state, and clients can go on with the contexts that they hold. What was written or
-    /// removed here stays as it is. An import that was interrupted resumes. The exit code is 3 if it has listed
-    /// problems, and 1 if it could not go on.
+    /// Data types keep their causal metadata, so contexts that clients obtained from Riak remain valid. Objects that
+    /// were already written or deleted in Ombak are not overwritten. An interrupted import resumes when you run it
+    /// again. The exit code is 3 if the import finished with problems, and 1 if it could not finish.
     Riak(Box<RiakArgs>),
 }
 

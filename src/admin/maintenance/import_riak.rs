@@ -32,56 +32,59 @@ const INCOMPLETE: u8 = 3;
 /// The options of `ombak import riak`.
 #[derive(Debug, Args)]
 #[command(mut_arg("tls", |tls| tls.visible_alias("starttls")))]
-#[command(mut_arg("tls_ca", |ca| ca.help("CAs that may sign Riak's certificate [default: those of the system]")))]
+#[command(mut_arg("tls_ca", |ca| ca.help("CA certificates for verifying the Riak node [default: the system's CAs]")))]
 pub struct RiakArgs {
-    /// A node of Riak, with the port of Protocol Buffers
+    /// Protocol Buffers address of a Riak node
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     from: String,
-    /// A bucket type to copy; repeat it for more. Riak cannot list its types on this port [default: default, or all types of --keys-from]
+    /// Bucket type to copy (can be repeated). Types cannot be discovered automatically [default: the `default` type, or
+    /// all types in the --keys-from file]
     #[arg(long = "type", value_name = "NAME")]
     types: Vec<OsString>,
-    /// Read the keys in this file and list none: one TYPE/BUCKET/KEY on each line, or - for standard input
+    /// Import only the keys in this file instead of listing keys in Riak. Write one TYPE/BUCKET/KEY per line. Use - for
+    /// standard input
     #[arg(long, value_name = "FILE")]
     keys_from: Option<PathBuf>,
-    /// Write nothing: print sizes, and what would not be copied or served
+    /// Report data sizes and anything that Ombak cannot import or serve, without importing
     #[arg(long, group = "mode")]
     dry_run: bool,
-    /// Write nothing: list what differs between both sides
+    /// List the differences between Riak and Ombak, without importing
     #[arg(long, group = "mode")]
     verify: bool,
-    /// Repeat the import until it is stopped, and also remove what is gone there
+    /// Repeat the import until stopped, and also delete objects that were deleted in Riak
     #[arg(long, group = "mode")]
     follow: bool,
-    /// Copy the keys of --keys-from even if they were written or removed here
+    /// Import the keys in --keys-from even if they were written or deleted in Ombak
     #[arg(long, group = "mode", requires = "keys_from")]
     overwrite: bool,
-    /// End after so many passes
+    /// Exit after this many passes of --follow
     #[arg(long, value_name = "COUNT", requires = "follow", conflicts_with_all = ["dry_run", "verify", "overwrite"])]
     passes: Option<NonZeroU32>,
-    /// The pause between two passes
+    /// Delay between passes of --follow
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_timeout, requires = "follow")]
     pause: Duration,
-    /// Connections that read in parallel, from 1 to 256
+    /// Number of parallel connections for reading objects, from 1 to 256
     #[arg(long, value_name = "COUNT", default_value_t = 8, help_heading = "Load")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=256))]
     readers: usize,
-    /// Read at most so many objects each second
+    /// Maximum number of objects to read per second
     #[arg(long, value_name = "COUNT", help_heading = "Load")]
     rate: Option<NonZeroU32>,
-    /// Listings of each bucket that are joined, from 1 to 32. Each asks one replica of a key, which may lack it
+    /// Number of times to list each bucket, from 1 to 32. The results are merged, because a single listing queries only
+    /// one replica and can miss keys
     #[arg(long, value_name = "COUNT", default_value_t = LISTINGS_DEFAULT, help_heading = "Load", conflicts_with = "keys_from")]
     #[arg(value_parser = RangedU64ValueParser::<u8>::new().range(1..=LISTINGS_MAX.into()))]
     listings: u8,
-    /// The primary replicas that must answer each get: a number, one, quorum or all
+    /// Number of primary replicas that must respond to each read: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", default_value = "all", value_parser = parse_quorum, help_heading = "Load")]
     quorum: u32,
-    /// How long a get may take
+    /// Timeout for reading one object
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_timeout, help_heading = "Load")]
     timeout: Duration,
-    /// How long the listing of one bucket may take
+    /// Timeout for listing one bucket
     #[arg(long, value_name = "TIME", default_value = "6h", value_parser = parse_timeout, help_heading = "Load")]
     listing_timeout: Duration,
-    /// How often a failed request is tried again
+    /// Number of times to retry a failed request
     #[arg(long, value_name = "COUNT", default_value_t = 5, help_heading = "Load")]
     retries: u16,
     #[command(flatten)]
@@ -90,7 +93,9 @@ pub struct RiakArgs {
 
 fn parse_address(text: &str) -> Result<String, &'static str> {
     let port = text.rsplit_once(':').filter(|(host, _)| !host.is_empty() && !host.contains('/'));
-    port.and_then(|(_, port)| port.parse::<u16>().ok()).map(|_| text.to_owned()).ok_or("write it like riak1:8087")
+    port.and_then(|(_, port)| port.parse::<u16>().ok())
+        .map(|_| text.to_owned())
+        .ok_or("expected HOST:PORT, such as riak1:8087")
 }
 
 type Keys = Box<dyn Iterator<Item = Result<ObjectName, CliError>>>;
@@ -175,14 +180,15 @@ fn read_keys(path: &Path) -> Result<Keys, CliError> {
     });
     let mut keys = parsed.filter_map(Result::transpose).peekable();
     if keys.peek().is_none() {
-        return Err(bad("it has no keys".to_owned()));
+        return Err(bad("the input contains no keys".to_owned()));
     }
     Ok(Box::new(keys.map(move |key| key.map_err(&bad))))
 }
 
 /// Runs an import in this process.
 async fn run_here(plan: Plan, keys: Keys, target: Target) -> Result<Outcome, CliError> {
-    let unwritable = |error| failed(format!("cannot keep the keys in {}: {error}", target.scratch.display()));
+    let unwritable =
+        |error| failed(format!("cannot write the keys to a temporary file in {}: {error}", target.scratch.display()));
     let mut spool = Spool::new(&target.scratch).map_err(unwritable)?;
     for key in keys {
         let ObjectName { bucket, key } = key?;
@@ -195,7 +201,7 @@ async fn run_here(plan: Plan, keys: Keys, target: Target) -> Result<Outcome, Cli
             return outcome;
         }
     }
-    Err(failed("a fault in the program ended the import"))
+    Err(failed("the import stopped because of an internal error"))
 }
 
 /// Shows an event. The last one gives the outcome.

@@ -9,9 +9,10 @@ use tokio::runtime::Builder;
 
 use super::serve::{BeforeServing, serve};
 use crate::admin::cli::completions::CompletionsArgs;
+use crate::admin::cli::config_show::{self, ConfigSubcommand};
 use crate::admin::cli::pbc::PbcCommand;
 use crate::admin::cli::{
-    self, CassandraCommand, ConfigCommand, Outcome, ServeArgs, bench, bucket_type, changes, del, fetch, get, help,
+    self, CassandraCommand, ConfigCommand, Outcome, ServeCommand, bench, bucket_type, changes, del, fetch, get, help,
     inspect, list, map, monitor, node, pbc, props, put, riak_output, search, security, status, update, watch,
 };
 use crate::admin::config::{Flags, Settings, Sources};
@@ -21,10 +22,10 @@ use crate::admin::server::check_config;
 #[derive(Debug, Parser)]
 #[command(name = "ombak", version, about = help::ABOUT, after_help = help::EXAMPLES, max_term_width = 100)]
 pub(super) struct Arguments {
-    /// Directory of the store and of the control socket [default: ./ombak-data]
+    /// Data directory, which contains the store and the control socket [default: ./ombak-data]
     #[arg(long, value_name = "DIR", global = true, help_heading = "Global options")]
     data_dir: Option<PathBuf>,
-    /// Configuration file [default: OMBAK_CONFIG, or ombak.toml in the current directory, if there is one]
+    /// Configuration file [default: the file in OMBAK_CONFIG, otherwise ./ombak.toml if it exists]
     #[arg(long, value_name = "FILE", global = true, help_heading = "Global options")]
     config: Option<PathBuf>,
     #[command(subcommand)]
@@ -33,44 +34,49 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run the server until SIGTERM
-    Serve(ServeArgs),
-    /// Stop the server as SIGTERM does, and wait until it has ended
+    /// Run the server in the foreground
+    Serve(ServeCommand),
+    /// Shut down the server gracefully and wait for it to exit
     Stop,
-    /// Say whether a server is running on the data directory: exit code 0 if so, 1 if not, 3 if its store takes no writes
+    /// Show the status of the server
+    ///
+    /// The exit code is 0 if a server is running on the data directory, 1 if none is running, and 3 if the server is
+    /// not accepting writes.
     Status(status::StatusArgs),
-    /// Print `pong` if the server answers
+    /// Print `pong` if the server responds
     Ping(node::PingArgs),
-    /// Have the server write, read and delete an object
+    /// Check that the server can write, read and delete an object
     Test(node::TimeoutArgs),
-    /// Say whether the server is ready for requests: TRUE and exit code 0, or FALSE and 1
+    /// Check whether the server is ready for requests
+    ///
+    /// Prints TRUE and exits with code 0 if the server is ready. Otherwise prints FALSE and exits with code 1.
     Ringready(node::TimeoutArgs),
     /// Wait until the server is ready for requests
     WaitForService(node::WaitArgs),
-    /// Print the services of Riak that are up
+    /// List the Riak services that are running
     #[command(hide = true)]
     Services,
-    /// Say that there are no handoffs, as Riak does
+    /// Report that no handoffs are active, for compatibility with Riak scripts
     #[command(hide = true)]
     Transfers,
 
-    /// Look at the configuration
+    /// Show, check or convert the configuration
     #[command(subcommand)]
-    Config(ConfigCommand),
-    /// Create, activate, change and list bucket types of the running server
+    Config(ConfigSubcommand),
+    /// Create, activate, update and list bucket types
     #[command(subcommand)]
     BucketType(bucket_type::BucketTypeCommand),
-    /// Print and change the properties of a bucket
+    /// Show or change bucket properties
     #[command(subcommand)]
     Props(props::PropsCommand),
-    /// Say who may log in and what they may do, in the words of `riak admin security`
+    /// Manage users and permissions, like `riak admin security`
     #[command(subcommand)]
     Security(security::SecurityCommand),
-    /// Set up and check the Cassandra cluster that several servers share
+    /// Set up and check a Cassandra store
     #[command(subcommand)]
     Cassandra(CassandraCommand),
 
-    /// Read an object and print its siblings
+    /// Read an object, including any concurrent values (siblings)
     Get(get::GetArgs),
     /// Store an object
     Put(Box<put::PutArgs>),
@@ -78,82 +84,90 @@ enum Command {
     Del(del::DelArgs),
     /// Read a CRDT (counter, set, gset, hll or map)
     Fetch(fetch::FetchArgs),
-    /// Change a CRDT (counter, set, gset, hll or map)
+    /// Update a CRDT (counter, set, gset, hll or map)
     Update(update::UpdateArgs),
-    /// Print the state of an object, again after each change
+    /// Print an object whenever it changes
     Watch(watch::WatchArgs),
-    /// Print the keys of a bucket that change
+    /// Read a bucket's change feed
     Changes(changes::ChangesArgs),
-    /// Find maps and objects by their fields
+    /// Manage and query search indexes
     #[command(subcommand)]
     Search(search::SearchCommand),
     /// Read, change and replicate Atomix maps: for Riak's maps, use `fetch` and `update`
     #[command(subcommand)]
     Map(map::MapCommand),
 
-    /// List the buckets of a type that have keys
+    /// List the non-empty buckets of a bucket type
     #[command(alias = "list-buckets")]
     Buckets(list::BucketsArgs),
-    /// List the keys of a bucket
+    /// List the keys in a bucket
     #[command(alias = "list-keys")]
     Keys(list::KeysArgs),
-    /// Find keys by a secondary index
+    /// Query a secondary index
     Index(list::IndexArgs),
-    /// Read a part of a data type: a member, a field, a count, a range; or an object's causal state
+    /// Read part of a large set or map, or show an object's causal metadata
     Inspect(inspect::InspectArgs),
 
-    /// Write all data to one dump or checkpoint, whether the server runs or not
+    /// Back up all data to a dump file or a checkpoint directory
     ///
-    /// The dump has objects with their causal state, bucket types and properties, users and grants, and Atomix maps. From
-    /// the embedded store it shows one moment. From Cassandra it shows each object at a moment of its own.
+    /// The server can be running or stopped. A dump contains objects with their causal metadata, bucket types and
+    /// properties, users and grants, and Atomix maps. With the embedded store, the dump is a point-in-time snapshot.
+    /// With Cassandra, it is not.
     Backup(BackupArgs),
-    /// Fill the empty store of the configuration from a dump or an archive, or verify a dump
+    /// Restore a dump or an archive into an empty store, or verify a dump
     ///
-    /// The store may be embedded or Cassandra, whichever the dump came from. No server may run on it, and none starts
-    /// until the restore is complete. If a restore was interrupted, run it again.
+    /// Any dump can be restored into either the embedded store or Cassandra. Stop all servers that use the store first.
+    /// They cannot start until the restore is complete. If a restore is interrupted, run it again.
     Restore(RestoreArgs),
-    /// Show and verify an archive, without a server
+    /// Inspect or verify a continuous backup archive
     #[command(subcommand)]
     Archive(maintenance::ArchiveCommand),
-    /// Make the running standby of an archive take writes
+    /// Promote a running standby to primary
     ///
-    /// It tells the former primary to stop, through the archive, and applies its last writes. If that one does not
-    /// answer, the writes that it had not shipped are lost.
+    /// The standby writes a marker to the archive that tells the old primary to stop, and then applies the remaining
+    /// writes. If the old primary does not respond, any writes that it has not uploaded are lost.
     Promote(cli::promote::PromoteArgs),
-    /// Write objects and data types as JSON Lines, whether the server runs or not
+    /// Export objects and data types as JSON Lines
     ///
-    /// The lines have values and metadata. Only a backup has causal state, bucket types, users and Atomix maps.
+    /// The server can be running or stopped. An export contains values and their metadata. To also save causal
+    /// metadata, bucket types, users and Atomix maps, use `ombak backup`.
     Export(ExportArgs),
-    /// Bring objects into the store, whether the server runs or not
+    /// Import objects from JSON Lines or from Riak
+    ///
+    /// The Ombak server can be running or stopped.
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Read the whole data directory of a stopped server, and change nothing: exit code 0 if it is intact, 3 if it is
-    /// damaged, 1 if it cannot be checked
-    Check,
-    /// Repair the damaged data directory of a stopped server, and list what is lost or may be older
+    /// Check the data directory of a stopped server for damage
     ///
-    /// If you have a copy of the damaged file, put that back instead: a repair gives up what cannot be read. It writes
-    /// new tables, and needs as much free disk space as the directory takes. The old files and the list go to the
-    /// folder `damaged` in the data directory. If users and permissions may be lost, nobody can log in afterwards until
-    /// you have reviewed them.
+    /// This reads all data and modifies nothing. The exit code is 0 if the directory is intact, 3 if it is damaged, and
+    /// 1 if it cannot be checked.
+    Check,
+    /// Repair the damaged data directory of a stopped server
+    ///
+    /// A repair discards unreadable data, so if you have a good copy of the damaged file, restore that instead. The
+    /// command lists the data that was lost or may have reverted to an older value. It needs as much free disk space as
+    /// the data directory uses. The old files and the list are saved in the `damaged` subdirectory. If users or
+    /// permissions may have been lost, all logins are blocked until you have reviewed them.
     Repair,
-    /// Run a full compaction, whether the server runs or not: it reclaims the space of deleted and replaced data
+    /// Reclaim the disk space used by deleted and overwritten data
+    ///
+    /// This runs a full compaction. The server can be running or stopped.
     Compact,
 
-    /// Write, read and send the messages of Riak's protocol as text
+    /// Encode, decode and send Riak Protocol Buffers (PBC) messages
     #[command(subcommand)]
     Pbc(PbcCommand),
-    /// Print a line for each request that the server answers
+    /// Print requests as the server handles them
     Monitor(monitor::MonitorArgs),
 
-    /// Put load on a server that speaks the protocol, and measure it
+    /// Benchmark an Ombak or Riak server
     Bench(Box<bench::BenchArgs>),
-    /// Print the script with which a shell completes commands
+    /// Print a shell completion script
     Completions(CompletionsArgs),
     /// Write a manual page for each command
     #[command(hide = true)]
     ManPages {
-        /// Directory for the pages
+        /// Output directory
         dir: PathBuf,
     },
 }
@@ -166,13 +180,13 @@ pub fn definition() -> clap::Command {
 impl Arguments {
     fn settings(&self) -> Result<Settings, Box<dyn Error>> {
         let current_dir =
-            std::env::current_dir().map_err(|error| format!("cannot tell the current directory: {error}"))?;
-        let flags = match &self.command {
-            Command::Serve(args) => args.flags(self.data_dir.clone()),
-            _ => Flags { data_dir: self.data_dir.clone(), ..Flags::default() },
+            std::env::current_dir().map_err(|error| format!("cannot determine the current directory: {error}"))?;
+        let (flags, pbc_preview_listen) = match &self.command {
+            Command::Serve(serve) => (serve.args.flags(self.data_dir.clone()), serve.pbc_preview_listen.clone()),
+            _ => (Flags { data_dir: self.data_dir.clone(), ..Flags::default() }, None),
         };
         let env = std::env::vars_os().collect();
-        Ok(Settings::load(&Sources { file: self.config.clone(), current_dir, env, flags })?)
+        Ok(Settings::load_with(&Sources { file: self.config.clone(), current_dir, env, flags }, pbc_preview_listen)?)
     }
 
     /// Runs the command. The configuration is read only where it is needed: it may be the one to replace.
@@ -191,14 +205,17 @@ impl Arguments {
             Command::Test(args) => wait(node::test(args, &config()?))?,
             Command::Ringready(args) => wait(node::ringready(args, &config()?))?,
             Command::WaitForService(args) => wait(node::wait_for_service(args, &config()?))?,
-            Command::Config(ConfigCommand::Convert(args)) => args.run()?,
-            Command::Config(command @ ConfigCommand::Check) => {
+            Command::Config(ConfigSubcommand::Convert(args)) => args.run()?,
+            Command::Config(ConfigSubcommand::Check) => {
                 let settings = self.settings()?;
                 wait(check_config(&settings))?.iter().for_each(cli::warn);
-                let outcome = command.outcome(&settings)?;
+                let outcome = ConfigCommand::Check.outcome(&settings)?;
                 if is_riak { riak_output::chkconfig(outcome) } else { outcome }
             }
-            Command::Config(command) => command.outcome(&self.settings()?)?,
+            Command::Config(ConfigSubcommand::Show { changed: true }) => config_show::changed(&self.settings()?),
+            Command::Config(ConfigSubcommand::Show { changed: false }) => {
+                ConfigCommand::Show.outcome(&self.settings()?)?
+            }
             Command::BucketType(command) => wait(bucket_type::run(command, &data_dir()?))?,
             Command::Props(command) => wait(props::run(command, &data_dir()?))?,
             Command::Security(command) => wait(security::run(command, &data_dir()?))?,

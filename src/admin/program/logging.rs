@@ -20,7 +20,7 @@ type Listener = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Lines go to standard error, because standard output is for the results of commands.
 pub(super) fn set_up(config: &Config) -> Result<Traces, Box<dyn Error>> {
-    let filter = EnvFilter::try_new(&config.log).map_err(|error| format!("cannot read the log filter: {error}"))?;
+    let filter = EnvFilter::try_new(&config.log).map_err(|error| format!("invalid log filter: {error}"))?;
     let lines = tracing_subscriber::fmt::layer().with_writer((|| Lossy(io::stderr())).with_filter(is_written));
     // By default, the library reports its own errors on standard error. If nobody reads that, it panics.
     let lines = lines.log_internal_errors(false);

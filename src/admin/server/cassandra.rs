@@ -48,8 +48,12 @@ async fn complete(store: CassandraStore) -> Result<CassandraStore, ServerError> 
     let stored = store.records().await.map_err(ServerError::Cluster)?.records;
     let reason = match [records::RESTORE, records::STANDBY].map(|name| records::find(&stored, name)) {
         [None, _] => return Ok(store),
-        [Some(_), None] => "a restore is in work or was cut off: run `ombak restore` again, or drop the keyspace",
-        [Some(_), Some(_)] => "the keyspace is a standby: run `ombak promote` at its server with standby_of_archive",
+        [Some(_), None] => {
+            "a restore is in progress or was interrupted: run `ombak restore` again, or drop the keyspace"
+        }
+        [Some(_), Some(_)] => {
+            "the keyspace is a standby: run `ombak promote` on the server that has standby_of_archive set"
+        }
     };
     store.leave().await.map_err(ServerError::Cluster)?;
     Err(ServerError::Cluster(StoreError::failed(reason)))

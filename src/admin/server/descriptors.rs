@@ -60,7 +60,7 @@ impl ConnectionLimits {
                 target: "ombak::server::descriptors",
                 connections_max = limits.riak,
                 grpc_connections_max = limits.grpc,
-                "{too_few}: fewer connections are served at once, and further ones wait"
+                "{too_few}: fewer connections are served concurrently than configured, and additional connections wait"
             );
         }
         Ok(limits)

@@ -54,7 +54,7 @@ pub enum ServerError {
         cause: EngineError,
     },
     /// The Atomix maps cannot start on the data directory.
-    #[error("cannot start the maps of the data directory {}: {cause}", data_dir.display())]
+    #[error("cannot load the Atomix maps in the data directory {}: {cause}", data_dir.display())]
     Maps {
         /// The directory.
         data_dir: PathBuf,
@@ -62,7 +62,10 @@ pub enum ServerError {
         cause: MapError,
     },
     /// The command needs a cluster, and the configuration names none.
-    #[error("this command needs a Cassandra cluster: set store = \"cassandra\" and the keys of the cluster")]
+    #[error(
+        "this command needs a Cassandra cluster: set store = \"cassandra\", cassandra_contact_points and \
+     cassandra_datacenter"
+    )]
     NoCluster,
     /// A file for TLS is missing, or is not what it should be.
     #[error(transparent)]
@@ -76,7 +79,7 @@ pub enum ServerError {
         cause: SecurityError,
     },
     /// The commands of `security_file` are not carried out.
-    #[error("{}, which security_file names, is not carried out: {reason}", path.display())]
+    #[error("cannot apply security_file {}: {reason}", path.display())]
     SecurityFile {
         /// The file.
         path: PathBuf,
@@ -84,7 +87,7 @@ pub enum ServerError {
         reason: String,
     },
     /// The file with the token for metrics has no valid token.
-    #[error("{}, which metrics_token_file names, holds no token: {cause}", path.display())]
+    #[error("cannot read a token from metrics_token_file {}: {cause}", path.display())]
     MetricsToken {
         /// The file.
         path: PathBuf,
@@ -125,9 +128,9 @@ pub enum ServerError {
     #[error(transparent)]
     Control(#[from] ControlError),
     /// The system has no random numbers for a new data directory's identity.
-    #[error("no random numbers: {0}")]
+    #[error("cannot generate random numbers: {0}")]
     Random(getrandom::Error),
     /// The system refuses to report signals.
-    #[error("cannot wait for signals: {0}")]
+    #[error("cannot install signal handlers: {0}")]
     Signals(io::Error),
 }

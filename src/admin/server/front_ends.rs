@@ -182,9 +182,9 @@ impl FrontEnds {
         }
         let control = self.control.serve(Arc::new(self.admin), stopping.clone());
         serving.spawn("the control socket", control);
-        serving.spawn("the watch over certificates", self.guard.renew_certificates(stopping.clone()));
+        serving.spawn("the certificate reloader", self.guard.renew_certificates(stopping.clone()));
         let until = stopping.clone();
-        serving.spawn("the statistics of the last minute", async move {
+        serving.spawn("the statistics collector", async move {
             until.run_until_cancelled(tally::keep()).await;
         });
         serving

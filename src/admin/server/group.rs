@@ -89,7 +89,7 @@ pub(super) async fn failed(settings: &Settings, running: Option<&mut Running>) -
 }
 
 fn unfit(settings: &Settings, reason: &str) -> StartError {
-    StartError::Group(format!("cannot be a member of the group {}: {reason}", settings.extra.group_name))
+    StartError::Group(format!("cannot join the group {}: {reason}", settings.extra.group_name))
 }
 
 /// What a member prints at its start.

@@ -59,7 +59,7 @@ impl GuardFiles {
 
 fn expiry_warning(tls: Option<&TlsServer>) -> Option<String> {
     let has_expired = tls?.expires_at()? < UNIX_EPOCH.elapsed().ok()?.as_secs();
-    has_expired.then(|| "the certificate in tls_certificate_file has expired, so clients refuse it".to_owned())
+    has_expired.then(|| "the certificate in tls_certificate_file has expired, so clients will reject it".to_owned())
 }
 
 async fn try_security_file(
@@ -93,7 +93,8 @@ impl Guard {
         let security = load_security(config, store).await?;
         let warnings = match is_fenced && security.is_new() && named(&config.security_file).is_some() {
             true => vec![
-                "security is off: the primary has no users, and security_file waits for a start after the promotion"
+                "security is off: the primary has no users, and security_file is not applied until this standby \
+                 is promoted and restarted"
                     .to_owned(),
             ],
             false => run_security_file(config, &security, commands).await?.1,
@@ -127,15 +128,15 @@ impl Guard {
             let Some(tls) = &tls else {
                 tracing::info!(
                     target: "ombak::server::guard",
-                    "SIGHUP changes nothing: there is no certificate to read again"
+                    "SIGHUP ignored: there is no certificate to reload"
                 );
                 continue;
             };
             if is_asked || tls.is_outdated() {
                 match tls.reload() {
-                    Ok(()) => tracing::info!(target: "ombak::server::guard", "the certificates were read again"),
+                    Ok(()) => tracing::info!(target: "ombak::server::guard", "certificates reloaded"),
                     Err(error) => {
-                        tracing::error!(target: "ombak::server::guard", %error, "the certificates stay as they were")
+                        tracing::error!(target: "ombak::server::guard", %error, "cannot reload the certificates; the previous ones remain in use")
                     }
                 }
             }
@@ -148,8 +149,8 @@ impl Guard {
         if self.entrance.tls.is_some() && is_undecided && !self.logins.are_asked_for() {
             tracing::warn!(
                 target: "ombak::server::guard",
-                "gRPC takes plain text as well as TLS: `tls_required = true` refuses plain text on all listeners, and \
-                 `tls_required = false` ends this warning"
+                "gRPC accepts unencrypted connections as well as TLS: set `tls_required = true` to require TLS on \
+                 all listeners, or `tls_required = false` to silence this warning"
             );
         }
     }
@@ -161,8 +162,8 @@ impl Guard {
             tracing::warn!(
                 target: "ombak::server::guard",
                 %address,
-                "other machines can reach this server, and there is no TLS or no login: with a certificate in \
-                 tls_certificate_file, `ombak security add-user` and `ombak security enable` change that"
+                "other machines can reach this server, but TLS or authentication is disabled: set \
+                 tls_certificate_file, then run `ombak security add-user` and `ombak security enable`"
             );
         }
     }
@@ -175,7 +176,7 @@ pub(super) fn hide_memory() {
         tracing::warn!(
             target: "ombak::server::guard",
             %error,
-            "the memory of this process cannot be hidden from others of its user"
+            "cannot protect the server's memory from other processes running as the same user"
         );
     }
 }
@@ -188,7 +189,7 @@ pub(super) fn check_data_dir(path: &Path) {
         let path = path.display();
         tracing::warn!(
             target: "ombak::server::guard",
-            "others may look into the data directory: `chmod o-rwx {path}` keeps them out"
+            "other users can access the data directory: run `chmod o-rwx {path}` to restrict it"
         );
     }
 }

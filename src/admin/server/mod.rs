@@ -157,18 +157,18 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
             tracing::info!(
                 target: "ombak::server",
                 delay_ms = config.shutdown_delay_ms,
-                "about to stop: the server is no longer ready"
+                "shutdown requested: readiness checks now fail"
             );
             tokio::select! {
                 () = sleep(Duration::from_millis(config.shutdown_delay_ms.into())) => {}
                 () = host.stop() => {}
             }
         }
-        tracing::info!(target: "ombak::server", "stopping: no new requests are taken; a second signal stops at once");
+        tracing::info!(target: "ombak::server", "stopping: no longer accepting requests; send a second signal to stop immediately");
         stopping.cancel();
         tokio::select! {
             () = serving.end() => {}
-            () = host.stop() => tracing::warn!(target: "ombak::server", "stopped at once"),
+            () = host.stop() => tracing::warn!(target: "ombak::server", "stopped immediately"),
         }
         ended
     };

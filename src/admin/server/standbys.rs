@@ -78,7 +78,7 @@ impl StandbyFeeder for Standbys {
         Box::pin(async move {
             // A standby that has taken over refuses only lower terms, and a group raises its own at any time.
             if self.maps.admit() != Ok(None) {
-                return "a member of a group feeds no standby: add a member, or use `ombak backup`".to_owned();
+                return "a group member cannot replicate to a standby: add a member, or use `ombak backup`".to_owned();
             }
             let options = match self.options(request) {
                 Ok(options) => options,

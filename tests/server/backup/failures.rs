@@ -22,14 +22,17 @@ fn a_store_with_data_is_refused_and_one_that_was_only_started_is_filled() {
         server.kill();
         // The second refusal shows that the first has left the data.
         for _ in 0..2 {
-            expect_refusal(restore(embedded(&server.data_dir), fixture(), &[]), &format!("not empty: it has {found}"));
+            expect_refusal(
+                restore(embedded(&server.data_dir), fixture(), &[]),
+                &format!("not empty: it contains {found}"),
+            );
         }
     }
     let mut server = Server::start();
     let dir = server.data_dir.clone();
     expect_refusal(restore(embedded(&dir), fixture(), &[]), "stop the server first");
     server.kill();
-    expect_refusal(restore(embedded(dir.parent().unwrap()), fixture(), &[]), "is not a data directory");
+    expect_refusal(restore(embedded(dir.parent().unwrap()), fixture(), &[]), "is not an Ombak data directory");
     let mut other_partitions = embedded(&dir);
     other_partitions.env("OMBAK_MAP_PARTITIONS", "3");
     expect_refusal(restore(other_partitions, fixture(), &[]), "map_partitions = 8");
@@ -96,7 +99,7 @@ fn a_backup_that_fails_leaves_the_older_file_and_nothing_else() {
     expect_refusal(backup().output().unwrap(), "the key \"large\" in sets/b: a stored row is damaged");
     let mut server = Server::start_on(&data, &[]);
     expect_refusal(backup().output().unwrap(), "damaged");
-    assert!(server.warnings().iter().any(|line| line.contains("a backup failed")));
+    assert!(server.warnings().iter().any(|line| line.contains("backup failed")));
     expect_refusal(server.ombak(&["backup", "--checkpoint", backups.path().join("c").to_str().unwrap()]), "damaged");
 
     assert_eq!((sizes().count(), &fs::read(&file).unwrap()[..]), (1, &b"older"[..]));

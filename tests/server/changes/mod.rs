@@ -235,5 +235,5 @@ fn the_command_keeps_its_token_and_connects_again() {
     assert_eq!(follower.wait().unwrap().code(), Some(3));
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     std::fs::write(&file, "notes").unwrap();
-    assert!(text(&changes().output().unwrap().stderr).contains("other than a token"));
+    assert!(text(&changes().output().unwrap().stderr).contains("does not contain a valid token"));
 }

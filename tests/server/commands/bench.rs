@@ -18,7 +18,7 @@ fn the_fetching_workloads_store_all_members_of_every_key_first() {
         let map = &json_of(&server, &format!("fetch maps/bench key-{key:012}"))["value"];
         assert_eq!((&map["tags_set"], &map["visits_counter"]), (&members, &json!(1)));
     }
-    for (line, reason) in [("counter --members 3", "has no sets"), ("fetch-set --members 100001", "need --filled")] {
+    for (line, reason) in [("counter --members 3", "has no sets"), ("fetch-set --members 100001", "use --filled")] {
         let output = run(&server, &format!("bench {line}"), b"");
         assert!(output.status.code() == Some(2) && text(&output.stderr).contains(reason), "{output:?}");
     }

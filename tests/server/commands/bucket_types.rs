@@ -113,12 +113,12 @@ fn declared_types_are_created_and_follow_their_declarations() {
 #[test]
 fn a_bad_declaration_is_named_before_the_store_is_opened() {
     for (name, content, cause) in [
-        ("a.dt", "", "it is empty"),
+        ("a.dt", "", "the file is empty"),
         ("a.dt", "list", "list not supported for bucket datatype property: use one of counter, set"),
         ("a.dt", "{", "invalid json: EOF while parsing an object at line 1"),
         ("a.dt", r#"{"props":{"data_type":"set"}}"#, "unknown properties: \"data_type\""),
         ("a.dt", r#"{"props":{"datatype":"set"},"n_val":1}"#, "outside of \"props\" have no effect: \"n_val\""),
-        ("default.dt", "map", "the name may not be used"),
+        ("default.dt", "map", "this name is not allowed"),
         ("plain.dt", "map", "declared twice"),
     ] {
         let dir = tempfile::tempdir().unwrap();
@@ -167,5 +167,8 @@ fn the_check_warns_of_files_that_declare_nothing() {
     fs::write(dir.path().join("a.dt.txt"), "set").unwrap();
     let checked = ombak().env("OMBAK_BUCKET_TYPES_DIR", dir.path()).args(["config", "check"]).output().unwrap();
     let said = text(&checked.stderr);
-    assert!(checked.status.success() && said.contains("a.dt.txt is skipped") && said.contains("has no file"), "{said}");
+    assert!(
+        checked.status.success() && said.contains("a.dt.txt is skipped") && said.contains("contains no .dt files"),
+        "{said}"
+    );
 }

@@ -127,10 +127,10 @@ fn refusals_say_what_to_do() {
     for line in ["get t/b k", "put t/b k v", "del t/b k", "fetch t/b k", "keys t/b", "buckets t", "index t/b a_bin x"] {
         fails(&server, line, "`ombak bucket-type list`");
     }
-    fails(&server, "put b k v --index a=1", r#"<<"a">>}]} (the name of an index ends in _bin or _int"#);
-    fails(&server, "put b k v --index a_int=x", "takes integers");
-    fails(&server, "index b a 1", "ends in _bin or _int, as in age_int");
-    fails(&server, "index b a_int x", "takes integers");
+    fails(&server, "put b k v --index a=1", r#"<<"a">>}]} (an index name must end in _bin or _int"#);
+    fails(&server, "put b k v --index a_int=x", "accepts only integers");
+    fails(&server, "index b a 1", "must end in _bin or _int, as in age_int");
+    fails(&server, "index b a_int x", "accepts only integers");
     printed(&server, "security enable");
     fails(&server, "get b k", "STARTTLS first (log in with --user");
 }

@@ -8,10 +8,10 @@ fn a_refused_command_names_the_field_or_the_limit_in_one_line() {
     let server =
         Server::start_with(&[("OMBAK_OBJECT_SIZE_BYTES_MAX", "1000"), ("OMBAK_OBJECT_SIZE_BYTES_WARN", "1000")]);
     for (arguments, told) in [
-        (["update", "maps/b", "k", r#"{"remove":["gone_register"]}"#], "ombak: the map has no such field `gone`, "),
-        (["update", "sets/b", "k", r#"{"remove":"a,b"}"#], "ombak: the set has no member `a,b`, "),
+        (["update", "maps/b", "k", r#"{"remove":["gone_register"]}"#], "ombak: the map has no such field `gone`; "),
+        (["update", "sets/b", "k", r#"{"remove":"a,b"}"#], "ombak: the set has no member `a,b`; "),
         (["update", "maps/b", "k", r#"{"update":{"a\nERROR x":1}}"#], r"`a\nERROR x` does not end in"),
-        (["put", "b", "k", &"x".repeat(1000)], "see object_size_bytes_max"),
+        (["put", "b", "k", &"x".repeat(1000)], "larger than object_size_bytes_max"),
     ] {
         let complaint = text(&server.ombak(&arguments).stderr);
         assert!(complaint.contains(told) && complaint.lines().count() == 1, "{complaint}");
@@ -40,5 +40,5 @@ fn a_file_that_is_not_understood_says_where() {
     std::fs::write(dir.path().join("carts.dt"), "// Carts\n{\"props\":{\"datatype\":\"set\"}}").unwrap();
     let complaint =
         text(&ombak().env("OMBAK_BUCKET_TYPES_DIR", dir.path()).args(["config", "check"]).output().unwrap().stderr);
-    assert!(complaint.contains("carts.dt: line 1 is no JSON"), "{complaint}");
+    assert!(complaint.contains("carts.dt: line 1: expected a JSON object"), "{complaint}");
 }

@@ -3,6 +3,7 @@
 mod basics;
 mod bench;
 mod bucket_types;
+mod connecting;
 mod data;
 mod escapes;
 mod inspect;
@@ -12,6 +13,7 @@ mod packaging;
 mod pbc;
 mod requests;
 mod scripts;
+mod usability;
 
 use std::io::{Seek, Write};
 use std::process::Output;

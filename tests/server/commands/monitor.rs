@@ -137,7 +137,10 @@ fn filters_hold_for_each_monitor_and_only_a_few_may_run() {
     let flags = ["--bucket maps/b", "--prefix al", "--errors", "--bucket b --prefix a --errors"];
     let mut monitors = flags.map(|flags| Monitor::start(&server, &format!("{flags} --json --count 1")));
     let others = [(); 4].map(|()| Monitor::start(&server, ""));
-    assert_eq!(text(&server.ombak(&["monitor"]).stderr), "ombak: 8 monitors run already\n");
+    assert_eq!(
+        text(&server.ombak(&["monitor"]).stderr),
+        "ombak: the limit of 8 concurrent monitors has been reached\n"
+    );
     drop(others);
     let mut connection = server.connect();
     let long = format!("a{}", "x".repeat(100_000));
@@ -194,4 +197,31 @@ fn a_paused_monitor_holds_up_nobody_and_is_told_what_it_has_lost() {
     server.signal("TERM");
     assert!(server.wait().success());
     assert_eq!(monitor.0.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn a_prefix_matches_any_key_of_a_batch() {
+    let server = Server::start();
+    let (mut monitor, mut client) = (Monitor::start(&server, "--prefix z --json"), v1::Client::of(&server));
+    for key in ["other", "zebra"] {
+        let writes = json!({ "writes": [{ "key": "a", "update": {} }, { "key": key, "update": {} }] });
+        for (route, body) in [("write", writes), ("get", json!({ "keys": ["a", key] }))] {
+            assert_eq!(client.text("POST", &format!("/v1/types/maps/buckets/b/{route}"), &body.to_string()).0, 200);
+        }
+    }
+    client.get(&v1::key("maps", "zebra"));
+    for route in ["/write ", "/get ", "/keys/"] {
+        let line = monitor.line();
+        assert!(line.contains(route) && line.contains("zebra"), "{line}");
+    }
+}
+
+#[test]
+fn removes_in_the_preview_layout_are_shown() {
+    let server = Server::start();
+    let mut monitor = Monitor::start(&server, "");
+    let update = "type: 'maps' bucket: 'b' key: 'k' op { map_op { removes { name: 'n' type: COUNTER } } }";
+    server.ombak(&["pbc", "call", "--preview", "DtUpdateReq", update]);
+    let line = monitor.line();
+    assert!(line.contains(r#"removes:[{name:"n",type:COUNTER}]"#), "{line}");
 }

@@ -37,7 +37,7 @@ fn a_script_for_riak_waits_for_the_server_sets_it_up_and_stops_it() {
     let expected = "riak_kv is up\npong\nmaps created\nmaps has been activated\nEnabled\n\
         Successfully completed 1 read/write cycle to 'riak@127.0.0.1'\n\
         TRUE All nodes agree on the ring ['riak@127.0.0.1']\n\
-        ombak: cluster: Ombak has no ring of nodes; see `ombak status`, and `ombak cassandra --help` for several servers\n\
+        ombak: cluster: Ombak has no ring of nodes; see `ombak status`, or `ombak cassandra --help` to run multiple servers\n\
         2\nok\n1\n";
     assert_eq!(text(&output.stdout), expected, "{output:?}");
     assert!(server.wait().success());
@@ -61,7 +61,7 @@ fn probes_fail_when_the_server_does() {
     fails(&server, &format!("wait-for-service {host}"), "--user");
 
     server.signal("STOP");
-    fails(&server, "ping --timeout 100ms", "has not answered");
+    fails(&server, "ping --timeout 100ms", "did not respond");
     server.signal("CONT");
     server.signal("TERM");
     wait_until("the server is no longer ready", || !run(&server, "ringready", b"").status.success());

@@ -134,11 +134,11 @@ fn mistakes_are_named() {
         ("server.csr", "server.key", "found a certificate request"),
         ("p12", "p12", "found PKCS #12"),
         ("extensions", "server.key", "found no line such as"),
-        ("cut", "server.key", "cut short"),
-        ("line", "server.key", "without line breaks"),
-        ("server.pem", "locked", "it has a passphrase"),
-        ("server.pem", "locked-old", "it has a passphrase"),
-        ("chain.pem", "alice.key", "it belongs to another certificate"),
+        ("cut", "server.key", "truncated"),
+        ("line", "server.key", "missing line breaks"),
+        ("server.pem", "locked", "the key has a passphrase"),
+        ("server.pem", "locked-old", "the key has a passphrase"),
+        ("chain.pem", "alice.key", "the key belongs to another certificate"),
         ("short.pem", "short.key", "too short"),
         ("sha1.pem", "sha1.key", "signed with SHA-1"),
         ("below.pem", "below.key", "signed with SHA-1"),
@@ -162,7 +162,7 @@ fn a_client_learns_that_its_certificate_is_refused() {
     let server = folder.serve(&config("chain.pem", "server.key", "both.pem"));
     // The reset of the connection may overtake the server's alert.
     let mut errors = (0..50).map(|_| put(&folder, &server, "root.pem", "eve").unwrap_err());
-    assert!(errors.any(|error| error.contains("the server refuses the certificate in --tls-cert")));
+    assert!(errors.any(|error| error.contains("the server rejected the certificate in --tls-cert")));
 }
 
 #[test]

@@ -118,19 +118,19 @@ fn defaults_follow_the_keys_that_are_set() {
 #[test]
 fn mistakes_are_named() {
     for (file, cause) in [
-        ("log = 'verbose'", "\"verbose\" is no level"),
-        ("cache_size_bytes = '30s'", "is no size"),
-        ("cache_size_bytes = '1,5GB'", "is no size"),
-        ("cache_size_bytes = '-1GB'", "is no size"),
-        ("cache_size_bytes = '99999999999TB'", "is no size"),
-        ("idle_timeout_ms = '1MB'", "is no duration"),
+        ("log = 'verbose'", "\"verbose\" is not a log level"),
+        ("cache_size_bytes = '30s'", "is not a valid size"),
+        ("cache_size_bytes = '1,5GB'", "is not a valid size"),
+        ("cache_size_bytes = '-1GB'", "is not a valid size"),
+        ("cache_size_bytes = '99999999999TB'", "is not a valid size"),
+        ("idle_timeout_ms = '1MB'", "is not a valid duration"),
         ("idle_timeout_ms = '30.000'", "a fraction but no unit"),
-        ("idle_timeout_ms = '500us'", "no multiple of 1ms"),
+        ("idle_timeout_ms = '500us'", "not a multiple of 1ms"),
         ("idle_timeout_ms = '50d'", "4320000000 ms is more than"),
         ("metrics_listen = 9180", "HOST:PORT"),
         ("access_log = 2", "neither on"),
-        ("data_dir = '~bob/d'", "write the whole path"),
-        ("data_dir = '$HOME/d'", "write the whole path"),
+        ("data_dir = '~bob/d'", "use the full path"),
+        ("data_dir = '$HOME/d'", "use the full path"),
         ("datadir = 'x'", "nearest known key is `data_dir`"),
         ("DATA-DIR = 'x'", "`data_dir`"),
         ("max_connections = 1", "`connections_max`"),
@@ -139,14 +139,14 @@ fn mistakes_are_named() {
         ("[tls]\nkey_file = 'x'", "`tls_key_file`"),
         ("[bucket_defaults]\nlog = 'info'", "`log` belongs above the line [bucket_defaults]"),
         ("\"a\\nb\" = 1", "unknown key `a\\nb`"),
-        ("object.siblings.maximum = 5", "a key of riak.conf, and Ombak's is `siblings_max`"),
+        ("object.siblings.maximum = 5", "a riak.conf key; the Ombak equivalent is `siblings_max`"),
         ("## Riak\nlog.console = file\nnodename = riak@h", "looks like a riak.conf"),
         (
             "listener.http.internal = 127.0.0.1:1\nbuckets.default.r = one",
             "`http_listen` for `listener.http.internal`, `bucket_defaults_r` for",
         ),
         ("ring_size = 8\ncache_size_bytes = 512MB", "line 2: the value needs quotes: cache_size_bytes = \"512MB\""),
-        ("log = “info”", "plain quotes"),
+        ("log = “info”", "ASCII quotes"),
         ("log\u{a0}= 'info'", "\\u{a0}"),
         ("log: info", "must be TOML"),
     ] {
@@ -217,11 +217,11 @@ fn the_check_refuses_mistaken_types_and_shared_addresses() {
         ("bucket_types = 'a:set'", "neither NAME nor"),
         ("bucket_types = 'a b'", "neither NAME nor"),
         ("bucket_types = '[a, b]'", "invalid JSON"),
-        ("bucket_types = [1]", "a list of texts"),
+        ("bucket_types = [1]", "a list of strings"),
         ("[bucket_types]\na = { data_type = 'set' }", "unknown properties: \"data_type\""),
         ("[bucket_types]\nmy.type = 'set'", "unknown properties: \"type\""),
         ("[bucket_types.a]\ntls_required = true", "unknown properties: \"tls_required\""),
-        ("pbc_listen = '127.0.0.1:1'\nhttp_listen = '127.0.0.1:1'", "again in `http_listen`"),
+        ("pbc_listen = '127.0.0.1:1'\nhttp_listen = '127.0.0.1:1'", "both `pbc_listen` and `http_listen`"),
     ] {
         expect_cause(check(file), cause);
     }
@@ -241,24 +241,24 @@ fn mistakes_in_the_keys_of_a_group_are_named() {
         expect_cause(folder.check(lone), "needs group_etcd_endpoints");
     }
     expect_cause(folder.check("group_etcd_endpoints = ['http://a:2379']"), "key `group_name`");
-    expect_cause(folder.check(&format!("group_etcd_endpoints = ['a:2379']\n{names}")), "`a:2379` is no URL");
+    expect_cause(folder.check(&format!("group_etcd_endpoints = ['a:2379']\n{names}")), "`a:2379` is not a URL");
     expect_cause(folder.check(&member.replace("'a'", "'a/b'")), "key `group_member`");
     for (line, cause) in [
         ("grpc_listen = 'off'", "needs an address for gRPC"),
         ("grpc_listen = '0.0.0.0:5678'", "needs grpc_advertised"),
-        ("durability = 'relaxed:10'", "rely on each other's disks"),
-        ("group_lease_ms = 2500", "whole seconds"),
+        ("durability = 'relaxed:10'", "relies on durable writes"),
+        ("group_lease_ms = 2500", "whole number of seconds"),
         ("group_lease_ms = 1000", "not between 2000"),
         ("group_partitions = '1-4'", "needs group_cluster"),
         ("group_partitions = '0-4'", "there is no partition 0"),
-        ("group_partitions = '5-9'", "map_partitions is 8"),
+        ("group_partitions = '5-9'", "from 1 to 8 (map_partitions)"),
         ("group_partitions = '4-1'", "runs backwards"),
         ("group_partitions = '1,,2'", "such as 1-4,7"),
         ("group_cluster = 'a/b'", "key `group_cluster`"),
         ("group_in_sync_min = 6", "not between 0 and 5"),
         ("group_etcd_username = 'u'", "set together"),
         ("group_etcd_username = 'u'\ngroup_etcd_password_file = 'none'", "cannot read group_etcd_password_file"),
-        ("group_etcd_tls_ca_file = 'ca.pem'", "need URLs with https"),
+        ("group_etcd_tls_ca_file = 'ca.pem'", "require https URLs"),
     ] {
         expect_cause(folder.check(&format!("{member}\n{line}")), cause);
     }

@@ -95,7 +95,7 @@ fn only_the_expiry_that_riak_applies_is_converted() {
 fn what_cannot_be_converted_is_left_out_with_its_reason() {
     for (before, line, reason) in [
         ("", "ring_size = 2048", "not a power of two from 8 to 1024"),
-        ("", "object.size.maximum = much", "is no size"),
+        ("", "object.size.maximum = much", "is not a valid size"),
         ("object.siblings.maximum = 5", "object.siblings.warning_threshold = 6", "siblings_warn"),
         ("listener.http.a = 127.0.0.1:2", "listener.https.a = 127.0.0.1:1", "needs tls_certificate_file"),
         ("listener.http.a = 127.0.0.1:1", "listener.http.b = 127.0.0.1:2", "takes one value"),
@@ -147,7 +147,7 @@ fn no_meaning_changes_without_a_warning() {
 #[test]
 fn another_kind_of_file_is_refused() {
     for (file, reason) in [
-        ("## nothing\n", "riak.conf: it has no settings"),
+        ("## nothing\n", "riak.conf: the file has no settings"),
         ("%% advanced.config\n[{riak_kv, []}].", "riak.conf: line 1 is neither KEY = VALUE"),
         ("ring_size = 8\ndistributed_cookie: hush", "line 2 is neither"),
         ("\nring_size = # 8", "line 2: `ring_size` has no value"),

@@ -14,7 +14,7 @@ fn every_form_of_commands_and_token_is_read() {
         folder.write("commands", form("add-group staff\n# café\nadd-user bob 'name=B é' groups=staff\n"));
         folder.write("token", form(&format!("{TOKEN}\n")));
         let mut server = folder.serve("security_file = 'commands'\nmetrics_token_file = 'token'");
-        server.expect_warning("it lacks `enable`");
+        server.expect_warning("the file has no `enable`");
         let status = |token| http_get(server.http.unwrap(), "/metrics", &[&format!("Authorization: Bearer {token}")]).0;
         assert_eq!([TOKEN, "wrong"].map(status), [200, 401], "{name}");
         users.push(server.printed(&["security", "print-users"]));
@@ -60,12 +60,12 @@ fn mistakes_are_named() {
         expect_cause(folder.check("security_file = 'commands'"), cause);
     }
     let mut server = folder.serve("security_file = 'empty'");
-    assert!(matches!(&server.warnings()[..], [only] if only.contains("security_file: it is empty")));
+    assert!(matches!(&server.warnings()[..], [only] if only.contains("security_file: the file is empty")));
     folder.write("blank", "pw \n");
     let error = folder
         .run(&format!("get b k --host {} --starttls --user a --password-file blank", server.address), &[])
         .unwrap_err();
-    assert!(error.contains("ends with a blank"), "{error}");
+    assert!(error.contains("ends with whitespace"), "{error}");
     folder.write("token", format!("# The token for Prometheus\n{TOKEN}\n"));
     expect_cause(folder.check("metrics_token_file = 'token'"), "must be in the first line");
 }
@@ -78,10 +78,10 @@ fn commands_that_do_less_than_they_seem_are_named_by_the_start_and_the_check() {
     for (commands, tls, expected) in [
         (format!("enable\n{user}"), &tls[..], None),
         (format!("{user}\nadd-user b password=\nenable"), &tls, Some("line 3: the password is empty")),
-        (format!("{user}\nadd-user b pasword=hunter2\nenable"), &tls, Some("line 3: pasword= is only stored")),
-        (user.to_owned(), &tls, Some("it lacks `enable`")),
-        ("# todo".to_owned(), &tls, Some("it is empty")),
-        (format!("{user}\nenable"), "", Some("Nobody could log in. It takes a certificate")),
+        (format!("{user}\nadd-user b pasword=hunter2\nenable"), &tls, Some("line 3: the option pasword= is stored")),
+        (user.to_owned(), &tls, Some("the file has no `enable`")),
+        ("# todo".to_owned(), &tls, Some("the file is empty")),
+        (format!("{user}\nenable"), "", Some("No user would be able to log in. The server needs a certificate")),
     ] {
         folder.write("commands", &commands);
         let config = format!("{tls}security_file = 'commands'");

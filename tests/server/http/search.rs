@@ -84,7 +84,12 @@ fn indexes_schemas_and_extractors_answer_as_in_riak() {
     for (line, header, body, expected) in [
         ("PUT /search/index/j", JSON, r#"{"schema":"s"}"#, "400 Schema s does not exist\n"),
         ("PUT /search/index/j", JSON, r#"{"n_val":0}"#, "400 Bad n_val given 0\n"),
-        ("PUT /search/index/j", JSON, r#"{"shema":"s"}"#, "400 An index has a schema and an n_val, but no shema\n"),
+        (
+            "PUT /search/index/j",
+            JSON,
+            r#"{"shema":"s"}"#,
+            "400 Unknown index property shema: expected schema or n_val\n",
+        ),
         ("PUT /search/index/a%2Fb", JSON, "", "400 Invalid character in index name a/b\n"),
         ("GET /search/index/j", JSON, "", "404 not found\n"),
         ("PUT /search/schema/s", XML, "<schema/>", "400 Error storing schema: uniqueKey\n"),
@@ -210,9 +215,9 @@ fn commands_create_query_and_delete() {
     };
     let page = server.ombak(&["search", "query", "i", "--limit", "1", "--fields", "name_s"]);
     assert_eq!(text(&page.stdout), "default/boats\tgull\t{\"name_s\":\"a\\u001b&\"}\n");
-    assert!(text(&page.stderr).contains("there are 3 hits: go on with --start 1"), "{page:?}");
+    assert!(text(&page.stderr).contains("there are 3 hits: use --start 1"), "{page:?}");
     assert!(refusal("search query i a_s:(").contains(": Cannot parse 'a_s:('"));
-    assert!(refusal("search create j boats").contains("boats is attached to the index \"i\""));
+    assert!(refusal("search create j boats").contains("boats is already attached to the index \"i\""));
     assert!(refusal("search create j none/b").contains("bucket type"));
     assert!(refusal("search delete j").contains("no such search index"));
     let writes =
@@ -221,11 +226,11 @@ fn commands_create_query_and_delete() {
     assert!(refusal("search delete i boats").contains("associate buckets"));
     assert_eq!(writes(), before, "a refused delete has detached a bucket");
     assert!(server.printed(&["search", "query", "i", "gull", "--df", "_yz_rk"]).contains("default/boats"));
-    assert!(refusal("search create _yz_default --schema none").contains("has a schema of this name"));
+    assert!(refusal("search create _yz_default --schema none").contains("uses a schema with this name"));
     server.printed(&["search", "delete", "i", "boats", "maps/users"]);
 
     server.printed(&["props", "set", "maps/users", r#"{"props": {"n_val": 1}}"#]);
-    assert!(refusal("search create own maps/users boats").contains("boats does not have the n_val of the index, 1"));
+    assert!(refusal("search create own maps/users boats").contains("boats must have the same n_val as the index (1)"));
     assert_eq!(server.printed(&["search", "list"]), "");
     let schema = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suites/search/tickets.xml");
     server.printed(&["search", "create", "own", "maps/users", "--schema", schema]);
@@ -300,4 +305,15 @@ fn without_search_its_requests_are_unknown() {
     assert!(!told(&server, "GET /", &[], "").contains("yz_wm"));
     assert_eq!(Client::of(&server).refused("GET", "/v1/search/i", ""), "403 disabled");
     assert!(text(&server.ombak(&["search", "list"]).stderr).contains("search is off"));
+}
+
+#[test]
+fn extracting_too_much_returns_413_with_the_limit() {
+    let server = Server::start();
+    // The second value is small, but each extracted field repeats its long name.
+    let repeated = format!(r#"{{"{}":[{}1]}}"#, "n".repeat(200), "1,".repeat(25_000));
+    for value in [" ".repeat(5 << 20), repeated] {
+        let response = super::ask(&server, "PUT /search/extract", &[JSON], &value);
+        assert!(response.starts_with("HTTP/1.1 413 ") && response.contains("4194304 bytes"), "{response}");
+    }
 }

@@ -34,8 +34,8 @@ fn failed_handshakes_are_logged_with_address_and_reason() {
     for _ in 0..20 {
         until_closed(server.https.unwrap(), b"GET / HTTP/1.0\r\n\r\n");
     }
-    expect_line(server, &["does not begin with a handshake"]);
-    assert!(log_of(server).matches("does not begin with a handshake").count() <= 10);
+    expect_line(server, &["did not start with a TLS handshake"]);
+    assert!(log_of(server).matches("did not start with a TLS handshake").count() <= 10);
     assert_eq!((http_get(server.http.unwrap(), "/ping", &[]).0, server.connect().call(1, b"").0), (426, 0));
     for door in ["\"http\"", "\"pbc\""] {
         expect_line(server, &[door, "logins need TLS"]);
@@ -65,6 +65,6 @@ fn failed_logins_and_their_pauses_are_logged_and_requests_have_their_user() {
 fn sighup_does_not_end_a_server_without_a_certificate() {
     let server = Server::start();
     server.signal("HUP");
-    expect_line(&server, &["SIGHUP changes nothing"]);
+    expect_line(&server, &["SIGHUP ignored"]);
     server.connect().expect_alive();
 }

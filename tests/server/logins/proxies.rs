@@ -63,7 +63,7 @@ fn a_trusted_proxy_must_send_the_proxy_protocol_on_the_listeners_that_have_it() 
     }
     assert!(!log_of(&server).contains("refused"));
     assert_eq!(until_closed(server.address, b"\0\0\0\x01\x01"), "");
-    expect_line(&server, &["127.0.0.1:", "no header of the PROXY protocol"]);
+    expect_line(&server, &["127.0.0.1:", "no PROXY protocol header"]);
     assert_eq!(http_get(server.http.unwrap(), "/ping", &[]).0, 200);
 }
 
@@ -77,9 +77,9 @@ fn other_peers_are_served_directly_and_cannot_use_the_proxy_protocol() {
 #[test]
 fn wrong_values_are_refused_with_their_cause() {
     for (key, value, cause) in [
-        ("OMBAK_TRUSTED_PROXIES", "10.0.0.0/33", "is no address or network"),
-        ("OMBAK_TRUSTED_PROXIES", "balancer", "is no address or network"),
-        ("OMBAK_PROXY_PROTOCOL", "riak", "is none of pbc, http"),
+        ("OMBAK_TRUSTED_PROXIES", "10.0.0.0/33", "is not an IP address or a network"),
+        ("OMBAK_TRUSTED_PROXIES", "balancer", "is not an IP address or a network"),
+        ("OMBAK_PROXY_PROTOCOL", "riak", "must be one of pbc, http"),
         ("OMBAK_PROXY_PROTOCOL", "pbc", "needs trusted_proxies"),
     ] {
         let output = ombak().env(key, value).args(["config", "show"]).output().unwrap();

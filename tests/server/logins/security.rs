@@ -150,7 +150,7 @@ fn a_certificate_is_renewed_without_a_restart() {
     fs::write(file("server.pem"), "nothing").unwrap();
     server.signal("HUP");
     wait_until("the server warns about the file", || {
-        server.warnings().iter().any(|line| line.contains("the certificates stay as they were"))
+        server.warnings().iter().any(|line| line.contains("the previous ones remain in use"))
     });
     assert!(!is_trusted(&server));
 }
@@ -163,7 +163,7 @@ fn enabling_warns_where_nobody_could_log_in() {
     assert_eq!(server.printed(&["security", "status"]), "Disabled\n");
     let enabled = server.ombak(&["security", "enable"]);
     assert!(enabled.status.success() && enabled.stdout == b"Enabled\n", "{enabled:?}");
-    assert!(text(&enabled.stderr).starts_with("ombak: Nobody could log in"), "{enabled:?}");
+    assert!(text(&enabled.stderr).starts_with("ombak: No user would be able to log in"), "{enabled:?}");
 }
 
 #[test]
@@ -180,11 +180,11 @@ fn the_first_start_carries_out_a_file_and_no_other_does() {
     fs::write(&file, "add-user bob 'password=a secret'\nadd-user eve\n").unwrap();
     let mut server = Server::start_on(&data, &env);
     server.printed(&["security", "del-user", "eve"]);
-    server.expect_warning("it lacks `enable`");
+    server.expect_warning("the file has no `enable`");
     drop(server);
     let mut server = Server::start_on(&data, &env);
     // The log goes on, and has no second one.
-    server.expect_warning("it lacks `enable`");
+    server.expect_warning("the file has no `enable`");
     server.printed(&["security", "print-user", "bob"]);
     assert!(!server.ombak(&["security", "print-user", "eve"]).status.success());
 }

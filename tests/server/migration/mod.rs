@@ -46,17 +46,17 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
     }
     let types = "--type sets --type counters --type typo --retries 1";
     let (lines, last) = imported(&server, source.address, types, INCOMPLETE);
-    let damaged = "a damaged value of its data type is kept as a plain one";
+    let damaged = "a damaged CRDT value is imported as a plain value";
     let expected = [
-        "counters: the type and its objects are left out: already_active: this ready-made type has objects",
-        "sets/b/bomb: the data type is too large to import: it inflates to more than 64 MiB",
+        "counters: the bucket type and its objects are skipped: already_active: this predefined type has objects",
+        "sets/b/bomb: the data type is too large to import: it decompresses to more than 64 MiB",
         "sets/b/closes: ",
-        &format!("sets/b/cut%1B[2J: {damaged}: it is no whole Erlang term"),
-        &format!("sets/b/lying%20bomb: {damaged}: its compressed term is broken"),
+        &format!("sets/b/cut%1B[2J: {damaged}: it is not a complete Erlang term"),
+        &format!("sets/b/lying%20bomb: {damaged}: its compressed term is corrupt"),
         "sets/b/no%20vclock: its vclock is empty",
-        r"sets/b/refused: the source answers `\u001b[2J\nno`",
+        r"sets/b/refused: the source returned `\u001b[2J\nno`",
         "sets/b/siblings: the object would have 101 siblings: see siblings_max",
-        "typo: the type and its objects are left out: the source answers `Invalid bucket type",
+        "typo: the bucket type and its objects are skipped: the source returned `Invalid bucket type",
     ];
     assert!(
         lines.len() == expected.len() && lines.iter().zip(expected).all(|(it, start)| it.starts_with(start)),
@@ -100,10 +100,11 @@ fn a_dry_run_needs_no_server_and_says_what_is_not_served() {
     // In the container, the temporary directory is read-only.
     let output = embedded(&dir.path().join("data")).env("TMPDIR", "/none").args(arguments).output().unwrap();
     assert!(output.status.success() && text(&output.stderr).contains("slows a busy cluster"), "{output:?}");
-    let unserved = "t: the precommit hook m:f cannot run here, so writes are refused until you remove it\n\
-                    t/b: postcommit hooks do not run here: m:f\n\
-                    t/b: it has the backend cache. If objects expire there, set the property expire_after_ms here\n\
-                    t/b: the search index i is not copied: the source answers `Unknown message code: 54`\n";
+    let unserved = "t: Ombak cannot run the precommit hook m:f, so writes are refused until you remove it\n\
+                    t/b: Ombak does not run postcommit hooks: m:f\n\
+                    t/b: uses the Riak backend cache. If that backend expires objects, set the expire_after_ms \
+                    property in Ombak\n\
+                    t/b: the search index i is not copied: the source returned `Unknown message code: 54`\n";
     let sizes = "t: 2 objects of 5.05 KiB, 1 with siblings; the largest has 3.02 KiB\n";
     assert_eq!(text(&output.stdout), format!("{unserved}{sizes}2 keys, 2 can be copied; no problems\n"));
     assert!(!dir.path().join("data").exists());
@@ -126,10 +127,10 @@ fn a_file_of_keys_takes_the_place_of_listings() {
     for (bad, reason) in [
         ("default/b/k\nb/k", "line 2 is not TYPE/BUCKET/KEY"),
         ("default/b/k\n\nt/b/50% off", "line 3 has a % without"),
-        ("t/b/k\tnote", "line 1 has a tab"),
+        ("t/b/k\tnote", "line 1 contains a tab"),
         ("\"t/b/k\"", "line 1 is in quotes"),
-        ("t/b/k \n", "line 1 ends with a blank"),
-        ("# none\n", "has no keys"),
+        ("t/b/k \n", "line 1 ends with a space"),
+        ("# none\n", "contains no keys"),
     ] {
         std::fs::write(&file, bad).unwrap();
         let output = import(&server, source.address, &options);
@@ -140,7 +141,7 @@ fn a_file_of_keys_takes_the_place_of_listings() {
     std::fs::write(&file, "\u{feff}# keys\r\n t/b/50%25 off\r\n\r\ndefault/b/é/1\r\nt/b/50%25%20off\r\nt/b/typo")
         .unwrap();
     let (lines, last) = imported(&server, source.address, &options, INCOMPLETE);
-    assert_eq!(lines, ["t/b/typo: the source does not have it"]);
+    assert_eq!(lines, ["t/b/typo: the object does not exist in the source"]);
     assert_eq!(last, "3 keys, 2 copied, 1 without an object; 1 problem");
     assert_eq!(
         imported(&server, source.address, &format!("{options} --type default"), 0).1,
@@ -162,7 +163,7 @@ fn verify_finds_twenty_changed_hyperloglogs() {
     let elements: Vec<_> = (0..20).map(|element| format!("new {element}")).collect();
     let elements: Vec<_> = elements.iter().map(String::as_str).collect();
     (10..30).for_each(|at| drop(server.connect().ask(&update("hlls", &at.to_string(), hll(&elements)))));
-    let planted: Vec<_> = (10..30).map(|at| format!("hlls/b/{at}: its data type has another value")).collect();
+    let planted: Vec<_> = (10..30).map(|at| format!("hlls/b/{at}: its CRDT value differs")).collect();
     assert_eq!(imported(&server, source.address, "--type hlls --verify", INCOMPLETE).0, planted);
 }
 
@@ -186,7 +187,7 @@ fn a_source_that_is_away_or_hangs_ends_the_import() {
         let output = import(&server, address, "--retries 1 --timeout 50ms --listing-timeout 50ms");
         assert!(output.status.code() == Some(1) && text(&output.stderr).contains(reason), "{output:?}");
     };
-    fails_with("has not answered in time");
+    fails_with("did not respond in time");
     drop(silent);
     fails_with("cannot read from the source");
 }

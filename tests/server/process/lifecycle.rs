@@ -136,11 +136,11 @@ fn the_security_file_may_be_gone_after_the_first_start() {
     let file = dir.path().join("commands");
     fs::write(&file, "add-user alice\n").unwrap();
     let env = [("OMBAK_SECURITY_FILE", file.to_str().unwrap())];
-    Server::start_on(&data, &env).expect_warning("it lacks `enable`");
+    Server::start_on(&data, &env).expect_warning("the file has no `enable`");
     fs::remove_file(&file).unwrap();
     let mut server = Server::start_on(&data, &env);
     assert!(server.printed(&["security", "print-users"]).contains("alice"));
-    server.expect_warning("it lacks `enable`");
+    server.expect_warning("the file has no `enable`");
 }
 
 #[test]

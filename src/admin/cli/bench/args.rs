@@ -15,29 +15,32 @@ const STORED_MEMBERS_MAX: u64 = 100_000;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Workloads:
-  ping       nothing but the round trip
-  get        plain objects, which are stored first
-  put        plain objects, each put replacing what is there
-  counter    adds one to a counter of type `counters`
-  set        adds one of 100 members to a set of type `sets`
-  map        counter, register, flag and one of 10 set members of a map of type `maps`, in one update
-  fetch-set  such sets with all their members, which are stored first
-  fetch-map  such maps with all their members, which are stored first
-  bigset     adds members to the one set of all connections
-  mixed      half gets, the rest puts, counters, sets and maps
-  fsync      no server: appends --value-bytes to a file in --dir and waits until the disk has them, one after the other
+  ping       Measure the round-trip time only
+  get        Read plain objects
+  put        Overwrite plain objects
+  counter    Increment counters in the `counters` bucket type
+  set        Add one of 100 possible members to sets in the `sets` bucket type
+  map        Update a counter, register, flag and set in maps in the `maps` bucket type
+  fetch-set  Read whole sets
+  fetch-map  Read whole maps
+  bigset     Add members to a single set shared by all connections
+  mixed      Send 50% gets, and 50% puts and counter, set and map updates
+  fsync      Measure the disk without a server, by appending to a file and syncing each write
 
-Each connection waits for replies before it sends more, so a slow server is asked less. With --rate requests are due at even
-intervals whatever the server does, and count from when they were due.
+By default, each connection waits for responses before sending more requests, so a slow server
+receives less load. With --rate, requests are scheduled at fixed intervals, and latency is measured
+from the scheduled time.
 
---each-once loads data: it asks for each key (of a bigset: adds each member) once, in a scattered order, and ends with
-the last. What is in then is measured with --filled, which keeps the reading workloads from storing their objects first.
+Read workloads load their data first. To load data separately, run a write workload with
+--each-once, which writes every key (or bigset member) once in shuffled order. Then run the read
+workload with --filled.
 
---series writes a line for each whole second: when it began (milliseconds since 1970), how many requests were answered in it,
-and the latencies of those. The first begins with a second of the clock, so the lines of runs side by side can be compared.
+--series writes one line per second, with the start time (Unix milliseconds), the number of
+completed requests and their latencies. Intervals are aligned to the system clock, so you can
+compare concurrent runs.
 
-The bucket types are there in Ombak from its first start; another server must be given them. The exit status is 1 when a
-request was refused.
+Ombak creates the required bucket types by default. On Riak, you must create them first. The exit
+code is 1 if any request fails.
 
 Examples:
   ombak bench put --value-bytes 1024
@@ -60,53 +63,52 @@ pub struct BenchArgs {
     /// Requests in flight on each connection
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(super) pipeline: u32,
-    /// Requests per second, over all connections [default: as many as the server answers]
+    /// Total requests per second across all connections [default: as fast as the server responds]
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     pub(super) rate: Option<u32>,
     /// Seconds to measure, after the warm-up
     #[arg(long, default_value_t = 10, value_parser = |text: &str| within(parse_duration_in(text, "s")?, 1, 86_400))]
     pub(super) seconds: u32,
-    /// Continue after --seconds until this many requests are answered
+    /// Minimum number of requests to complete, even if that takes longer than --seconds
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) requests_min: u64,
-    /// Milliseconds of warm-up, which do not count; with --series up to a second more
+    /// Warm-up time in milliseconds, excluded from the results. --series can extend it by up to a second
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = |text: &str| within(parse_duration_in(text, "ms")?, 0, 3_600_000))]
     pub(super) warm_up_ms: u32,
-    /// Use each key once and then end, without a warm-up
+    /// Use each key exactly once and then exit, with no warm-up
     #[arg(long, conflicts_with_all = ["seconds", "requests_min", "warm_up_ms"])]
     pub(super) each_once: bool,
-    /// Do not store objects before get, mixed or a fetch, because they exist already
+    /// Skip loading data before a read workload, because the objects already exist
     #[arg(long)]
     pub(super) filled: bool,
-    /// Number of distinct keys, or of members for bigset
+    /// Number of distinct keys. For bigset, the number of distinct set members
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=NUMBERS))]
     pub(super) keys: u64,
-    /// Members that one update of set or bigset adds; some may be equal
+    /// Number of members added by each set or bigset update, possibly including duplicates
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) elements: u32,
-    /// Number of distinct members of each set [default: 100, and 10 in a map]
+    /// Number of distinct members in each set [default: 100, or 10 for a set inside a map]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..=NUMBERS))]
     pub(super) members: Option<u64>,
     /// Size of a value or register in bytes (at most 64 in a map)
     #[arg(long, default_value_t = 1024, value_parser = |text: &str| within(parse_size(text)?, 0, 16_777_216))]
     pub(super) value_bytes: u32,
-    /// Percentage of each value that is random bytes, which do not compress. The rest is text that repeats, and needs
-    /// almost no space
+    /// Percentage of each value that is random, incompressible data. The rest is highly compressible text
     #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(..=100))]
     pub(super) value_random_percent: u32,
     /// Bucket to use
     #[arg(long, default_value = "bench")]
     pub(super) bucket: String,
-    /// Seed for the choice of keys
+    /// Random seed for choosing keys
     #[arg(long, default_value_t = 1)]
     pub(super) seed: u64,
-    /// Directory for the workload fsync
+    /// Directory that the fsync workload writes to
     #[arg(long, default_value = ".")]
     pub(super) dir: PathBuf,
-    /// CSV file for the results of each second
+    /// Write per-second results to this CSV file
     #[arg(long, value_name = "FILE")]
     pub(super) series: Option<PathBuf>,
-    /// Print the result as JSON, and no progress bar
+    /// Print the result as JSON and hide the progress bar
     #[arg(long)]
     pub(super) json: bool,
 }
@@ -144,21 +146,26 @@ impl Workload {
 pub(super) fn check(args: &BenchArgs) -> Result<(), CliError> {
     let refuse = |argument, reason: &str| Err(CliError::Argument { argument, reason: reason.to_owned() });
     match args.workload {
-        Workload::Fsync if args.rate.is_some() => refuse("--rate", "fsync waits for each write"),
+        Workload::Fsync if args.rate.is_some() => refuse("--rate", "cannot be used with the fsync workload"),
         Workload::Fsync | Workload::Ping | Workload::Mixed if args.each_once => {
-            refuse("--each-once", "this workload goes through no keys")
+            refuse("--each-once", "cannot be used with this workload")
         }
-        Workload::FetchSet | Workload::FetchMap if !args.filled && args.members > Some(STORED_MEMBERS_MAX) => {
-            refuse("--members", &format!("at most {STORED_MEMBERS_MAX} are stored first; larger sets need --filled"))
-        }
+        Workload::FetchSet | Workload::FetchMap if !args.filled && args.members > Some(STORED_MEMBERS_MAX) => refuse(
+            "--members",
+            &format!(
+                "at most {STORED_MEMBERS_MAX} members can be preloaded; load larger sets separately and use --filled"
+            ),
+        ),
         Workload::Ping | Workload::Get | Workload::Put | Workload::Counter | Workload::Fsync
             if args.members.is_some() =>
         {
             refuse("--members", "this workload has no sets")
         }
-        Workload::Bigset if args.members.is_some() => refuse("--members", "the members of bigset are set by --keys"),
+        Workload::Bigset if args.members.is_some() => {
+            refuse("--members", "use --keys to set the number of members for bigset")
+        }
         Workload::Set | Workload::Bigset => Ok(()),
-        _ if args.elements > 1 => refuse("--elements", "this workload adds no members, or only one"),
+        _ if args.elements > 1 => refuse("--elements", "applies only to the set and bigset workloads"),
         _ => Ok(()),
     }
 }

@@ -15,12 +15,12 @@ use crate::domain::printable;
 
 /// The largest latency that is recorded. Latencies have three significant digits.
 const LATENCY_US_MAX: u64 = 60_000_000;
-/// How long to wait for replies after the end of the run.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The replies of a run.
 pub(super) struct Measured {
     window: Window,
+    /// How long to wait for replies after the end of the run.
+    timeout: Duration,
     /// The latencies of the replies that count.
     latencies_us: Histogram<u64>,
     /// The time of the last reply that counts.
@@ -41,6 +41,7 @@ impl Measured {
         let latencies_us = Histogram::new_with_max(LATENCY_US_MAX, 3).expect("the bounds are valid");
         Self {
             window,
+            timeout: args.server.timeout(),
             series: args.series.as_ref().map(|_| Series::new(latencies_us.clone())),
             latencies_us,
             last_counted: window.begin,
@@ -58,7 +59,7 @@ impl Measured {
 
     /// Whether there were no replies for so long that none will come.
     pub(super) fn is_abandoned(&self, now: Instant) -> bool {
-        now > self.last.max(self.window.until) + PATIENCE
+        now.saturating_duration_since(self.last.max(self.window.until)) > self.timeout
     }
 
     /// The progress of the run, from 0 to 1.
@@ -200,9 +201,10 @@ mod tests {
         let args = args("ping --seconds 1");
         let window = Window::from_now(&args);
         let mut measured = Measured::new(&args, window);
-        assert!(!measured.is_abandoned(window.until + PATIENCE));
-        assert!(measured.is_abandoned(window.until + PATIENCE + Duration::from_millis(1)));
-        measured.take(reply(1), window.until + PATIENCE);
-        assert!(!measured.is_abandoned(window.until + PATIENCE + Duration::from_millis(1)));
+        let timeout = Duration::from_secs(60);
+        assert!(!measured.is_abandoned(window.until + timeout));
+        assert!(measured.is_abandoned(window.until + timeout + Duration::from_millis(1)));
+        measured.take(reply(1), window.until + timeout);
+        assert!(!measured.is_abandoned(window.until + timeout + Duration::from_millis(1)));
     }
 }

@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &BenchArgs, config: &Config) -> Result<Outcome, Cl
             while_shown(&progress, &measured, appending).await?.map_err(ended)??;
             taken(args, &measured)
         }
-        _ => load_server(args, &args.server.server(config)?, &progress).await?,
+        _ => load_server(args, &args.server.server(config).await?, &progress).await?,
     };
     progress.finish_and_clear();
     if let Some(series) = series {
@@ -83,7 +83,7 @@ async fn while_shown<T>(
                 let run = lock(run);
                 let now = Instant::now();
                 if run.is_abandoned(now) {
-                    return Err(CliError::Failed { reason: "requests are left without a reply".to_owned() });
+                    return Err(CliError::Failed { reason: "timed out waiting for responses from the server".to_owned() });
                 }
                 progress.set_position((run.progress(now) * PROGRESS_STEPS as f64) as u64);
             }
@@ -325,10 +325,10 @@ mod tests {
     #[tokio::test]
     async fn what_does_not_go_together_is_refused() {
         for (line, reason) in [
-            ("fsync --rate 10", "--rate: fsync waits for each write"),
-            ("fsync --each-once", "--each-once: this workload goes through no keys"),
-            ("mixed --each-once", "--each-once: this workload goes through no keys"),
-            ("put --elements 2", "--elements: this workload adds no members, or only one"),
+            ("fsync --rate 10", "--rate: cannot be used with the fsync workload"),
+            ("fsync --each-once", "--each-once: cannot be used with this workload"),
+            ("mixed --each-once", "--each-once: cannot be used with this workload"),
+            ("put --elements 2", "--elements: applies only to the set and bigset workloads"),
         ] {
             let refused = run(&args(line), &Config::default()).await.unwrap_err();
             assert_eq!((refused.to_string(), refused.exit_code()), (reason.to_owned(), 2), "{line}");

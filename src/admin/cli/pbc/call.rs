@@ -5,7 +5,7 @@ use super::{AMBIGUOUS, CallArgs};
 use crate::admin::cli::outcome::FAILED;
 use crate::admin::cli::output::warn;
 use crate::admin::cli::{CliError, Outcome};
-use crate::admin::config::{OFF, Settings};
+use crate::admin::config::Settings;
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::text::AnyMessage;
 
@@ -13,10 +13,9 @@ const READ_AS_ADDS: &str = "this update has only `removes`, which this server re
 
 pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let (requests, layout) = (to_send(&args.message)?, &args.message.layout);
-    let preview_listener = Some(&settings.extra.pbc_preview_listen).filter(|address| layout.preview && *address != OFF);
-    let server = match preview_listener {
-        Some(address) => args.server.server_or(&settings.config, |_| Ok(address))?,
-        None => args.server.server(&settings.config)?,
+    let server = match layout.preview {
+        true => args.server.preview_server(settings).await?,
+        false => args.server.server(&settings.config).await?,
     };
     let misreading = match (layout.preview, server.reads_preview(settings)) {
         (true, false) => Some(AMBIGUOUS),
@@ -29,9 +28,11 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
         // An earlier update may have been refused before the server saw its layout.
         if let Some(misreading) = misreading.filter(|_| request.is_ambiguous()) {
             if args.server.host.is_none() {
-                return Err(CliError::failed(format!("{misreading}. It was not sent: only --host forces that")));
+                return Err(CliError::failed(format!(
+                    "{misreading}. The request was not sent; pass --host to send it anyway"
+                )));
             }
-            warn(format!("{misreading}. It is sent to --host all the same"));
+            warn(format!("{misreading}. Sending it anyway because --host was given"));
         }
         client.send_frames(&frame_of(&request)?).await?;
         loop {

@@ -30,7 +30,7 @@ impl<'a> RiakConf<'a> {
             settings.retain(|(earlier, _)| *earlier != key);
             settings.push((key, value));
         }
-        if settings.is_empty() { Err("it has no settings".to_owned()) } else { Ok(Self(settings)) }
+        if settings.is_empty() { Err("the file has no settings".to_owned()) } else { Ok(Self(settings)) }
     }
 
     /// The value of a key as it is written.

@@ -72,16 +72,16 @@ pub(crate) enum AdminError {
     Inspect(#[from] InspectError),
     #[error(transparent)]
     Map(#[from] MapError),
-    #[error("this server's store keeps no maps")]
+    #[error("this server's store does not support Atomix maps")]
     NoMaps,
     #[error("{refusal}{}", match refusal { Refusal::NotPrimary(Some(address)) => format!(", which is at {address}"), _ => String::new() })]
     Refused { refusal: Refusal },
-    #[error("this server is no member of a group: group_etcd_endpoints is not set")]
+    #[error("this server is not a member of a group: group_etcd_endpoints is not set")]
     NoGroup,
     #[error(transparent)]
     Group(#[from] ChangeError),
     #[error(transparent)]
     Engine(#[from] EngineError),
-    #[error("the object that was written was not read back")]
+    #[error("the test object was written but could not be read back")]
     NotReadBack,
 }

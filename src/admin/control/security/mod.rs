@@ -66,7 +66,7 @@ impl From<&str> for Printed {
 /// The reason why a command was refused.
 #[derive(Debug, Error)]
 enum CommandError {
-    #[error("This is no command: see `ombak security {0} --help`")]
+    #[error("Invalid command: see `ombak security {0} --help`")]
     Usage(String),
     #[error("Invalid option {0}, options are of the form key=value")]
     InvalidOption(String),
@@ -76,7 +76,7 @@ enum CommandError {
     UnknownCiphers,
     #[error("The ciphers cannot be changed. `ombak security ciphers` lists them")]
     FixedCiphers,
-    #[error("{0}: security stays as it was")]
+    #[error("{0}. Security was not enabled")]
     Nobody(String),
     #[error(transparent)]
     Security(#[from] SecurityError),
@@ -135,8 +135,8 @@ pub(crate) async fn administer_script(security: &Security, text: &str, by: &str)
     }
     warnings.extend(match draft.directory().enabled {
         true => lockout(&draft),
-        false if commands.is_empty() => Some("it is empty, so clients need no login".to_owned()),
-        false => Some("it lacks `enable`, so clients need no login".to_owned()),
+        false if commands.is_empty() => Some("the file is empty, so clients can connect without logging in".to_owned()),
+        false => Some("the file has no `enable` command, so clients can connect without logging in".to_owned()),
     });
     let audit = Audit { by: by.to_owned(), command: commands.join(" ") };
     let replace = |directory: &mut Directory| {
@@ -153,11 +153,13 @@ fn lockout(security: &Security) -> Option<String> {
     let directory = security.directory();
     let missing = match security.tls() {
         tls if directory.lets_anybody_in_with(tls) => return None,
-        _ if !directory.lets_anybody_in() => "a user (`ombak security add-user`) and a source for it (`add-source`)",
+        _ if !directory.lets_anybody_in() => {
+            "a user (`ombak security add-user`) and an authentication source (`add-source`)"
+        }
         TlsSupport::None => "a certificate in tls_certificate_file, since logins need TLS",
-        _ => "the authority of the clients' certificates in tls_ca_file",
+        _ => "the CA for client certificates in tls_ca_file",
     };
-    Some(format!("Nobody could log in. It takes {missing}"))
+    Some(format!("No user would be able to log in. The server needs {missing}"))
 }
 
 struct Command<'a> {
@@ -214,8 +216,9 @@ impl Command<'_> {
                 let network: Network = network.parse()?;
                 let source = Source { method: method.to_lowercase(), options: parse_options(options)? };
                 self.change(|directory| directory.add_source(&Names::parse(names), network, &source)).await?;
-                let warning =
-                    (!source.is_known()).then(|| format!("{method} lets nobody in: this server does not know it"));
+                let warning = (!source.is_known()).then(|| {
+                    format!("the authentication method {method} is not supported, so logins that use it will fail")
+                });
                 Printed { warning, ..Printed::from("Successfully added source\n") }
             }
             ["del-source", names, network] => {
@@ -347,9 +350,9 @@ mod tests {
         };
         for (last, reason) in [
             ("grant a.b on any to eve", "line 5: Name(s) not recognized: eve; Permission not recognized: a.b"),
-            ("add-user eve 'password=secret", "line 5: a quote has no end"),
+            ("add-user eve 'password=secret", "line 5: missing closing quote"),
             ("add-user eve secret", "line 5: Invalid option \"secret\", options are of the form key=value"),
-            ("serve", "line 5: This is no command: see `ombak security serve --help`"),
+            ("serve", "line 5: Invalid command: see `ombak security serve --help`"),
         ] {
             assert_eq!(administer_all(&security, &file(last), "a test").await, Err(reason.to_owned()));
             assert_eq!(*security.directory(), Directory::default());

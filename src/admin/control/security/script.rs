@@ -22,7 +22,7 @@ pub(super) fn commands(text: &str) -> Vec<(usize, Result<SecurityWords, String>)
             line.extend(lines.next().map(|(_, next)| next));
         }
         match shlex::split(&line) {
-            None => commands.push((number, Err("a quote has no end".to_owned()))),
+            None => commands.push((number, Err("missing closing quote".to_owned()))),
             Some(words) if words.is_empty() => {}
             Some(words) => commands.push((number, command(words))),
         }
@@ -35,7 +35,7 @@ fn command(words: Vec<String>) -> Result<SecurityWords, String> {
     let prefix = PREFIXES.iter().find(|prefix| words.iter().take(prefix.len()).eq(prefix.iter()));
     let mut given = words.into_iter().skip(prefix.map_or(0, |prefix| prefix.len())).peekable();
     if let Some(name) = given.peek().filter(|name| !name.is_ascii()) {
-        return Err(format!("\"{}\" is no command: it has characters outside ASCII", name.escape_default()));
+        return Err(format!("\"{}\" is not a valid command: it contains non-ASCII characters", name.escape_default()));
     }
     let takes_password = given.peek().is_some_and(|name| name == "add-user" || name == "alter-user");
     let (mut words, mut password) = (Vec::new(), None);

@@ -16,7 +16,7 @@ pub(super) fn options(options: &[(String, String)]) -> Option<String> {
             name if name != "groups" && strsim::damerau_levenshtein(&name.to_lowercase(), "groups") <= 2 => "groups",
             _ => return None,
         };
-        Some(format!("{}= is only stored and shown: write {meant}=", name.escape_debug()))
+        Some(format!("the option {}= is stored but has no effect: did you mean {meant}=?", name.escape_debug()))
     })
 }
 
@@ -24,13 +24,13 @@ pub(super) fn options(options: &[(String, String)]) -> Option<String> {
 pub(super) fn resource(on: &Resource) -> Option<String> {
     match on {
         Resource::Type(name) if name.contains('/') => {
-            Some(format!("{name:?} is taken as the name of a bucket type: for a bucket, write `on TYPE BUCKET`"))
+            Some(format!("{name:?} is treated as a bucket type name: to specify a bucket, write `on TYPE BUCKET`"))
         }
-        Resource::Type(name) | Resource::Bucket(name, _) if ["*", "all", "any"].contains(&&name[..]) => {
-            Some(format!("{name:?} is taken as the name of a bucket type: only `on any` alone means everything"))
-        }
+        Resource::Type(name) | Resource::Bucket(name, _) if ["*", "all", "any"].contains(&&name[..]) => Some(format!(
+            "{name:?} is treated as a bucket type name: to cover all types, write `on any` without a bucket"
+        )),
         Resource::Bucket(_, name) if name == "*" => {
-            Some("\"*\" is taken as the name of a bucket: for all buckets, write `on TYPE`".to_owned())
+            Some("\"*\" is treated as a literal bucket name: to cover all buckets, write `on TYPE`".to_owned())
         }
         _ => None,
     }
@@ -52,7 +52,11 @@ pub(super) fn revoke(
                 warnings.push(format!("{who} had no grant of {permission} on {}", words(on)));
             }
             if let Some((to, wider)) = grants(after, &holder, permission).iter().find(|(_, wider)| covers(wider, on)) {
-                warnings.push(format!("{who} keeps {permission} by the grant on {} to {}", words(wider), name(to)));
+                warnings.push(format!(
+                    "{who} still has {permission} through the grant on {} to {}",
+                    words(wider),
+                    name(to)
+                ));
             }
         }
     }

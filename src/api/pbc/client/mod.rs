@@ -48,6 +48,9 @@ pub(crate) const FRAME_SIZE_BYTES_MAX: usize = 0x7FFF_FFFB;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The timeout restarts after each chunk, so that a large request can be sent over a slow network.
+const WRITE_CHUNK_BYTES: usize = 256 * 1024;
+
 /// The TLS and login options of a client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Entry {
@@ -80,13 +83,14 @@ pub struct Client {
     stream: Either<TcpStream, TlsStream<TcpStream>>,
     codec: FrameCodec,
     received: BytesMut,
+    timeout: Option<Duration>,
 }
 
 /// An error of the client.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No server listens on the address.
-    #[error("connection to {address} refused: no server listens there (`ombak serve` starts one)")]
+    #[error("connection to {address} refused: check the address, or start a server with `ombak serve`")]
     ConnectionRefused {
         /// The address.
         address: String,
@@ -122,13 +126,13 @@ pub enum ClientError {
         cause: TlsError,
     },
     /// The server has sent something that is not a frame.
-    #[error("the server's reply is broken: {0}")]
+    #[error("the server's response is malformed: {0}")]
     Frame(FrameError),
     /// The server has sent a frame that is not a reply.
     #[error(transparent)]
     Message(#[from] MessageError),
     /// The reply has a number without a meaning.
-    #[error("the server's reply is broken: unknown {what} {number}")]
+    #[error("the server's response is malformed: unknown {what} {number}")]
     UnknownNumber {
         /// The kind of number.
         what: &'static str,
@@ -136,7 +140,7 @@ pub enum ClientError {
         number: i32,
     },
     /// The reply does not belong to this request.
-    #[error("the server's reply {} does not fit the request", reply.code().name())]
+    #[error("the server's response {} does not match the request", reply.code().name())]
     UnexpectedReply {
         /// The reply.
         reply: Box<Reply>,
@@ -168,12 +172,12 @@ impl Client {
 
     /// Does the TLS handshake.
     async fn secured(self, tls: &TlsClient) -> Result<Self, ClientError> {
-        let Self { address, stream, codec, received } = self;
-        let Either::Left(stream) = stream else { return Ok(Self { address, stream, codec, received }) };
+        let Self { address, stream, codec, received, timeout } = self;
+        let Either::Left(stream) = stream else { return Ok(Self { address, stream, codec, received, timeout }) };
         let host = address.rsplit_once(':').map_or(&address[..], |(host, _)| host).trim_matches(['[', ']']);
         let shaking = tokio::time::timeout(CONNECT_TIMEOUT, tls.connect(host, stream, Protocols::UNNAMED));
         match shaking.await {
-            Ok(Ok(stream)) => Ok(Self { address, stream: Either::Right(stream), codec, received }),
+            Ok(Ok(stream)) => Ok(Self { address, stream: Either::Right(stream), codec, received, timeout }),
             Ok(Err(cause)) => Err(ClientError::Tls { address, cause }),
             Err(elapsed) => Err(ClientError::Connect { address, cause: elapsed.into() }),
         }
@@ -197,6 +201,7 @@ impl Client {
                 stream: Either::Left(stream),
                 codec: FrameCodec::new(FRAME_SIZE_BYTES_MAX),
                 received: BytesMut::new(),
+                timeout: None,
             }),
             Err(cause) => Err(ClientError::Connection { address, cause }),
         }
@@ -255,6 +260,11 @@ impl Client {
         }
     }
 
+    /// Makes a request fail if the connection transfers no data for this long.
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = Some(timeout);
+    }
+
     /// Makes a larger reply an error.
     pub(crate) fn limit_replies(&mut self, size_bytes_max: usize) {
         self.codec = FrameCodec::new(size_bytes_max.min(FRAME_SIZE_BYTES_MAX));
@@ -275,7 +285,11 @@ impl Client {
 
     /// Does the same for requests that are encoded already.
     pub(crate) async fn send_frames(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
-        self.stream.write_all(bytes).await.map_err(|cause| self.broken(cause))
+        for chunk in bytes.chunks(WRITE_CHUNK_BYTES) {
+            let written = with_timeout(self.timeout, self.stream.write_all(chunk)).await;
+            written.flatten().map_err(|cause| self.broken(cause))?;
+        }
+        Ok(())
     }
 
     /// Waits for a reply. It is cancellation safe: the bytes that have arrived stay in the buffer.
@@ -290,7 +304,7 @@ impl Client {
             if let Some(frame) = decoded.map_err(|error| self.frame_error(error))? {
                 return Ok(frame);
             }
-            let read = self.stream.read_buf(&mut self.received).await;
+            let read = with_timeout(self.timeout, self.stream.read_buf(&mut self.received)).await.flatten();
             if read.map_err(|cause| self.broken(cause))? == 0 {
                 return Err(ClientError::Closed { address: self.address.clone() });
             }
@@ -307,6 +321,13 @@ impl Client {
     fn broken(&self, cause: io::Error) -> ClientError {
         ClientError::Connection { address: self.address.clone(), cause }
     }
+}
+
+/// Waits for an operation that depends on a server. `None` waits indefinitely.
+pub(crate) async fn with_timeout<T>(timeout: Option<Duration>, work: impl Future<Output = T>) -> io::Result<T> {
+    let Some(timeout) = timeout else { return Ok(work.await) };
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {timeout:?}"));
+    tokio::time::timeout(timeout, work).await.map_err(timed_out)
 }
 
 /// Encodes a request as a frame.

@@ -1,0 +1,83 @@
+//! Chooses the address for a client command that has no `--host`.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::net::lookup_host;
+
+use super::CliError;
+use crate::admin::config::{ENV_PREFIX, OFF};
+use crate::admin::control::{self, ControlError, ControlReply, Request};
+use crate::api::pbc::client::with_timeout;
+
+/// A kind of listener that commands connect to.
+#[derive(Clone, Copy)]
+pub(super) struct Listener {
+    /// The configuration key that sets its address.
+    pub(super) key: &'static str,
+    /// The text before its address in a status response. Scripts match this text too, so it does not change.
+    label: &'static str,
+}
+
+impl Listener {
+    pub(super) const PBC: Self = Self { key: "pbc_listen", label: "Riak clients on " };
+    pub(super) const PREVIEW: Self = Self { key: "pbc_preview_listen", label: "the preview layout on " };
+    pub(super) const HTTP: Self = Self { key: "http_listen", label: "Riak's HTTP API on " };
+    pub(super) const HTTPS: Self = Self { key: "https_listen", label: "Riak's HTTP API over TLS on " };
+
+    /// Whether the environment selects a server. A wildcard address or port 0 only tells a server where to listen.
+    pub(super) fn is_selected_by_environment(self, configured: &str) -> bool {
+        std::env::var_os(format!("{ENV_PREFIX}{}", self.key.to_uppercase())).is_some()
+            && configured != OFF
+            && !configured.ends_with(":0")
+            && connectable(configured) == configured
+    }
+
+    /// Returns the address to connect to, or `None` if the listener is off.
+    pub(super) async fn address(
+        self,
+        configured: &str,
+        data_dir: &Path,
+        timeout: Duration,
+    ) -> Result<Option<String>, CliError> {
+        if self.is_selected_by_environment(configured) {
+            return Ok(Some(configured.to_owned()));
+        }
+        let Some(listeners) = running_listeners(data_dir, timeout).await? else {
+            return Ok((configured != OFF).then(|| connectable(configured)));
+        };
+        let bound = listeners.iter().find_map(|line| line.strip_prefix(self.label)?.parse::<SocketAddr>().ok());
+        let Some(bound) = bound else { return Ok(None) };
+        // A configured host name is kept, because the server's certificate may not include its IP address.
+        let is_configured = lookup_host(configured).await.is_ok_and(|mut found| found.any(|address| address == bound));
+        Ok(Some(if is_configured { connectable(configured) } else { connectable(&bound.to_string()) }))
+    }
+}
+
+/// Lists the listeners of the server on a data directory. Returns `None` if this user can see no server there.
+async fn running_listeners(data_dir: &Path, timeout: Duration) -> Result<Option<Vec<String>>, CliError> {
+    use ErrorKind::{InvalidInput, NotADirectory, PermissionDenied};
+    let reply = with_timeout(Some(timeout), control::ask(data_dir, &Request::Status)).await;
+    match reply.map_err(|cause| ControlError::Io { data_dir: data_dir.to_owned(), cause })? {
+        Ok(ControlReply::Status { doors, .. }) => Ok(Some(doors)),
+        Ok(other) => Err(CliError::of_reply(other)),
+        Err(ControlError::NoServer { .. }) => Ok(None),
+        Err(ControlError::Io { cause, .. })
+            if matches!(cause.kind(), PermissionDenied | InvalidInput | NotADirectory) =>
+        {
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Replaces a wildcard address with the loopback address.
+pub(super) fn connectable(listen: &str) -> String {
+    match listen.rsplit_once(':') {
+        Some(("0.0.0.0", port)) => format!("127.0.0.1:{port}"),
+        Some(("[::]", port)) => format!("[::1]:{port}"),
+        _ => listen.to_owned(),
+    }
+}

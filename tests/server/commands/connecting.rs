@@ -1,0 +1,105 @@
+//! Which server a client command connects to, and how long it waits.
+
+use std::io::{BufRead, BufReader};
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+use super::{fails, json_of, printed};
+use crate::support::{Server, ombak, text};
+
+/// A command on the data directory of `server`, with a configuration file that has the addresses of `configured`.
+fn command(server: &Server, configured: &Server, line: &str) -> Command {
+    let (file, pbc, http) = (server.data_dir.with_extension("toml"), configured.address, configured.http.unwrap());
+    std::fs::write(&file, format!("pbc_listen = '{pbc}'\nhttp_listen = '{http}'")).unwrap();
+    let mut command = ombak();
+    command.arg("--config").arg(file).arg("--data-dir").arg(&server.data_dir).args(line.split(' '));
+    command
+}
+
+#[track_caller]
+fn stdout(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    text(&output.stdout)
+}
+
+#[test]
+fn commands_use_the_server_on_their_data_directory_unless_an_address_is_given() {
+    let (first, mut second) = (Server::start(), Server::start_with(&[("OMBAK_PBC_PREVIEW_LISTEN", "127.0.0.1:0")]));
+    let add =
+        r#"pbc call --preview DtUpdateReq type:"maps",bucket:"b",key:"k",op{map_op{adds{name:"n",type:COUNTER}}}"#;
+    for (line, expected) in [
+        ("update counters/b k 700 --return-body", "700"),
+        ("keys counters/b", "k\n"),
+        ("watch counters/b k --events 1", "700"),
+        (add, "DtUpdateResp"),
+        ("fetch maps/b k", "n_counter"),
+    ] {
+        assert!(stdout(&mut command(&second, &first, line)).contains(expected), "{line}");
+        fails(&first, "fetch counters/b k", "not found");
+    }
+
+    let (update, address) = ("update counters/b k 1", first.address.to_string());
+    stdout(command(&second, &first, update).args(["--host", &address]));
+    stdout(command(&second, &first, update).env("OMBAK_PBC_LISTEN", &address));
+    stdout(command(&second, &first, update).env("OMBAK_PBC_LISTEN", "127.0.0.1:0"));
+    assert_eq!(json_of(&second, "fetch counters/b k")["value"], 701);
+    second.kill();
+    stdout(&mut command(&second, &first, update));
+    assert_eq!(json_of(&first, "fetch counters/b k")["value"], 3);
+}
+
+#[test]
+fn a_missing_listener_does_not_redirect_a_command_to_another_server() {
+    let (first, second) = (Server::start(), Server::start_with(&[("OMBAK_HTTP_LISTEN", "off")]));
+    let output = command(&second, &first, "search list").output().unwrap();
+    assert!(!output.status.success() && text(&output.stderr).contains("http_listen is off"), "{output:?}");
+}
+
+/// Runs a command against a listener that never responds.
+#[track_caller]
+fn assert_times_out(line: &str, timeout: &str) {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let host = silent.local_addr().unwrap().to_string();
+    let output = ombak().args(line.split(' ')).args(["--host", &host, "--timeout", timeout]).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+    assert!(text(&output.stderr).contains(&format!("no response within {timeout}")), "{line}: {output:?}");
+}
+
+#[test]
+fn commands_time_out_if_the_server_is_silent() {
+    for line in [
+        "fetch maps/b k",
+        "put b k v",
+        "get b k --starttls",
+        "keys b",
+        "pbc call RpbPingReq",
+        "search list",
+        "watch b k",
+        "changes b",
+    ] {
+        assert_times_out(line, "50ms");
+    }
+}
+
+#[test]
+fn idle_streams_outlast_the_timeout() {
+    let server = Server::start();
+    printed(&server, r#"props set b {"props":{"changes_retention_ms":3600000}}"#);
+    printed(&server, "put b k first");
+    let streams = ["watch b k --timeout 3", "changes b --follow --values --timeout 3"].map(|line| {
+        let mut child = command(&server, &server, line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert!(lines.next().unwrap().unwrap().contains("first"));
+        (child, lines)
+    });
+    // The streams stay idle until a longer timeout has expired.
+    assert_times_out("get b k", "3.5s");
+    printed(&server, "put b k second");
+    let results = streams.map(|(mut child, mut lines)| {
+        let has_change = lines.any(|line| line.unwrap().contains("second"));
+        child.kill().unwrap();
+        (has_change, text(&child.wait_with_output().unwrap().stderr))
+    });
+    assert_eq!(results, [(true, String::new()), (true, String::new())]);
+}
