@@ -1,5 +1,5 @@
-# Alerts that need a person. docs/operating/monitoring.md says what to do about each of them.
-# The rules expect that the job has the name `ombak`, as in prometheus.yml.
+# See docs/operating/monitoring.md#dashboard-and-alerts for how to respond to each alert.
+# The rules expect the scrape job to be named `ombak`, as in prometheus.yml.
 groups:
   - name: ombak
     rules:
@@ -8,19 +8,19 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} is unreachable."
 
       - alert: OmbakStoreFailed
         expr: ombak_store_failed == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no writes. If its disk is full, free some space."
+          summary: "{{ $labels.instance }} is rejecting writes. If its disk is full, free some space."
 
       - alert: OmbakStoreDamaged
         expr: ombak_store_damaged_files > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has found corrupt files. `ombak status` names them."
+          summary: "{{ $labels.instance }} has found corrupt files. Run `ombak status` to list them."
 
       - alert: OmbakDiskFilling
         expr: ombak_store_disk_free_bytes < 1e9 + clamp_max(ombak_store_tables_bytes, 10e9)
@@ -47,7 +47,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The standby {{ $labels.standby }} lacks changes of {{ $labels.instance }}."
+          summary: "The standby {{ $labels.standby }} is disconnected from or lagging behind {{ $labels.instance }}."
 
       - alert: OmbakGroupMemberNotReady
         # A learner is not ready while it catches up, which the next alert covers.
@@ -55,14 +55,14 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no etcd, or its group serves no clients."
+          summary: "{{ $labels.instance }} cannot reach etcd, or its replication group is unavailable."
 
       - alert: OmbakGroupMemberOut
         expr: ombak_group_member_in_sync == 0 or ombak_group_member_changes_behind > 10000
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} finds that the member {{ $labels.member }} of its group is down or behind."
+          summary: "{{ $labels.instance }} reports that group member {{ $labels.member }} is down or lagging."
 
       - alert: OmbakBackupOld
         expr: time() - ombak_last_backup_timestamp_seconds > 26 * 3600
@@ -74,20 +74,20 @@ groups:
         expr: ombak_archive_lag_seconds > 60 and on (job, instance) ombak_archive_restorable_age_seconds > 60
         labels: {severity: critical}
         annotations:
-          summary: "The archive of {{ $labels.instance }} lacks the writes of the last {{ $value | humanizeDuration }}."
+          summary: "The archive of {{ $labels.instance }} is missing writes from the last {{ $value | humanizeDuration }}."
 
       - alert: OmbakArchiveFailing
         expr: ombak_archive_failing == 1 or (ombak_archive_lag_seconds unless on (job, instance) ombak_archive_restorable_age_seconds) > 3600
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The archive of {{ $labels.instance }} fails, or has no base. `ombak status` has the reason."
+          summary: "The archive of {{ $labels.instance }} is failing or has no base backup. Run `ombak status` for details."
 
       - alert: OmbakArchiveGap
         expr: increase(ombak_archive_gaps_total[1h]) > 0 or (ombak_archive_gaps_total > 0 unless ombak_archive_gaps_total offset 1h)
         labels: {severity: warning}
         annotations:
-          summary: "The archive of {{ $labels.instance }} has a gap, and its standbys have stopped."
+          summary: "The archive of {{ $labels.instance }} has a gap, and its standbys have stopped replicating."
 
       - alert: OmbakArchiveStandbyBehind
         expr: ombak_archive_standby_lag_seconds > 60
@@ -99,4 +99,4 @@ groups:
         expr: ombak_archive_replaced == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} takes no writes, because its standby was promoted."
+          summary: "{{ $labels.instance }} is rejecting writes because its standby was promoted."

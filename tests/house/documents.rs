@@ -1,6 +1,7 @@
 //! Checks that the documents agree with the code and with each other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::source::{files, read};
@@ -61,9 +62,13 @@ fn every_metric_is_documented_with_its_type_and_its_meaning() {
     let document = read("docs/reference/metrics.md");
     let is_row = |line: &&str| line.starts_with("| `ombak_") || line.starts_with("| `process_");
     let rows: BTreeSet<&str> = document.lines().filter(is_row).collect();
+    let source = read("src/support/telemetry/metrics.rs");
     let row = |metric: &&ombak::telemetry::metrics::Metric| {
         let labels: Vec<_> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
-        let cells = [metric.metric_type.name(), metric.unit(), &labels.join(", "), metric.what];
+        // `Metric::description` is private, so read it from the table in the source.
+        let definition = source.lines().find(|line| line.contains(&format!("\"{}\"", metric.name))).unwrap();
+        let description = definition.split_once(" => \"").map_or(metric.what, |(_, text)| text.trim_end_matches("\";"));
+        let cells = [metric.metric_type.name(), metric.unit(), &labels.join(", "), description];
         format!("| `{}` | {} |", metric.name, cells.join(" | ")).replace("|  |", "| |").replace("|  |", "| |")
     };
     let expected: Vec<String> = ombak::telemetry::metrics::ALL.iter().map(row).collect();
@@ -103,6 +108,38 @@ fn comments_cite_pages_of_this_repository() {
             }
         }
     }
+}
+
+/// The files under `path`, without build output and installed packages.
+fn all_files(path: &Path) -> Vec<PathBuf> {
+    if ["target", "node_modules", "__pycache__", ".venv"].iter().any(|name| path.ends_with(name)) {
+        Vec::new()
+    } else if path.is_dir() {
+        fs::read_dir(path).unwrap().flat_map(|entry| all_files(&entry.unwrap().path())).collect()
+    } else {
+        vec![path.to_owned()]
+    }
+}
+
+#[test]
+fn manual_links_in_messages_alerts_and_scripts_resolve() {
+    let documents = documents();
+    let roots = ["src", "tests", "benches", "deploy", "examples", "proto", ".ci", ".github", "Cargo.toml", "build.rs"];
+    let is_in_link = |letter: char| letter.is_ascii_alphanumeric() || "/.#-_".contains(letter);
+    let mut links = Vec::new();
+    for path in roots.into_iter().flat_map(|root| all_files(Path::new(root))) {
+        // Binary files contain no links.
+        let Ok(text) = fs::read_to_string(&path) else { continue };
+        for (start, _) in text.match_indices("docs/") {
+            let link = text[start..].split(|letter| !is_in_link(letter)).next().unwrap().trim_end_matches('.');
+            if link.contains(".md") {
+                links.push((path.clone(), link.to_owned()));
+            }
+        }
+    }
+    assert!(links.iter().any(|(path, link)| path.ends_with("alerts.yml") && link.contains('#')));
+    links.retain(|(_, link)| !leads_somewhere(&documents, link));
+    assert!(links.is_empty(), "broken links: {links:#?}");
 }
 
 /// New readers read both of them whole. More detail belongs in `docs/`.
