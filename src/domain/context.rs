@@ -164,10 +164,10 @@ const CHECKSUM_BYTES: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ContextError {
     /// There are too few bytes.
-    #[error("a context has more than {0} bytes")]
+    #[error("the context is larger than {0} bytes")]
     Length(usize),
     /// The first two bytes are not those of a context of this version.
-    #[error("not a context of a known version")]
+    #[error("the context has an unknown format version")]
     Version,
     /// The bytes were changed on their way, or their end is missing.
     #[error("the context's checksum does not match its content")]

@@ -20,9 +20,9 @@ pub(crate) const KEY_BYTES_MAX: usize = 255;
 /// Why a request cannot have its idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum KeyError {
-    #[error("an idempotency key must have 1 to {KEY_BYTES_MAX} bytes")]
+    #[error("an idempotency key must be 1 to {KEY_BYTES_MAX} bytes long")]
     Length,
-    #[error("an idempotency key belongs to one object, so the request must name the object's key")]
+    #[error("a request with an idempotency key must specify the object's key")]
     NoObject,
 }
 

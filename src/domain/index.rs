@@ -32,7 +32,7 @@ pub enum IndexFailure {
         name: Bytes,
     },
     /// The index is an `_int` index, and the value is not an integer.
-    #[error("{name:?} does not parse: {value:?}")]
+    #[error("{name:?} has an invalid value: {value:?}")]
     Parsing {
         /// The index.
         name: Bytes,
@@ -40,7 +40,7 @@ pub enum IndexFailure {
         value: Bytes,
     },
     /// The name of the index ends neither in `_bin` nor in `_int`.
-    #[error("{name:?} is neither _bin nor _int")]
+    #[error("{name:?} does not end in _bin or _int")]
     UnknownType {
         /// The index.
         name: Bytes,
@@ -49,7 +49,7 @@ pub enum IndexFailure {
 
 /// Why the entries of an object cannot be indexed: all reasons, sorted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{} index entries cannot be indexed", .0.len())]
+#[error("{} index entries are invalid", .0.len())]
 pub struct IndexError(pub Vec<IndexFailure>);
 
 /// An entry of an object: it is in this index under this term.

@@ -49,9 +49,9 @@ pub(crate) struct PartContext {
 /// Why an update cannot have the context of a part.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum PartError {
-    #[error("the context is damaged, or that of another object")]
+    #[error("the context is damaged or belongs to another object")]
     Foreign,
-    #[error("the context came with a part that did not show all of `{}`", quoted(.0))]
+    #[error("the context is from a partial read that did not include all of `{}`", quoted(.0))]
     NotShown(Bytes),
 }
 

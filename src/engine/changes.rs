@@ -32,7 +32,7 @@ const LOOKS_PER_TURN: usize = 8 * LOOKS_TOGETHER;
 pub(crate) enum FeedError {
     #[error("this bucket has no change feed: set its property changes_retention_ms")]
     Off,
-    #[error("changes since this token may be missing, because {0}: begin again without a token")]
+    #[error("changes since this token may be missing, because {0}: start again without a token")]
     Gone(&'static str),
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -110,7 +110,11 @@ impl Engine {
         };
         let age = self.inner.clock.wall().saturating_sub(Duration::from_millis(token.issued_ms));
         let mut feed = ChangeFeed { engine: self.clone(), bucket, prefix, token };
-        if age > feed.renew()? { Err(FeedError::Gone("it is older than changes_retention_ms")) } else { Ok(feed) }
+        if age > feed.renew()? {
+            Err(FeedError::Gone("the token is older than changes_retention_ms"))
+        } else {
+            Ok(feed)
+        }
     }
 
     /// The retention of a bucket's feed, if it has one.
@@ -129,7 +133,11 @@ impl Engine {
     }
 
     fn change_log(&self) -> Result<&dyn ChangeLog, StoreError> {
-        self.inner.store.abilities().change_log.ok_or_else(|| StoreError::failed("it cannot keep a change feed"))
+        self.inner
+            .store
+            .abilities()
+            .change_log
+            .ok_or_else(|| StoreError::failed("this store does not support change feeds"))
     }
 }
 
@@ -154,7 +162,7 @@ impl ChangeFeed {
             }
             let count = if read == 0 { limit } else { ENTRIES_TOGETHER };
             let entries = self.engine.change_log()?.read(&self.bucket, page.next.position, count).await?;
-            let entries = entries.ok_or(FeedError::Gone("the feed no longer has the entries after it"))?;
+            let entries = entries.ok_or(FeedError::Gone("later entries have already been removed from the feed"))?;
             for (position, key) in entries.keys {
                 let is_lost = fault::is_planted("feed_skips_entries") && position % 5 == 0;
                 if !is_lost && key.starts_with(&self.prefix) && known.insert(key.clone()) {
@@ -234,18 +242,19 @@ impl ChangeFeed {
     fn renew(&mut self) -> Result<Duration, FeedError> {
         let inner = &self.engine.inner;
         let (history, retention) =
-            self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("this bucket has no feed now"))?;
+            self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("the bucket's change feed is now disabled"))?;
         let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
         if history != self.token.history {
             return Err(FeedError::Gone(
-                "it is from another bucket or store, or from before a restore, a repair or a time without a feed",
+                "the token is from another bucket or store, or predates a restore, a repair or a period when the \
+                 feed was disabled",
             ));
         }
         if self.engine.is_replaced() {
-            return Err(FeedError::Gone("the standby of this server has taken over, and only it has them"));
+            return Err(FeedError::Gone("this server's standby was promoted and now receives all writes"));
         }
         if age_max_ms > self.token.age_max_ms {
-            return Err(FeedError::Gone("objects expire later than they did, and some may be back"));
+            return Err(FeedError::Gone("the expiry time was increased, so expired objects may have reappeared"));
         }
         (self.token.issued_ms, self.token.age_max_ms) = (inner.clock.wall().as_millis() as u64, age_max_ms);
         Ok(retention)

@@ -32,10 +32,10 @@ pub enum EngineError {
     #[error(transparent)]
     UpdateLimit(#[from] LimitError),
     /// The client's context does not decode.
-    #[error("the context does not decode: {0}")]
+    #[error("cannot decode the context: {0}")]
     Context(#[from] ContextError),
     /// The client's context names too many actors.
-    #[error("the context names {0} actors")]
+    #[error("the context contains too many actors ({0})")]
     TooManyActors(usize),
     /// An index entry was refused.
     #[error(transparent)]
@@ -47,7 +47,7 @@ pub enum EngineError {
         bytes_max: usize,
     },
     /// The bucket's name is longer than the limit.
-    #[error("the name of a bucket may have {bytes_max} bytes")]
+    #[error("a bucket name is limited to {bytes_max} bytes")]
     BucketTooLarge {
         /// The limit.
         bytes_max: usize,
@@ -65,7 +65,7 @@ pub enum EngineError {
     #[error("the bucket type has no data type")]
     NoDataType,
     /// The operation is for another data type.
-    #[error("the operation is for {operation:?}, the bucket type for {bucket:?}")]
+    #[error("the operation is for a {operation:?}, but the bucket type stores a {bucket:?}")]
     DataTypeMismatch {
         /// The data type of the operation.
         operation: DataType,
@@ -73,7 +73,7 @@ pub enum EngineError {
         bucket: DataType,
     },
     /// The value does not fit into a reply. If the request was a write, it was applied.
-    #[error("the value is larger than a reply may be")]
+    #[error("the value exceeds the response size limit")]
     ValueTooLarge,
     /// The new properties were refused.
     #[error(transparent)]
@@ -82,7 +82,7 @@ pub enum EngineError {
     #[error("timeout")]
     Timeout,
     /// A later release has written something that this one cannot read.
-    #[error("the {what} in this data directory are those of a later release")]
+    #[error("the {what} in this data directory were written by a later release")]
     LaterRelease {
         /// The part of the data, such as the bucket types.
         what: &'static str,
@@ -91,7 +91,7 @@ pub enum EngineError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The system returned no random numbers.
-    #[error("no random numbers: {0}")]
+    #[error("cannot generate random numbers: {0}")]
     Random(getrandom::Error),
 }
 

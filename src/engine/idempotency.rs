@@ -107,7 +107,7 @@ async fn forget(store: Weak<dyn Store>, limits: KeyLimits) {
         let Some(keys) = store.abilities().used_keys else { return };
         if let Err(error) = keys.forget(limits).await {
             // Whatever fails here fails the writes of clients too, and is logged there.
-            tracing::debug!(%error, "old idempotency keys stay until the next search");
+            tracing::debug!(%error, "cannot remove old idempotency keys; the next cleanup will retry");
         }
         drop(store);
         sleep((limits.retention / 4).max(PAUSE_MIN)).await;

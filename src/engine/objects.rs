@@ -464,7 +464,7 @@ impl Engine {
                 key = &*key,
                 siblings,
                 size_bytes,
-                "an object grows beyond what reads well"
+                "an object is large or has many siblings, which slows down reads"
             );
         }
     }

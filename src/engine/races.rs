@@ -87,7 +87,8 @@ impl Inner {
 
     async fn resolve_late_race(self: Arc<Self>, name: ObjectName) -> Result<(), EngineError> {
         if let (Err(error), Some(recovery)) = (self.resolve_race(&name).await, self.store.abilities().recovery) {
-            tracing::debug!(%error, "a value that has lost a race stays in indexes until the next sweep");
+            tracing::debug!(%error, "cannot remove the index entries of a concurrently overwritten value; the next \
+                                     sweep will retry");
             recovery.note_abandoned();
         }
         Ok(())
@@ -116,6 +117,6 @@ impl Inner {
                 recovery.run(&resolve).await;
             }
         };
-        Ok(Some(AbortOnDropHandle::new(task::spawn("what cleans up after crashes", recovering))))
+        Ok(Some(AbortOnDropHandle::new(task::spawn("the crash recovery task", recovering))))
     }
 }

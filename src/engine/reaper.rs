@@ -50,7 +50,7 @@ impl Reaper {
         let (wake, woken) = mpsc::channel(1);
         let removals = Removals { remove, removers, waiting: waiting.clone() };
         let waker = wake.downgrade();
-        task::spawn("the reaper", async move {
+        task::spawn("the tombstone reaper", async move {
             tokio::select! {
                 () = removals.of_queue(woken) => {}
                 () = removals.of_store(&waker) => {}
@@ -221,7 +221,7 @@ where
         loop {
             match self.search(wake).await {
                 Ok(()) | Err(StoreError::Closed) => {}
-                Err(error) => tracing::warn!(%error, "the search for tombstones has failed"),
+                Err(error) => tracing::warn!(%error, "the tombstone scan failed"),
             }
             self.waiting.missed.notified().await;
             sleep(self.waiting.delay.max(SEARCH_PAUSE_MIN)).await;

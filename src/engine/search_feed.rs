@@ -71,7 +71,7 @@ impl SearchFeed<'_> {
         let is_sound = |name: &ObjectName| !(fault::is_planted("damaged_search_entry") && name.key == "damaged");
         let objects =
             entries.keys.into_iter().map(|(position, key)| Some((position, searched_object(key).filter(is_sound)?)));
-        let objects = objects.collect::<Option<_>>().ok_or(StoreError::Damaged { what: "entries of a change feed" })?;
+        let objects = objects.collect::<Option<_>>().ok_or(StoreError::Damaged { what: "change feed entries" })?;
         Ok(Some(Written { objects, next: entries.next, has_more: entries.has_more }))
     }
 

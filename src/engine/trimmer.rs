@@ -17,7 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// Starts the task. It ends when the result is dropped.
 pub(super) fn start(inner: &Arc<Inner>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(task::spawn("the trim of change feeds", run(Arc::downgrade(inner), inner.buckets.changes())))
+    AbortOnDropHandle::new(task::spawn("change feed cleanup", run(Arc::downgrade(inner), inner.buckets.changes())))
 }
 
 async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
@@ -30,10 +30,12 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>) {
             match log.trim().await {
                 Ok(()) => {}
                 Err(error @ StoreError::Damaged { .. }) => {
-                    tracing::warn!(%error, "old entries of change feeds stay until a repair")
+                    tracing::warn!(%error, "old change feed entries cannot be removed until the store is repaired")
                 }
                 // That fails the requests of clients too, and is logged there.
-                Err(error) => tracing::debug!(%error, "old entries of change feeds stay until the next trim"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot remove old change feed entries; the next cleanup will retry")
+                }
             }
             last = Instant::now();
         }

@@ -18,9 +18,9 @@ pub(crate) enum SearchError {
     NoIndex,
     #[error("there is no schema {}", quoted(.0))]
     NoSchema(Bytes),
-    #[error("the name of an index must be ASCII without control characters and '/', and not _dont_index_")]
+    #[error("an index name must be ASCII, must not contain control characters or '/', and must not be _dont_index_")]
     IndexName,
-    #[error("the name of a schema must not be empty, or have a '/'")]
+    #[error("a schema name must not be empty or contain '/'")]
     SchemaName,
     #[error("n_val must be a positive integer")]
     NVal,
@@ -33,7 +33,7 @@ pub(crate) enum SearchError {
     #[error("buckets are attached to this index")]
     Attached(Vec<BucketName>),
     /// The creation goes on.
-    #[error("the index is not ready within {} ms", .0.as_millis())]
+    #[error("the index did not become ready within {} ms", .0.as_millis())]
     NotCreatedInTime(Duration),
     #[error("{0}")]
     Limit(String),
@@ -64,11 +64,11 @@ pub(super) enum UpdateError {
     #[error("{0}")]
     Unusable(String),
     /// The index must be opened again.
-    #[error("its files cannot be used: {0}")]
+    #[error("the index files cannot be used: {0}")]
     Files(io::Error),
     #[error("the disk is too full")]
     DiskFull,
-    #[error("its schema cannot be used: {0}")]
+    #[error("the index schema cannot be used: {0}")]
     Schema(SearchError),
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -77,7 +77,7 @@ pub(super) enum UpdateError {
 impl From<io::Error> for UpdateError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::NotFound => Self::Unusable("its files are missing".to_owned()),
+            io::ErrorKind::NotFound => Self::Unusable("the index files are missing".to_owned()),
             _ => Self::Files(error),
         }
     }

@@ -38,7 +38,7 @@ impl Folder {
 
     /// Checks all files.
     pub(super) fn open(&self, schema: Arc<Schema>) -> Result<(Index, Plan, Progress), UpdateError> {
-        let damaged = || UpdateError::Unusable("the record of its progress is damaged".to_owned());
+        let damaged = || UpdateError::Unusable("the index's progress record is damaged".to_owned());
         self.check_presence()?;
         let index = Index::open(&self.0, schema)?;
         let progress = index.payload()?.as_deref().and_then(decode).ok_or_else(damaged)?;

@@ -44,14 +44,14 @@ impl Following {
 pub(super) fn start(engine: Engine, dir: PathBuf, board: Board) -> Following {
     let stop = CancellationToken::new();
     let stopping = stop.clone().drop_guard();
-    let task = task::spawn("what waits for a search index", async move {
+    let task = task::spawn("the search startup task", async move {
         // A crash may have left the folder of a deleted index.
         let (mut changes, mut may_have_folders) = (engine.buckets().changes(), dir.exists());
         loop {
             if std::mem::take(&mut may_have_folders) || !engine.buckets().catalog().indexes.is_empty() {
                 let own = (engine.clone(), dir.clone(), board.clone(), stop.clone());
                 let work = move || Handle::current().block_on(follow(&own.0, &own.1, &own.2, &own.3));
-                drop(task::spawn_blocking("the follower of search indexes", work).await);
+                drop(task::spawn_blocking("the search indexing task", work).await);
                 board.keep(&[]);
             }
             if stop.run_until_cancelled(changes.changed()).await.is_none() {

@@ -144,6 +144,11 @@ impl Search {
     pub(crate) fn notices(&self) -> Vec<Notice> {
         self.shared.board.report(&self.shared.engine.buckets().catalog(), Status::notice)
     }
+
+    /// The name of the index that a notice describes, or `None` for any other notice.
+    pub(crate) fn index_of(notice: &Notice) -> Option<&str> {
+        notice.name.strip_prefix(Status::NOTICE_PREFIX)
+    }
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl Indexer {
         };
         match (&failure, self.retry_at) {
             (Some(reason), None) => tracing::warn!(index = self.name, reason, "a search index cannot be updated"),
-            (None, Some(_)) => tracing::info!(index = self.name, "a search index is updated again"),
+            (None, Some(_)) => tracing::info!(index = self.name, "search index updates have resumed"),
             _ => {}
         }
         let pause = (began.elapsed() * RETRY_TIMES).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
@@ -220,7 +220,7 @@ impl Indexer {
         let unusable = |reason: &str| UpdateError::Unusable(reason.to_owned());
         if open.progress.origin != origin {
             return Err(unusable(
-                "it was made with another schema, store or default expiry, or before a restore or repair",
+                "the index was built with a different schema, store or default expiry, or before a restore or repair",
             ));
         }
         if self.unusable.is_some() || !open.plan.fits(catalog, id) {
@@ -244,7 +244,7 @@ impl Indexer {
             Some(reason) => {
                 let progress = Progress { origin, position: round.feed.latest()?, ..Progress::default() };
                 let index = self.folder.create(schema)?;
-                tracing::info!(index = self.name, reason, "a search index is built");
+                tracing::info!(index = self.name, reason, "building a search index");
                 round.board.update(self.id(), |status| status.builds += 1);
                 (index, Plan::default(), progress)
             }
@@ -279,7 +279,7 @@ impl Open {
 }
 
 fn log_rejection(index: &str, object: &ObjectName, reason: &str, (count, since): &mut (u32, Instant)) {
-    const MESSAGE: &str = "a search index rejects an object";
+    const MESSAGE: &str = "a search index rejected an object";
     let (count_max, period) = REJECTIONS_LOGGED;
     if since.elapsed() >= period {
         (*count, *since) = (0, Instant::now());

@@ -66,6 +66,9 @@ impl Board {
 }
 
 impl Status {
+    /// Precedes the index name in the name of a notice.
+    pub(super) const NOTICE_PREFIX: &str = "search index ";
+
     /// The index, if it may answer a query that began at this revision.
     pub(super) fn complete_for(&self, asked: Revision) -> Option<&Index> {
         let is_sound = self.failure.is_none() && !self.is_suspect;
@@ -109,6 +112,6 @@ impl Status {
             None if self.failure.is_some() => (text, Some(format!("it {}", self.obstacle()))),
             None => (format!("{text}; it {}", self.obstacle()), None),
         };
-        Notice { name: format!("search index {name}"), text, problem }
+        Notice { name: format!("{}{name}", Self::NOTICE_PREFIX), text, problem }
     }
 }

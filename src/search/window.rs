@@ -34,7 +34,7 @@ struct Entries {
 
 impl Window {
     pub(super) async fn read(feed: SearchFeed<'_>, catalog: &Catalog, after: Position) -> Result<Self, UpdateError> {
-        let gap = || UpdateError::Unusable("it lacks writes that are older than search_retention_ms".to_owned());
+        let gap = || UpdateError::Unusable("the index has fallen behind by more than search_retention_ms".to_owned());
         let (mut objects, began) = (HashMap::<ObjectName, Entries>::default(), Instant::now());
         let (mut end, mut bytes) = (after, 0);
         let has_more = loop {

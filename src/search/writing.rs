@@ -89,7 +89,7 @@ impl Writing {
         }
         match self.merge(engine, slots).await {
             Err(IndexError::Io(error)) => {
-                tracing::warn!(%error, "segments of a search index cannot be merged now");
+                tracing::warn!(%error, "cannot merge search index segments");
                 self.merge_failed = Some(Instant::now());
                 self.close().await;
             }
@@ -123,7 +123,7 @@ impl Writing {
             let slot = if merge.size_bytes <= SMALL_MERGE_BYTES { &slots.small_merge } else { &slots.large_merge };
             let Ok(slot) = slot.clone().try_acquire_owned() else { return Ok(()) };
             let merging = self.writer()?.start_merge(merge)?;
-            self.merges.push(task::spawn_blocking("a merge of a search index", move || {
+            self.merges.push(task::spawn_blocking("a search index merge", move || {
                 let _slot = slot;
                 merging.wait()
             }));

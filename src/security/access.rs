@@ -24,7 +24,7 @@ pub enum NoAccess {
     #[error(transparent)]
     Denied(#[from] Denied),
     /// Other servers may have changed users or permissions, and this server cannot ask the database.
-    #[error("users and permissions cannot be looked up: the database does not answer")]
+    #[error("users and permissions cannot be looked up: the database is not responding")]
     Unknown,
     /// The user has been deleted.
     #[error("Permission denied: There is no user '{0}' any more")]

@@ -51,9 +51,12 @@ pub(crate) enum TlsSupport {
 pub(super) enum LoginError {
     #[error("there is no such user")]
     User,
-    #[error("no source with a known method matches {0}")]
+    #[error("no security source with a supported authentication method matches {0}")]
     Source(IpAddr),
-    #[error("the client has no certificate with the user's name, or uses HTTPS, where none counts")]
+    #[error(
+        "the client sent no certificate with the user's name, or used HTTPS, which does not support certificate \
+         authentication"
+    )]
     Certificate,
     #[error("the user has no password")]
     NoPassword,

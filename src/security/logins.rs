@@ -143,7 +143,7 @@ impl Logins {
             drop((turn, answered));
             checked.ok()
         };
-        let access = task::spawn_blocking("the check of a login", check).await.ok().flatten();
+        let access = task::spawn_blocking("a login check", check).await.ok().flatten();
         // This slows down a client that tries many names.
         if access.is_none() && delays_failures {
             sleep_until(began + PAUSE).await;

@@ -17,7 +17,7 @@ pub struct Network {
 
 /// A text is not a valid network.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{0:?} is not a network: write an address and the length of its mask, as in 10.0.0.0/8 or 2001:db8::/32")]
+#[error("{0:?} is not a network: use CIDR notation, such as 10.0.0.0/8 or 2001:db8::/32")]
 pub struct NetworkError(String);
 
 /// The number of bits before the IPv4 address in an IPv4-mapped IPv6 address.

@@ -42,7 +42,7 @@ pub enum Refusal {
     #[error("No {0} given")]
     Nothing(&'static str),
     /// Groups do not log in.
-    #[error("A group has no password")]
+    #[error("A group cannot have a password")]
     PasswordOfGroup,
     /// Several errors, one per line.
     #[error("{}", lines(.0))]

@@ -40,13 +40,13 @@ pub enum SecurityError {
     #[error("users, groups, sources and grants take more than {RECORD_BYTES_MAX} bytes")]
     TooLarge,
     /// The record comes from a later release.
-    #[error("the users and groups in this data directory are those of a later release")]
+    #[error("the users and groups in this data directory were written by a later release")]
     LaterRelease,
     /// A password cannot be hashed.
     #[error(transparent)]
     Password(#[from] PasswordError),
     /// The system has no random numbers.
-    #[error("no random numbers: {0}")]
+    #[error("cannot generate random numbers: {0}")]
     Random(getrandom::Error),
     /// The store failed.
     #[error(transparent)]
@@ -120,7 +120,7 @@ impl Security {
         let is_new = found.is_none();
         let security = Self::new(Some(store), algorithm, tls, is_new, Arc::new(found.unwrap_or_default()), version);
         if let Some(changes) = changes {
-            task::spawn("what follows users and permissions", follow(changes, Arc::downgrade(&security.0)));
+            task::spawn("the security settings reload task", follow(changes, Arc::downgrade(&security.0)));
         }
         Ok(security)
     }
@@ -224,7 +224,7 @@ impl Security {
                 return Err(SecurityError::TooLarge);
             }
             let (inner, Audit { by, command }) = (self.0.clone(), audit.clone());
-            let writing = task::spawn("a change of users and permissions", async move {
+            let writing = task::spawn("a security settings update", async move {
                 let version = inner.write(record).await?;
                 if inner.store.is_some() {
                     tracing::info!(by, command, "users and permissions were changed");
@@ -273,7 +273,7 @@ impl Security {
         let mut salt = [0; SALT_BYTES];
         getrandom::fill(&mut salt).map_err(SecurityError::Random)?;
         let hash = move || PasswordHash::new(algorithm, salt, password.as_bytes());
-        let hashing = task::spawn_blocking("the hashing of a password", hash);
+        let hashing = task::spawn_blocking("password hashing", hash);
         Ok(hashing.await.map_err(|_| StoreError::Closed)??)
     }
 }
@@ -338,7 +338,7 @@ async fn follow(mut changes: watch::Receiver<u64>, security: Weak<Inner>) {
         if let Err(error) = security.reload_to(version).await {
             // The next attempt often succeeds.
             if !security.is_known() {
-                tracing::warn!(%error, "changed users and permissions cannot be read");
+                tracing::warn!(%error, "cannot reload users and permissions");
             }
             changes.mark_changed();
             drop(security);

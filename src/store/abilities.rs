@@ -44,7 +44,7 @@ impl<'a> Abilities<'a> {
     /// # Errors
     /// When the store cannot keep them.
     pub(crate) fn used_keys(self) -> Result<&'a dyn UsedKeys, StoreError> {
-        self.used_keys.ok_or_else(|| StoreError::failed("it cannot keep idempotency keys"))
+        self.used_keys.ok_or_else(|| StoreError::failed("this store does not support idempotency keys"))
     }
 
     /// Waits until the fence is open, if there is one.

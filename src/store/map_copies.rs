@@ -14,7 +14,7 @@ use crate::domain::dot::Time;
 use crate::support::receipt::StoreError;
 
 const COPIES_MAX: usize = 32;
-const DAMAGED: StoreError = StoreError::Damaged { what: "record of the maps' copies" };
+const DAMAGED: StoreError = StoreError::Damaged { what: "map replication record" };
 
 /// The copies from which a store descends, the latest first.
 #[derive(Default, Serialize, Deserialize)]

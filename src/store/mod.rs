@@ -449,7 +449,7 @@ pub trait Snapshot: Send {
     /// # Errors
     /// When they cannot be read, or the snapshot is not fit for a backup.
     fn records(&mut self) -> StoreFuture<'_, Vec<(Bytes, Bytes)>> {
-        Box::pin(std::future::ready(Err(StoreError::failed("the snapshots of this store have no records"))))
+        Box::pin(std::future::ready(Err(StoreError::failed("this store's snapshots do not include metadata records"))))
     }
 
     /// The partitions of the Atomix maps that have ever been written, in order.

@@ -184,7 +184,8 @@ impl WriteBudget {
         let since_us = self.0.stuck_since_us.load(Ordering::Relaxed);
         let stuck = Duration::from_micros(self.now_us().saturating_sub(since_us));
         (since_us != 0 && stuck >= STALLED_AFTER && self.is_half_used()).then(|| {
-            "writes are stalled: their memory is full; after the next flush, the server resumes by itself".to_owned()
+            "writes are stalled because the write buffer is full; after the next flush, the server resumes by itself"
+                .to_owned()
         })
     }
 

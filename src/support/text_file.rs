@@ -29,15 +29,16 @@ pub(crate) fn read_secret(path: &Path) -> io::Result<Zeroizing<String>> {
     let mut lines = Lines::new(&bytes[..], usize::MAX)?.map(|line| line.map(Zeroizing::new));
     let first = lines.next().transpose()?.unwrap_or_default();
     if first.is_empty() && lines.flatten().any(|line| !line.trim().is_empty()) {
-        return Err(invalid(1, "is empty, but the password must be there"));
+        return Err(invalid(1, "is empty, but must contain the password"));
     }
     Ok(first)
 }
 
 /// A warning if a password has blanks that its author may not have seen.
 pub(crate) fn secret_warning(path: &Path, secret: &str) -> Option<String> {
-    (secret.trim() != secret)
-        .then(|| format!("the password in {path:?} begins or ends with a blank, which is part of it"))
+    (secret.trim() != secret).then(|| {
+        format!("the password in {path:?} begins or ends with whitespace, which is treated as part of the password")
+    })
 }
 
 /// The lines of a text, without their ends. Only one line is in memory at a time.

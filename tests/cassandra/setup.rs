@@ -97,7 +97,7 @@ fn no_tables_are_created_for_more_replicas_than_the_nodes_can_have() {
     let refused =
         |replicas| keyspace.refused(&[("OMBAK_CASSANDRA_REPLICATION", &format!("'{datacenter}': {replicas}"))]);
     let why = refused(99);
-    assert!(why.contains("cannot have 99 replicas") && why.contains("set fewer in cassandra_replication"), "{why}");
+    assert!(why.contains("cannot have 99 replicas") && why.contains("reduce cassandra_replication"), "{why}");
     // This fails if the keyspace exists.
     let replication = format!("{{'class': 'NetworkTopologyStrategy', '{datacenter}': 99}}");
     execute(&[&format!("CREATE KEYSPACE {} WITH replication = {replication}", keyspace.name)]);
@@ -159,7 +159,7 @@ fn a_server_does_not_start_with_unsafe_tables() {
     }
     execute(&[&format!("ALTER TABLE {}.objects WITH gc_grace_seconds = 3600", keyspace.name)]);
     let log = std::fs::read_to_string(keyspace.start().data_dir.with_extension("log")).unwrap();
-    assert_eq!(log.matches("tombstones last less than seven days").count(), 1, "{log}");
+    assert_eq!(log.matches("tombstones are kept for less than seven days").count(), 1, "{log}");
     execute(&[&format!("ALTER TABLE {}.buckets ADD more text", keyspace.name)]);
     assert!(keyspace.refused(&[]).contains(".buckets cannot be used: its columns differ"));
 }
@@ -307,7 +307,7 @@ fn only_a_server_that_runs_alone_may_change_the_defaults_of_buckets() {
     first.signal("TERM");
     assert!(first.wait().success());
     let _second = Server::start_with(&keyspace.env(&keys));
-    assert!(keyspace.refused(&[]).contains("all need the same value"));
+    assert!(keyspace.refused(&[]).contains("must use the same value"));
 
     let run = |env: &[(&str, &str)], arguments: &[&str]| {
         let data_dir = TempDir::new().unwrap();
@@ -319,7 +319,7 @@ fn only_a_server_that_runs_alone_may_change_the_defaults_of_buckets() {
     // The keys that are not set stay.
     let (apply, export) = (["cassandra", "schema", "--apply"], ["export", "--to", "-"]);
     assert_eq!(run(&[], &apply), (true, String::new()));
-    assert!(matches!(run(&[], &export), (false, why) if why.contains("all need the same value")));
+    assert!(matches!(run(&[], &export), (false, why) if why.contains("must use the same value")));
     assert!(run(&keys, &export).0);
     let (_, told) = run(&[("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "2s"), ("OMBAK_CASSANDRA_LEASE_MS", "20s")], &apply);
     assert!(told.contains(r#"expire_after_ms_default was "1000", and is "2000" now"#), "{told}");

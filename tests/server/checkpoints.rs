@@ -198,7 +198,7 @@ fn a_start_refuses_a_table_of_another_copy_and_changes_nothing() {
         let files = format!("{script}; find data -type f | sort | xargs cksum");
         let before = shell(&dir, &files);
         let refusal = Server::try_spawn(serve(&data), &data, &dir.path().join("refusal")).err().unwrap();
-        assert!(refusal.contains(&format!("{} is not the table", table.display())), "{refusal}");
+        assert!(refusal.contains(&format!("{} does not match the list of tables", table.display())), "{refusal}");
         assert_eq!(shell(&dir, &files), before);
         fs::remove_file(dir.path().join("refusal")).unwrap();
     }
@@ -251,7 +251,7 @@ fn a_checkpoint_that_fails_or_is_killed_is_never_served_and_can_be_made_again() 
         assert_eq!((copy.exists(), partial.exists()), (false, code.is_none()));
     }
     let refusal = Server::try_spawn(serve(&partial), &partial, &dir.path().join("log")).err().unwrap();
-    assert!(refusal.contains("not a data directory"), "{refusal}");
+    assert!(refusal.contains("not an Ombak data directory"), "{refusal}");
     fs::create_dir(&copy).unwrap();
     checkpoint(&data, &copy);
     assert!(!partial.exists());

@@ -219,7 +219,7 @@ impl Conductor<'_> {
         self.servers.iter_mut().for_each(Server::kill);
         let log = fs::read_to_string(&self.log).unwrap();
         let is_routine =
-            |line: &&str| line.contains(" INFO ") || line.contains("slow") || line.contains("grows beyond");
+            |line: &&str| line.contains(" INFO ") || line.contains("slow") || line.contains("an object is large");
         let lines: Vec<_> =
             log.lines().filter(|line| !is_routine(line)).map(|line| format!("    {line:.300}")).collect();
         let last = lines[lines.len().saturating_sub(12)..].join("\n");

@@ -83,10 +83,15 @@ pub(super) async fn answer<A: Api>(
     let mut answered = Meter::begin(label.kind, trace.began()).answered(now, outcome, &work);
     let mut traced = trace.answered(now, bytes, outcome.name(), work, info);
     traced.show(|| {
+        let batch_keys = std::mem::take(&mut held.batch_keys);
         let bucket = label.bucket.map(|name| (&name.bucket_type[..], &name.bucket[..]));
-        Sighting::of(bucket, label.key, reason.is_some() || response.body().is_stream(), || {
-            shown(&head, held.excerpt.take())
-        })
+        Sighting::with_batch_keys(
+            bucket,
+            label.key,
+            &batch_keys,
+            reason.is_some() || response.body().is_stream(),
+            || shown(&head, held.excerpt.take()),
+        )
     });
     if let Some(reason) = reason {
         traced.fail(|| reason);

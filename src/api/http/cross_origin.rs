@@ -104,9 +104,13 @@ impl Guests {
 
     /// Whether an origin is in the list. `url` is this origin, or the URL of one of its pages.
     fn has_listed(&self, url: &str) -> bool {
-        let is_same =
-            |listed: &String| listed == ANY || Origin::of(url).is_some_and(|of| Some(of) == Origin::of(listed));
-        self.origins.iter().any(is_same)
+        self.origins.iter().any(|listed| listed == ANY) || self.has_named(url)
+    }
+
+    /// Like [`Self::has_listed`], but ignores `*`.
+    fn has_named(&self, url: &str) -> bool {
+        Origin::of(url)
+            .is_some_and(|origin| self.origins.iter().any(|listed| Origin::of(listed).as_ref() == Some(&origin)))
     }
 
     /// The answer to a preflight request, in which a browser asks whether a page of a listed origin may send a request.
@@ -130,6 +134,15 @@ impl Guests {
         let Some(origin) = self.listed_origin(head) else { return };
         let headers = response.headers_mut();
         headers.insert("access-control-allow-origin", origin.clone());
+        // An `EventSource` cannot set headers, so it depends on the browser's stored login. It only sends GET.
+        // Allowing this for `*` would let any website read data as the logged-in user.
+        let is_get = match head.method {
+            Method::OPTIONS => head.headers.get("access-control-request-method").is_some_and(|method| method == "GET"),
+            _ => head.method == Method::GET,
+        };
+        if is_get && origin.to_str().is_ok_and(|origin| self.has_named(origin)) {
+            headers.insert("access-control-allow-credentials", HeaderValue::from_static("true"));
+        }
         headers.insert("access-control-expose-headers", HeaderValue::from_static(exposed));
         headers.append(HeaderName::from_static("vary"), HeaderValue::from_static("Origin"));
     }

@@ -5,9 +5,9 @@ use thiserror::Error;
 
 #[derive(Debug, Error)]
 pub(super) enum HttpError {
-    #[error("The request names a host that this server is not: see http_hosts.")]
+    #[error("This Host header is not allowed: add the host name to http_hosts.")]
     Misdirected,
-    #[error("A page of another origin may not ask this server: see http_allowed_origins.")]
+    #[error("Requests from this origin are not allowed: add the origin to http_allowed_origins.")]
     Stranger,
     #[error("The body is larger than {bytes_max} bytes.")]
     BodyTooLarge { bytes_max: usize },
@@ -15,7 +15,7 @@ pub(super) enum HttpError {
     BodyTimeout,
     #[error("The body cannot be read: {0}.")]
     Body(hyper::Error),
-    #[error("The body does not have the Content-MD5 of the request.")]
+    #[error("The body does not match the Content-MD5 header.")]
     Checksum,
     #[error("The JSON is in UTF-16: send it in UTF-8.")]
     Utf16,

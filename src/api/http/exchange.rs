@@ -43,6 +43,8 @@ pub(super) struct Held {
     pub(super) closes: bool,
     /// The beginning of the body, while there are monitors.
     pub(super) excerpt: Option<String>,
+    /// The keys of a batch, while there are monitors.
+    pub(super) batch_keys: Vec<Bytes>,
     /// The time for which the request has [waited](Exchange::idle).
     pub(super) idle: Duration,
     /// Why a part of a batch has failed, for the log and monitors.
@@ -55,11 +57,17 @@ impl Held {
         Self { closes: head.is_read() && !body.is_end_stream(), body: Some(body), ..Self::default() }
     }
 
+    pub(super) fn note_batch_keys<'a>(&mut self, keys: impl Iterator<Item = &'a Bytes>) {
+        if monitor::is_on() {
+            self.batch_keys = keys.cloned().collect();
+        }
+    }
+
     /// Keeps the first failure, or the first one that the log should have.
     pub(super) fn note_failed_part(&mut self, error: &dyn Display, severity: Severity) {
         let is_logged = |severity| matches!(severity, Severity::Limit | Severity::Fault);
         if self.failed_part.as_ref().is_none_or(|(_, kept)| is_logged(severity) && !is_logged(*kept)) {
-            self.failed_part = Some((format!("a part of the batch: {error}"), severity));
+            self.failed_part = Some((format!("a write in the batch failed: {error}"), severity));
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) async fn log_in(logins: &Logins, is_secure: bool, head: &Head) -> Res
     }
     let header = head.headers.get("authorization").ok_or(NoLogin::Refused)?.as_bytes();
     let Some((user, password)) = strip_scheme(header, "Basic").and_then(|_| parse_authorization(header)) else {
-        head.caller.log_refused(&"the header Authorization is no Basic login");
+        head.caller.log_refused(&"the Authorization header does not contain valid Basic credentials");
         return Err(NoLogin::Refused);
     };
     let credentials = Credentials::new(user, password, head.caller.peer, None);

@@ -86,6 +86,7 @@ impl HttpService {
             stats,
             address,
             search: None,
+            console_path: None,
         };
         Self { server: Arc::new(Server::new(options, budget, address)), riak: Arc::new(riak), v1: None }
     }
@@ -116,7 +117,8 @@ impl HttpService {
     }
 
     /// The same service, with `/v1` and the console. They get the report and the search that it has now.
-    pub(crate) fn with_v1(self, watches: WatchOptions) -> Self {
+    pub(crate) fn with_v1(mut self, watches: WatchOptions) -> Self {
+        Arc::make_mut(&mut self.riak).console_path = Some(CONSOLE_PATH);
         let RiakApi { engine, service, report, search, .. } = (*self.riak).clone();
         Self {
             v1: Some(Arc::new(Shared { engine, service, report, search, watches, feed_turns: Default::default() })),

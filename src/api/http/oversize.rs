@@ -5,11 +5,12 @@ use bytes::Bytes;
 
 /// The beginning of each such answer, and its sentence.
 const SENTENCES: [(&str, &str); 3] = [
-    ("HTTP/1.1 400 ", "The head of the request is malformed, or did not arrive in time.\n"),
-    ("HTTP/1.1 414 ", "The URL is longer than 65534 bytes. Protocol Buffers can carry longer names.\n"),
+    ("HTTP/1.1 400 ", "The request headers are malformed or did not arrive in time.\n"),
+    ("HTTP/1.1 414 ", "The URL is longer than 65534 bytes. Use the Protocol Buffers API for longer names.\n"),
     (
         "HTTP/1.1 431 ",
-        "The URL and headers are too long, or the headers too many: see http_header_size_bytes_max and http_headers_max.\n",
+        "The URL and headers are too long, or there are too many headers: see http_header_size_bytes_max and \
+         http_headers_max.\n",
     ),
 ];
 

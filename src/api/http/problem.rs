@@ -92,12 +92,12 @@ impl Problem {
     }
 
     pub(super) fn no_such_route() -> Self {
-        Self::new(Code::NO_SUCH_ROUTE, "there is nothing at this path: /v1/openapi.json lists the routes")
+        Self::new(Code::NO_SUCH_ROUTE, "no route matches this path: see /v1/openapi.json for the available routes")
     }
 
     pub(super) fn wrong_method<'a>(allowed: impl IntoIterator<Item = &'a Method>) -> Self {
         let allowed = allowed.into_iter().map(Method::as_str).collect::<Vec<_>>().join(", ");
-        let problem = Self::new(Code::WRONG_METHOD, format_args!("this path takes {allowed}"));
+        let problem = Self::new(Code::WRONG_METHOD, format_args!("method not allowed: this path supports {allowed}"));
         Self { allowed: Some(allowed), ..problem }
     }
 
@@ -203,10 +203,10 @@ impl From<Unmet> for Problem {
     fn from(unmet: Unmet) -> Self {
         let detail = match unmet {
             Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
-            Unmet::Changed | Unmet::Missing(_) => "it has changed, or does not exist",
-            Unmet::Matches(_) | Unmet::Unchanged(_) => "it exists, and matches If-None-Match",
+            Unmet::Changed | Unmet::Missing(_) => "the object has changed or does not exist",
+            Unmet::Matches(_) | Unmet::Unchanged(_) => "the object exists and matches If-None-Match",
         };
-        Self::new(Code::PRECONDITION_FAILED, format_args!("the condition on the object does not hold: {detail}"))
+        Self::new(Code::PRECONDITION_FAILED, format_args!("precondition failed: {detail}"))
     }
 }
 
@@ -224,7 +224,7 @@ impl From<IndexFailure> for Problem {
 
 impl From<Mismatch> for Problem {
     fn from(error: Mismatch) -> Self {
-        Self::new(Code::INVALID, format_args!("the body: {error}"))
+        Self::new(Code::INVALID, format_args!("invalid request body: {error}"))
     }
 }
 
@@ -232,7 +232,9 @@ impl From<InspectError> for Problem {
     fn from(error: InspectError) -> Self {
         match error {
             InspectError::Engine(error) => error.into(),
-            InspectError::NotFound => Self::new(Code::NOT_FOUND, "this key has no counter, set, map or hll"),
+            InspectError::NotFound => {
+                Self::new(Code::NOT_FOUND, "this key does not contain a counter, set, map or hll")
+            }
             InspectError::NoSuchField => Self::new(Code::NO_SUCH_FIELD, error),
             InspectError::NotAMap | InspectError::NotASet | InspectError::NotACollection => {
                 Self::new(Code::WRONG_TYPE, error)
@@ -267,7 +269,7 @@ impl From<PartError> for Problem {
             PartError::Foreign => Self::new(Code::INVALID, error),
             PartError::NotShown(_) => Self::new(
                 Code::OUT_OF_SCOPE,
-                format_args!("{error}: read that with /members or /value, and send its context"),
+                format_args!("{error}: read it with /members or /value, and send the context from that response"),
             ),
         }
     }
@@ -279,7 +281,7 @@ impl From<OperationError> for Problem {
             Fault::Syntax(_) => Self::new(Code::MALFORMED, format_args!("the body {}", error.fault)),
             Fault::TooMany(_) => Self::new(Code::OVER_LIMIT, format_args!("the body {}", error.fault)),
             Fault::Invalid { kind: "object", reason, .. } => {
-                Self::new(Code::INVALID, format_args!("the body: {reason}"))
+                Self::new(Code::INVALID, format_args!("invalid request body: {reason}"))
             }
             Fault::Context => Self::new(Code::INVALID, error.fault),
             _ => Self::new(Code::INVALID, error),
@@ -303,8 +305,10 @@ impl From<HttpError> for Problem {
 impl From<NoLogin> for Problem {
     fn from(error: NoLogin) -> Self {
         match error {
-            NoLogin::Insecure => Self::new(Code::INSECURE, "clients must log in, which needs HTTPS"),
-            NoLogin::Refused => Self::new(Code::NO_LOGIN, "the request has no valid login"),
+            NoLogin::Insecure => {
+                Self::new(Code::INSECURE, "authentication is required and is only available over HTTPS")
+            }
+            NoLogin::Refused => Self::new(Code::NO_LOGIN, "credentials are missing or invalid"),
         }
     }
 }
@@ -331,7 +335,7 @@ fn index_reason(failure: &IndexFailure) -> String {
     match failure {
         IndexFailure::UnknownType { name } => format!("the index `{}` must end in _bin or _int", quoted(name)),
         IndexFailure::NoValue { name } | IndexFailure::Parsing { name, .. } => {
-            format!("the index `{}` cannot have this value", quoted(name))
+            format!("invalid value for the index `{}`", quoted(name))
         }
     }
 }

@@ -33,17 +33,17 @@ impl MetricsToken {
         let header = head.headers.get("authorization").map(|header| header.as_bytes());
         let Some(given) = header.and_then(|header| strip_scheme(header, "Bearer")) else { return false };
         let path = self.0.clone();
-        match spawn_blocking("the reading of a token", move || read(&path)).await {
+        match spawn_blocking("reading the metrics token", move || read(&path)).await {
             Ok(Ok(token)) if token.as_bytes().ct_eq(given).into() => true,
             Ok(Ok(_)) => {
-                head.caller.log_refused(&"its token is not that of metrics_token_file");
+                head.caller.log_refused(&"the token does not match metrics_token_file");
                 false
             }
             Ok(Err(error)) => {
                 tracing::error!(
                     target: "ombak::http::token",
                     %error, path = %self.0.display(),
-                    "nobody can be let in by metrics_token_file"
+                    "cannot use metrics_token_file; all tokens are rejected"
                 );
                 false
             }
@@ -61,7 +61,7 @@ fn read(path: &Path) -> io::Result<String> {
         return Err(io::Error::other("the token must be in the first line, without a comment above it"));
     }
     if token.len() < TOKEN_BYTES_MIN {
-        return Err(io::Error::other(format!("a token has at least {TOKEN_BYTES_MIN} characters")));
+        return Err(io::Error::other(format!("the token must be at least {TOKEN_BYTES_MIN} characters long")));
     }
     Ok(token.to_owned())
 }

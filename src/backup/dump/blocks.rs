@@ -63,7 +63,7 @@ impl<W: Write> BlockWriter<W> {
         let frame = compress(&records, &mut io::sink())?;
         self.write_header(frame, records.size_bytes())?;
         let is_same = compress(&records, &mut self.out)? == frame;
-        if is_same { Ok(()) } else { Err(io::Error::other("a temporary file has changed")) }
+        if is_same { Ok(()) } else { Err(io::Error::other("a temporary file was modified unexpectedly")) }
     }
 
     fn write_header(&mut self, (frame_bytes, checksum): (usize, u32), records_bytes: usize) -> io::Result<()> {
@@ -121,11 +121,12 @@ impl<R: Read> BlockReader<R> {
         let (decompressor, chain) = Default::default();
         let mut reader = Self { input, decompressor, chain, block_bytes_max, read_bytes: 0, block_offset: 0 };
         if !MAGIC.starts_with(&reader.read_up_to(MAGIC.len())?) {
-            return Err(reader.fault("it does not begin as a dump of `ombak backup` does"));
+            return Err(reader.fault("the file is not a dump created by `ombak backup`"));
         }
         let version = reader.read(NUMBER_BYTES)?.get_u32_le();
         if version != VERSION {
-            return Err(reader.fault(format!("it has the format {version}, and this release reads only {VERSION}")));
+            return Err(reader
+                .fault(format!("the dump uses format {version}, but this release supports only format {VERSION}")));
         }
         reader.chain.update(&[MAGIC, &version.to_le_bytes()].concat());
         Ok(reader)
@@ -138,27 +139,28 @@ impl<R: Read> BlockReader<R> {
         let checksum = header.split_off(BLOCK_HEADER_BYTES - NUMBER_BYTES).get_u32_le();
         self.chain.update(&header);
         if header.split_to(BLOCK_MAGIC.len()) != BLOCK_MAGIC || self.chain.clone().finalize() != checksum {
-            return Err(self.fault("the header of the block there is damaged, or the block is not in its place"));
+            return Err(self.fault("the block header is damaged, or the block is out of order"));
         }
         let (frame_bytes, records_bytes) = (header.get_u32_le() as usize, header.get_u32_le() as usize);
         if frame_bytes.max(records_bytes) > self.block_bytes_max {
             let bytes = frame_bytes.max(records_bytes);
-            return Err(self.fault(format!("the block there has {bytes} bytes: raise frame_size_bytes_max to that")));
+            return Err(self
+                .fault(format!("the block is {bytes} bytes long: raise frame_size_bytes_max to at least this size")));
         }
         let frame = self.read(frame_bytes)?;
         if crc32fast::hash(&frame) != header.get_u32_le() {
-            return Err(self.fault(format!("the block from there to byte {} is damaged", self.read_bytes)));
+            return Err(self.fault(format!("the block that ends at byte {} is damaged", self.read_bytes)));
         }
         match self.decompressor.decompress(&frame, records_bytes) {
             Ok(records) if records.len() == records_bytes => Ok(records.into()),
-            _ => Err(self.fault("the block there does not decompress to its size")),
+            _ => Err(self.fault("the block does not decompress to the expected size")),
         }
     }
 
     /// Checks that nothing follows.
     pub(super) fn finish(&mut self) -> Result<(), DumpError> {
         self.block_offset = self.read_bytes;
-        if self.read_up_to(1)?.is_empty() { Ok(()) } else { Err(self.fault("it goes on after its manifest")) }
+        if self.read_up_to(1)?.is_empty() { Ok(()) } else { Err(self.fault("unexpected data after the manifest")) }
     }
 
     /// A fault of the last block.

@@ -30,7 +30,7 @@ pub enum DumpError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The thread that reads has panicked, or nobody takes what it reads.
-    #[error("the work ended early")]
+    #[error("the operation was interrupted")]
     Ended,
 }
 

@@ -80,7 +80,7 @@ impl<R: Read> Reader<R> {
         let (blocks, section) = (BlockReader::new(input, block_bytes_max)?, Section::Maps);
         let (block, record_number, path, ahead, partitions, left_out, summary) = Default::default();
         let mut reader = Self { blocks, block, record_number, section, path, ahead, partitions, left_out, summary };
-        let Kind::Header(header) = reader.record()? else { return Err(reader.fault("is no header")) };
+        let Kind::Header(header) = reader.record()? else { return Err(reader.fault("is not a header")) };
         for partition in &header.partitions {
             let state = decode_partition(partition, header.partition_count).ok_or_else(|| reader.invalid())?;
             reader.partitions.insert(state.partition, state);
@@ -155,7 +155,7 @@ impl<R: Read> Reader<R> {
                 }
                 (Kind::Manifest(manifest), _) if self.block.is_empty() => {
                     if manifest != self.summary.records {
-                        return Err(self.fault("is a manifest that counts other records than the dump has"));
+                        return Err(self.fault("is a manifest whose record counts do not match the dump"));
                     }
                     self.blocks.finish()?;
                     self.section = Section::End;
@@ -208,6 +208,6 @@ impl<R: Read> Reader<R> {
     }
 
     fn fault(&self, what: &str) -> DumpError {
-        self.blocks.fault(format!("record {} of the block there {what}", self.record_number))
+        self.blocks.fault(format!("record {} of the block {what}", self.record_number))
     }
 }

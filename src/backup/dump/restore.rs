@@ -52,7 +52,7 @@ pub(crate) async fn check_empty(mut snapshot: Box<dyn Snapshot>) -> Result<(), D
     } else {
         return Ok(());
     };
-    Err(DumpError::Refused(format!("the store is not empty: it has {found}. Nothing was changed")))
+    Err(DumpError::Refused(format!("the store is not empty: it contains {found}. Nothing was changed")))
 }
 
 /// Puts the objects and Atomix maps of a dump into a store that is not open yet. This blocks.
@@ -177,7 +177,7 @@ impl Target {
         if self.may_have_floors && !self.loader.are_live(name, cells).await.map_err(failed)? {
             let object = shown_object(name);
             return Err(DumpError::Refused(format!(
-                "{object} was deleted in this store, and the deletion hides what is restored: use a new keyspace"
+                "{object} was deleted in this store, and its tombstone hides the restored data: use a new keyspace"
             )));
         }
         Ok(())

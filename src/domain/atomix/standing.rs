@@ -26,13 +26,13 @@ pub(crate) enum Refusal {
     NotPrimary(Option<String>),
     #[error("no group of the cluster has partition {0}")]
     Unclaimed(u32),
-    #[error("the primary is handing over")]
+    #[error("the primary is handing over to another member")]
     HandingOver,
-    #[error("the primary waits for its backups after a takeover")]
+    #[error("the primary is waiting for its backups after a failover")]
     TakingOver,
-    #[error("the primary has not reached etcd in time")]
+    #[error("the primary could not reach etcd in time")]
     NoLease,
-    #[error("the primary cannot change the view")]
+    #[error("the primary cannot update the group's membership")]
     ViewUnchanged,
     #[error("too few members are in sync: {found} of {needed}")]
     TooFew { found: usize, needed: usize },

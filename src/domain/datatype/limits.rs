@@ -29,27 +29,25 @@ pub struct UpdateLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum LimitError {
     /// The update names too many members and fields.
-    #[error("an update may name {max} members and fields")]
+    #[error("an update is limited to {max} members and fields")]
     Elements {
         /// The limit.
         max: usize,
     },
     /// A member is too long.
-    #[error("a member may have {max} bytes")]
+    #[error("a member is limited to {max} bytes")]
     Member {
         /// The limit.
         max: usize,
     },
     /// A field's name is too long.
-    #[error("the name of a field may have {max} bytes")]
+    #[error("a field name is limited to {max} bytes")]
     FieldName {
         /// The limit.
         max: usize,
     },
     /// The names of outer fields have too many bytes.
-    #[error(
-        "the names around the members and fields of an update may have {max} bytes in all, counted for each of them"
-    )]
+    #[error("the full paths of all members and fields in an update are limited to {max} bytes in total")]
     Names {
         /// The limit.
         max: usize,

@@ -57,13 +57,13 @@ pub(crate) enum Verdict {
 /// How both sides have changed. The object stays as it is here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Conflict {
-    #[error("it was written here before it was imported")]
+    #[error("the object was written locally before it was imported")]
     WrittenBefore,
-    #[error("it has changed both there and here")]
+    #[error("the object has changed both in the source and locally")]
     BothWritten,
-    #[error("it has changed there, but was removed here")]
+    #[error("the object has changed in the source but was deleted locally")]
     RemovedHere,
-    #[error("it is gone there, but was written here")]
+    #[error("the object was deleted in the source but has changed locally")]
     RemovedThere,
 }
 

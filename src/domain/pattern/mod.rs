@@ -134,9 +134,9 @@ mod tests {
         }
         // With these, PCRE gives up matches that a linear search finds.
         for pattern in ["a*+a", "^(?>a|ab)$", r"\w++\b", "(?:(?>a|ab)){2}"] {
-            assert!(refused(pattern.as_bytes()).contains("that matters"), "{pattern}");
+            assert!(refused(pattern.as_bytes()).contains("that affects the match"), "{pattern}");
         }
-        assert!(refused(br"a$\n").contains("behind $"));
+        assert!(refused(br"a$\n").contains("after $"));
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl Node {
             }
             // The expression below consumes the newline, so the rest of the pattern could not match it.
             Self::End if rest.is_some_and(|next| next.has(b'\n')) => {
-                return Err(unsupported("a newline behind $ is not supported"));
+                return Err(unsupported("a newline after $ is not supported"));
             }
             Self::End => out.push_str(r"(?:\n?\z)"),
             Self::VeryEnd => out.push_str(r"\z"),
@@ -93,7 +93,9 @@ impl Node {
             }
             Self::Keep(node) if node.may_keep(rest) => node.write(rest, out)?,
             Self::Keep(_) => {
-                return Err(unsupported("a possessive quantifier or atomic group that matters is not supported"));
+                return Err(unsupported(
+                    "a possessive quantifier or atomic group that affects the match is not supported",
+                ));
             }
         }
         Ok(())

@@ -232,11 +232,11 @@ impl BucketProps {
             Hook::Name(name) => String::from_utf8_lossy(name).into_owned(),
         };
         let refused = |hook| {
-            format!("the precommit hook {} cannot run here, so writes are refused until you remove it", name(hook))
+            format!("Ombak cannot run the precommit hook {}, so writes are refused until you remove it", name(hook))
         };
         let skipped: Vec<_> = self.postcommit.iter().map(name).collect();
         let skipped =
-            (!skipped.is_empty()).then(|| format!("postcommit hooks do not run here: {}", skipped.join(", ")));
+            (!skipped.is_empty()).then(|| format!("Ombak does not run postcommit hooks: {}", skipped.join(", ")));
         self.needed_precommit_hook().map(refused).into_iter().chain(skipped).collect()
     }
 

@@ -174,7 +174,7 @@ fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
     let reason = match property {
         Property::Unfit(error) => return Some(error.clone()),
         _ if property.size_bytes() > PROPERTY_BYTES_MAX => {
-            Reason::Text(format!("a property may have {PROPERTY_BYTES_MAX} bytes"))
+            Reason::Text(format!("a property is limited to {PROPERTY_BYTES_MAX} bytes"))
         }
         Property::NVal(0) | Property::OldVclock(0) | Property::BigVclock(0) | Property::SmallVclock(0) => {
             Reason::Atom("not_integer")

@@ -132,7 +132,7 @@ fn field_name(terms: &mut Terms) -> Result<FieldName, StateError> {
         b"riak_dt_map" => FieldKind::Map,
         b"riak_dt_od_flag" => FieldKind::Flag,
         b"riak_dt_orswot" => FieldKind::Set,
-        _ => return malformed("a field has an unknown kind"),
+        _ => return malformed("a field has an unknown type"),
     };
     Ok(FieldName { name, kind })
 }
@@ -142,7 +142,7 @@ fn register(terms: &mut Terms) -> Result<RegisterValue, StateError> {
     let value = match terms.token()? {
         Token::Binary(value) => Some(value),
         Token::Atom(word) if word == "undefined" => None,
-        _ => return malformed("a register has no binary"),
+        _ => return malformed("a register value is not a binary"),
     };
     Ok(RegisterValue { value, assigned: Time(terms.number()?) })
 }

@@ -77,7 +77,7 @@ impl State {
             (Self::Flag(a), Self::Flag(b)) => Self::Flag(a.merge(b, steps)?),
             (Self::Set(a), Self::Set(b)) => Self::Set(a.merge(b, steps)?),
             (Self::Map(a), Self::Map(b)) => Self::Map(a.merge(b, steps)?),
-            _ => return Err(StateError::Malformed("its parts are of different kinds")),
+            _ => return Err(StateError::Malformed("the states to merge have different data types")),
         })
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn inflated(term: Bytes, bytes: &mut Budget) -> Result<Bytes, StateEr
     plain.put_u8(VERSION);
     match decoder.by_ref().take(length as u64 + 1).read_to_end(&mut plain) {
         Ok(read) if read == length && decoder.into_inner().is_empty() => Ok(plain.into()),
-        _ => malformed("its compressed term is broken"),
+        _ => malformed("its compressed term is corrupt"),
     }
 }
 
@@ -47,7 +47,7 @@ impl<'a> Terms<'a> {
     ) -> Result<T, StateError> {
         let mut terms = Self { reader: Reader::new(term)?, ahead: None, items };
         let value = read(&mut terms)?;
-        if terms.reader.bytes_left() == 0 { Ok(value) } else { malformed("bytes follow its term") }
+        if terms.reader.bytes_left() == 0 { Ok(value) } else { malformed("unexpected bytes after the Erlang term") }
     }
 
     pub(super) fn token(&mut self) -> Result<Token, StateError> {
@@ -132,13 +132,15 @@ impl<'a> Terms<'a> {
                 self.list(|terms| {
                     found += 1;
                     // An entry is `[Key | Value]`. If the value is a list, its elements follow the key.
-                    let Token::List(length @ 1..) = terms.token()? else { return malformed("a dict has no pair") };
+                    let Token::List(length @ 1..) = terms.token()? else {
+                        return malformed("a dict entry is not a key-value pair");
+                    };
                     let key = key(terms)?;
                     terms.ahead = (length > 1).then(|| Token::List(length - 1));
                     value(terms, key)
                 })?;
             }
         }
-        if found == size { Ok(()) } else { malformed("a dict has another size than it says") }
+        if found == size { Ok(()) } else { malformed("a dict does not match its declared size") }
     }
 }

@@ -132,7 +132,7 @@ impl Decoder {
         for is_decrement in [false, true] {
             let length = own.try_get_u32().ok().map(|length| length as usize).filter(|length| *length <= own.len());
             let Some(half) = length.map(|length| own.split_to(length)).filter(|half| half.starts_with(&HALF)) else {
-                return malformed("a half of its counter is missing");
+                return malformed("the counter's increments or decrements are missing");
             };
             let term = inflated(half.slice(HALF.len()..), &mut self.bytes)?;
             Terms::whole(&term, &mut self.items, |terms| {
@@ -143,7 +143,7 @@ impl Decoder {
                 })
             })?;
         }
-        if own.is_empty() { Ok(Root::Counter(shares)) } else { malformed("bytes follow its counter") }
+        if own.is_empty() { Ok(Root::Counter(shares)) } else { malformed("unexpected bytes after the counter") }
     }
 
     /// The cells of all states, and the names of their actors. There are no cells if there was no state.

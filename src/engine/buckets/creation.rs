@@ -226,8 +226,8 @@ impl Buckets {
             return Ok(());
         }
         let text = format!(
-            "already_active: this ready-made type has objects or bucket properties, so its {property} cannot change. \
-             Choose another name. With create_default_types = false, a new server has no ready-made types"
+            "already_active: this predefined type has objects or bucket properties, so its {property} cannot change. \
+             Choose another name, or start a new server with create_default_types = false"
         );
         Err(refusal(property, text))
     }

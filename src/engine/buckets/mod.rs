@@ -32,10 +32,10 @@ pub(crate) use self::records::{CatalogChange, SearchSettings, decode_bucket_reco
 #[derive(Debug, Error)]
 pub enum CreateError {
     /// The name is reserved.
-    #[error("the name may not be used")]
+    #[error("this name is not allowed")]
     Reserved,
     /// The type is active already.
-    #[error("the type is active already")]
+    #[error("the bucket type is already active")]
     AlreadyActive,
     /// The properties contradict each other.
     #[error(transparent)]
@@ -99,7 +99,7 @@ struct Shared {
 /// The pause after a failure to read what others have changed.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 const OLD_WRITERS: &str =
-    "a server of an earlier release runs, whose writes the change feed would miss: upgrade all servers first";
+    "the change feed would miss writes from a server that is running an earlier release: upgrade all servers first";
 
 impl Shared {
     fn known(&self) -> RwLockReadGuard<'_, Known> {
@@ -165,7 +165,7 @@ async fn follow(mut changes: watch::Receiver<u64>, shared: Weak<Shared>) {
         if let Err(error) = shared.reload_to(version).await {
             // The next attempt often succeeds.
             if !shared.store.knows_records() {
-                tracing::warn!(%error, "changed bucket types and properties cannot be read");
+                tracing::warn!(%error, "cannot reload bucket types and properties");
             }
             changes.mark_changed();
             drop(shared);
@@ -192,7 +192,7 @@ impl Buckets {
         let known = RwLock::new(known);
         let shared = Arc::new(Shared { store, known, changing: Arc::default(), changed: watch::Sender::new(()) });
         if let Some(changes) = changes {
-            task::spawn("what follows the records", follow(changes, Arc::downgrade(&shared)));
+            task::spawn("the bucket property reload task", follow(changes, Arc::downgrade(&shared)));
         }
         Ok(Self { n_val_default, name_size_bytes_max, default_props: Arc::new(default_props), shared })
     }
@@ -265,7 +265,7 @@ impl Buckets {
                 return Err(PropsError(vec![PropertyError::new(property, Reason::Text(OLD_WRITERS.to_owned()))]).into());
             }
             let shared = self.shared.clone();
-            let writing = task::spawn("a change of bucket properties", async move {
+            let writing = task::spawn("a bucket property update", async move {
                 let written = shared.write(change, epochs).await;
                 drop(turn);
                 written
@@ -557,7 +557,7 @@ mod tests {
         assert_eq!((props.n_val, props.w, &props.others["x"][..]), (2, Quorum::QUORUM.0, "[1]"));
         write(r#"{"version": 3, "active": "no"}"#).await;
         let refused = load(store.clone()).await.err().unwrap();
-        assert_eq!(refused.to_string(), "the bucket properties in this data directory are those of a later release");
+        assert_eq!(refused.to_string(), "the bucket properties in this data directory were written by a later release");
     }
 
     #[tokio::test]

@@ -176,7 +176,7 @@ async fn entries_last_for_their_retention_and_then_leave_one_row() {
     assert_eq!(early.catch_up(&second, 1000).await.unwrap(), 100);
     sleep(135 * MINUTE).await;
     retain(&first, 1000).await.unwrap();
-    assert!(late.catch_up(&first, 1000).await.unwrap_err().to_string().contains("no longer has the entries"));
+    assert!(late.catch_up(&first, 1000).await.unwrap_err().to_string().contains("already been removed"));
     let mut rows = 0;
     for partition in first.cluster.own_partitions() {
         let query =

@@ -70,7 +70,7 @@ impl Inner {
         receipt: &mut Receipt,
     ) -> Result<Option<Record>, EngineError> {
         let entry = self.entry(Topic::Object(name), receipt).await?;
-        let unknown = EngineError::LaterRelease { what: "records of imports" };
+        let unknown = EngineError::LaterRelease { what: "import records" };
         entry.map(|(_, bytes)| Record::decode(bytes).ok_or(unknown)).transpose()
     }
 
@@ -116,7 +116,7 @@ impl Inner {
         };
         // The future is large, and few requests need it.
         Box::pin(noted).await.map_err(|error| {
-            tracing::warn!(target: "ombak::engine::ledger", %error, "the ledger of imports cannot be used");
+            tracing::warn!(target: "ombak::engine::ledger", %error, "cannot access the import ledger");
             // The client's write was made, so the error must not deny that.
             EngineError::Timeout
         })

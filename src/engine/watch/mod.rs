@@ -81,7 +81,7 @@ impl Engine {
         if let Some(mailbox) = self.inner.watched.join(name, join) {
             let feed =
                 Feed { engine: self.clone(), name: name.detached(), mailbox, interval: options.interval, encode };
-            drop(task::spawn("the feed of a watched object", feed.run()));
+            drop(task::spawn("an object watch", feed.run()));
         }
         Ok(Watch { told: joined.await.map_err(|_| WatchError::Ended)?, _permit })
     }

@@ -14,11 +14,11 @@ use crate::engine::error::EngineError;
 /// Why a watch does not begin, or ends.
 #[derive(Clone, Debug, Error)]
 pub(crate) enum WatchError {
-    #[error("this server has as many watchers as it may: see watchers_max")]
+    #[error("too many watchers on this server: see watchers_max")]
     Crowded,
     #[error(transparent)]
     Engine(Arc<EngineError>),
-    #[error("a fault in the program ended the watch")]
+    #[error("the watch ended because of an internal error")]
     Ended,
 }
 

@@ -31,7 +31,7 @@ impl Pattern {
         let limit = Some(PATTERN_BYTES_MAX);
         let config = dense::Config::new().start_kind(StartKind::Anchored).match_kind(MatchKind::All).accelerate(false);
         let refusal =
-            || QueryError("a wildcard or regular expression is too complex, or has a range that runs backwards".into());
+            || QueryError("a wildcard or regular expression is too complex or contains a reversed range".into());
         let dfa = dense::Builder::new()
             .configure(config.dfa_size_limit(limit).determinize_size_limit(limit))
             .syntax(syntax::Config::new().dot_matches_new_line(true).nest_limit(PATTERN_DEPTH_MAX))

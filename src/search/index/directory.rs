@@ -43,7 +43,7 @@ impl Writes {
 
     fn run<T>(&self, write: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         if self.are_stopped.load(Ordering::Relaxed) {
-            return Err(io::Error::other("the writer of the index was closed"));
+            return Err(io::Error::other("the index writer was closed"));
         }
         write().inspect_err(|error| self.note(error))
     }

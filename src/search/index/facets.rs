@@ -65,7 +65,7 @@ impl Counter<'_> {
 
     fn of_values(&self, target: &Target, facet: &FieldFacet) -> Result<ValueCounts, IndexError> {
         if !facet.prefix.is_empty() && target.scalar != Scalar::Str {
-            return Err(QueryError("facet.prefix needs a field of strings or text".into()).into());
+            return Err(QueryError("facet.prefix requires a string or text field".into()).into());
         }
         let (range, segments) = (terms::with_prefix(&target.name, &facet.prefix), &self.view.segments);
         let indexes = segments.iter().map(|segment| segment.reader.inverted_index(layout::field_of(target)));

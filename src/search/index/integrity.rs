@@ -49,7 +49,7 @@ impl Stamps {
     /// A file that was deleted does no harm, since its mapping stays.
     pub(super) fn check(&self) -> Result<(), IndexError> {
         match self.0.iter().any(|(file, known)| stamp(file).is_some_and(|now| now != *known)) {
-            true => Err(IndexError::Damaged("another program has changed its files".into())),
+            true => Err(IndexError::Damaged("another program has changed the index files".into())),
             false => Ok(()),
         }
     }

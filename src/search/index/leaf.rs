@@ -126,7 +126,7 @@ impl Weight for Leaf {
     }
 
     fn explain(&self, _: &SegmentReader, _: DocId) -> tantivy::Result<Explanation> {
-        Err(TantivyError::InvalidArgument("scores are not explained".into()))
+        Err(TantivyError::InvalidArgument("score explanations are not supported".into()))
     }
 }
 

@@ -157,7 +157,7 @@ fn look_up(column: &BytesColumn, ranks: &[u32], missing: &[u8], loan: &mut Loan)
         }
     })?;
     loan.meter.check()?;
-    if has_all { Ok(terms) } else { Err(IndexError::Damaged("a column lacks a term".into())) }
+    if has_all { Ok(terms) } else { Err(IndexError::Damaged("a term is missing from an index column".into())) }
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -85,7 +85,7 @@ impl Builder {
 
     fn add_to(&mut self, schema: &Schema, name: &str, value: &str) -> Result<(), Rejection> {
         check_name(name.as_bytes())?;
-        let field = schema.field(name).ok_or_else(|| Rejection::of_field(name, "the schema does not have it"))?;
+        let field = schema.field(name).ok_or_else(|| Rejection::of_field(name, "the field is not in the schema"))?;
         if !field.is_indexed && !field.is_stored && field.is_multi_valued {
             return Ok(());
         }

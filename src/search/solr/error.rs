@@ -22,7 +22,7 @@ impl Rejection {
     }
 
     pub(crate) fn too_large() -> Self {
-        Self("it is too large for the memory of search".into())
+        Self("the document exceeds the search memory limit".into())
     }
 
     /// Whether more memory may help.

@@ -123,7 +123,7 @@ pub(crate) fn parameters(
 pub(crate) fn check_size(parameters: usize, bytes: usize) -> Result<(), QueryError> {
     if parameters > PARAMETERS_MAX || bytes > REQUEST_BYTES_MAX {
         return Err(QueryError(format!(
-            "a query may have {PARAMETERS_MAX} parameters with {REQUEST_BYTES_MAX} bytes in all"
+            "a query is limited to {PARAMETERS_MAX} parameters and {REQUEST_BYTES_MAX} bytes in total"
         )));
     }
     Ok(())

@@ -67,7 +67,7 @@ fn missing(schema: &Schema, name: &str, is_descending: bool) -> Result<Missing, 
     } else if field.is_multi_valued {
         refuse("multivalued field")
     } else if !field.is_sortable() {
-        refuse("a field of text that is split into tokens")
+        refuse("a tokenized text field")
     } else if field.sorts_missing_last || field.sorts_missing_first {
         Ok(if field.sorts_missing_last == is_descending { Missing::Lowest } else { Missing::Highest })
     } else {

@@ -161,7 +161,7 @@ fn what_is_not_supported_or_too_large_is_refused_by_name() {
         ("q", &"(".repeat(100_000), "nested"),
         ("q", &format!("a_s:/{}/", "(".repeat(1000)), "brackets"),
         ("q", &format!("a_t:{}", "x-".repeat(50_000)), "too many terms"),
-        ("q", &"x".repeat(300_000), "bytes in all"),
+        ("q", &"x".repeat(300_000), "bytes in total"),
     ] {
         let error = parsed(&schema, name, value).unwrap_err().0;
         assert!(error.contains(reason) && error.len() < 400, "{error}");

@@ -97,12 +97,12 @@ impl Drop for Claim {
             return;
         }
         let (claims, claimed, holder, lingers) = (self.claims.clone(), self.claimed.clone(), self.holder, self.lingers);
-        task::spawn("what gives up a claim", async move {
+        task::spawn("the claim release task", async move {
             if !lingers.is_zero() {
                 sleep(lingers).await;
             }
             if let Err(error) = claims.database.give_up(&claimed, holder).await {
-                tracing::debug!(%error, "a claim stays until the database forgets it");
+                tracing::debug!(%error, "cannot release the claim on an object; it will expire in the database");
             }
         });
     }

@@ -31,7 +31,7 @@ impl Cleaner {
     /// Starts the task that removes names. Each name waits for `delay`.
     pub(super) fn start(reader: &Arc<Reader>, names: &Arc<Names>, delay: Duration) -> Self {
         let (waiting, due) = mpsc::channel(WAITING_MAX);
-        task::spawn("what removes old names", run(Arc::downgrade(reader), Arc::downgrade(names), due));
+        task::spawn("the key list cleanup task", run(Arc::downgrade(reader), Arc::downgrade(names), due));
         Self { delay, waiting }
     }
 
@@ -57,7 +57,7 @@ async fn run(reader: Weak<Reader>, names: Weak<Names>, mut due: mpsc::Receiver<(
         let cleaning = together.drain(..).map(async |(_, name)| names.clean(&name, effort).await);
         for cleaned in join_all(cleaning).await {
             if let Err(error) = cleaned {
-                tracing::debug!(%error, "an old name stays");
+                tracing::debug!(%error, "cannot remove a stale key list entry");
             }
         }
         drop((reader, names));

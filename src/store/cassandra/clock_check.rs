@@ -69,8 +69,11 @@ impl ClockCheck {
         if self.was_right.swap(is_right, Ordering::AcqRel) != is_right {
             let behind_us = self.behind_us();
             match is_right {
-                true => tracing::info!("the clock is right again"),
-                false => tracing::error!(behind_us, "the clock is off: nothing is written until it is right"),
+                true => tracing::info!("the clock is back in sync with the cluster"),
+                false => tracing::error!(
+                    behind_us,
+                    "the clock is out of sync with the cluster; writes are refused until it is corrected"
+                ),
             }
         }
         Ok(())

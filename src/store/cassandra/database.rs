@@ -238,7 +238,7 @@ pub struct ClockReading {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DatabaseError {
     /// Fewer replicas are available than needed, or no node could be reached. Nothing was changed.
-    #[error("{had} of {wanted} replicas are there")]
+    #[error("{had} of {wanted} replicas are available")]
     Unavailable {
         /// How many are needed.
         wanted: u32,
@@ -246,7 +246,7 @@ pub enum DatabaseError {
         had: u32,
     },
     /// Fewer replicas than needed have answered in time.
-    #[error("{had} of {wanted} replicas answered in time")]
+    #[error("{had} of {wanted} replicas responded in time")]
     TimedOut {
         /// How many are needed.
         wanted: u32,
@@ -254,7 +254,7 @@ pub enum DatabaseError {
         had: u32,
     },
     /// Some replicas have reported a failure.
-    #[error("{had} of {wanted} replicas did it, and others failed: {reason}")]
+    #[error("{had} of {wanted} replicas succeeded, and others failed: {reason}")]
     Failed {
         /// How many are needed.
         wanted: u32,
@@ -264,19 +264,19 @@ pub enum DatabaseError {
         reason: String,
     },
     /// There are more deletions between the rows of a page than the database accepts.
-    #[error("too many deletions lie between the rows")]
+    #[error("the read scanned too many tombstones")]
     TooManyDeletions,
     /// The database is overloaded.
-    #[error("the database has too much to do")]
+    #[error("the database is overloaded")]
     Overloaded,
     /// The connection was lost before the answer.
-    #[error("no answer: {reason}")]
+    #[error("no response: {reason}")]
     Broken {
         /// The reason.
         reason: String,
     },
     /// The database refuses the request. A repetition would not help.
-    #[error("the database refuses it: {reason}")]
+    #[error("the database rejected the request: {reason}")]
     Refused {
         /// The message of the database.
         reason: String,

@@ -159,7 +159,7 @@ impl Leases {
         }
         if !self.has_right_time() {
             // With a wrong clock, the server does not know which leases have ended.
-            return Err(DatabaseError::Refused { reason: "the clock is off".to_owned() });
+            return Err(DatabaseError::Refused { reason: "the clock is out of sync".to_owned() });
         }
         if let Some(lease) = self.lasting(Duration::ZERO)
             && self.renew(lease, flights.sent()).await?

@@ -269,10 +269,13 @@ impl CassandraStore {
         let identity = database.identity().await.map_err(|error| error.told(true))?;
         let is_closed = Arc::new(AtomicBool::new(false));
         let heartbeat = Heartbeat::new(writer.clone(), options.holder, options.lease, is_closed.clone());
-        task::spawn("what keeps the lease", keep_lease(Arc::downgrade(&reader), options.lease / 5));
-        task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
-        task::spawn("what publishes the progress", publish_progress(Arc::downgrade(&reader), writes_ended));
-        task::spawn("what follows the records", records::follow(Arc::downgrade(&records), records.checks.clone()));
+        task::spawn("the lease renewal task", keep_lease(Arc::downgrade(&reader), options.lease / 5));
+        task::spawn("the clock check task", check_clock(Arc::downgrade(&reader), options.lease / 5));
+        task::spawn("the write progress publisher", publish_progress(Arc::downgrade(&reader), writes_ended));
+        task::spawn(
+            "the bucket property reload task",
+            records::follow(Arc::downgrade(&records), records.checks.clone()),
+        );
         Ok(Self { identity, options, reader, writer, records, claims, keys, heartbeat, is_closed, fence: None })
     }
 
@@ -395,7 +398,7 @@ impl CassandraStore {
         }
         // The write has its own deadline. The deletion of old index entries comes after it.
         match in_remote_store(timeout(self.time_to_write(demand) * 2, task::finished("a write", writing))).await {
-            Ok(written) => written.unwrap_or_else(|_| Err(StoreError::failed("a write ended early"))),
+            Ok(written) => written.unwrap_or_else(|_| Err(StoreError::failed("a write was interrupted"))),
             Err(_) => Err(StoreError::Unanswered { wanted: demand.level.wanted, had: 0 }),
         }
     }
@@ -433,7 +436,7 @@ async fn check_clock(reader: Weak<Reader>, pause: Duration) {
         sleep(pause).await;
         let Some(reader) = reader.upgrade() else { return };
         if let Err(error) = reader.leases.check_clock().await {
-            tracing::debug!(%error, "the clocks of the database cannot be read");
+            tracing::debug!(%error, "cannot read the clocks of the database nodes");
         }
     }
 }
@@ -453,10 +456,10 @@ impl StoreBase for CassandraStore {
 
     fn problem(&self) -> Option<String> {
         if !self.reader.leases.has_right_time() {
-            return Some("the server's clock differs too much from those of the cluster".to_owned());
+            return Some("the server's clock differs too much from the cluster's clocks".to_owned());
         }
         let has_lease = !self.reader.leases.left().is_zero();
-        (!has_lease).then(|| "the server's lease has ended, and the cluster does not renew it".to_owned())
+        (!has_lease).then(|| "the server's lease has expired and cannot be renewed".to_owned())
     }
 
     fn durable_counts(&self) -> DurableCounts {

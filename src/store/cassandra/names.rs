@@ -186,7 +186,7 @@ impl Names {
         let mutation = Mutation { partition: self.partition(&name), changes: self.cleared(listed, &columns) };
         if let Err(error) = self.reader.requests.write(&mutation, effort).await {
             // The next listing tries again.
-            tracing::debug!(%error, "an old name stays");
+            tracing::debug!(%error, "cannot remove a stale key list entry");
         }
         Ok(exists && listed.is_named)
     }
@@ -380,7 +380,7 @@ impl Names {
         }
         let mutation = Mutation { partition: buckets_of(bucket_type), changes: self.cleared(listed, &[WHOLE]) };
         if let Err(error) = self.reader.requests.write(&mutation, effort).await {
-            tracing::debug!(%error, "the name of an empty bucket stays");
+            tracing::debug!(%error, "cannot remove an empty bucket from the bucket list");
         }
     }
 }

@@ -226,7 +226,10 @@ impl Reader {
     fn check_own(&self, at: &Beginning, shown: &Shown) {
         let Some(Dot { actor, .. }) = at.own else { return };
         if self.leases.is_held(actor) && shown.time_of(actor).is_some_and(|time| time > self.flights.sent()) {
-            tracing::error!(actor = actor.0, "another server writes as this one: it goes on as another actor");
+            tracing::error!(
+                actor = actor.0,
+                "another server is writing with this server's actor ID; switching to a new actor ID"
+            );
             self.leases.drop_actor(actor);
         }
     }

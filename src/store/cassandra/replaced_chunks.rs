@@ -36,7 +36,7 @@ impl ReplacedChunks {
             stopping.run_until_cancelled(sleep(GRACE_PERIOD)).await;
             let effort = reader.requests.quorum_within(reader.bounds.write_deadline);
             if let Err(error) = reader.requests.write(&deletion, effort).await {
-                tracing::debug!(%error, "the chunks of a replaced value stay");
+                tracing::debug!(%error, "cannot delete the chunks of a replaced value");
             }
         });
         task::spawn("the deletion of replaced chunks", deleting);

@@ -216,7 +216,7 @@ pub(super) fn fault_of(found: &[FoundTable], is_main: bool) -> Option<(&'static 
             column_text(&column.name, &column.kind, &column.role, place, column.order == "asc")
         });
         if columns.collect::<BTreeSet<_>>() != shape.columns() {
-            return Some((shape.name, "its columns differ from those of this release"));
+            return Some((shape.name, "its columns differ from the schema that this release expects"));
         }
         if table.gc_grace_seconds == 0 {
             return Some((shape.name, "its gc_grace_seconds is 0, so deleted data would come back"));

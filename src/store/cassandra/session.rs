@@ -176,7 +176,7 @@ impl CassandraSession {
         if let Entry::Vacant(entry) = known.prepared.entry(key) {
             entry.insert(None);
             let (session, known, text) = (self.session.clone(), self.known.clone(), text.clone());
-            task::spawn("what prepares a statement", async move {
+            task::spawn("statement preparation", async move {
                 let prepared = session.prepare(text).await;
                 let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
                 match prepared {

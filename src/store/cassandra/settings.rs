@@ -96,7 +96,12 @@ pub(super) async fn agree_on(
     }
     for (name, here, found) in differing {
         replace(session, options, name, here).await?;
-        tracing::info!(name, from = found, to = here, "no other server runs, so the keyspace's setting has changed");
+        tracing::info!(
+            name,
+            from = found,
+            to = here,
+            "updated the keyspace setting to this server's value, because no other server is running"
+        );
     }
     Ok(claims)
 }
@@ -107,8 +112,8 @@ fn scope(claims: bool) -> &'static str {
 
 fn differs(name: &str, here: &str, found: &str) -> SessionError {
     let reason = format!(
-        "{name} is {here:?} here, but {found:?} in the keyspace: its servers all need the same value. To change it for all, \
-         run `ombak cassandra schema --apply` with the new value"
+        "{name} is {here:?} here, but {found:?} in the keyspace: all servers must use the same value. To change the \
+         keyspace's value, run `ombak cassandra schema --apply` with the new value"
     );
     DatabaseError::Refused { reason }.into()
 }

@@ -28,7 +28,7 @@ pub enum SetupError {
     #[error(transparent)]
     Session(#[from] SessionError),
     /// The cluster has no such datacenter.
-    #[error("the cluster has no datacenter {wanted}. It has: {}", found.join(", "))]
+    #[error("the cluster has no datacenter {wanted}. Available datacenters: {}", found.join(", "))]
     Datacenter {
         /// The one in the configuration.
         wanted: String,
@@ -36,7 +36,7 @@ pub enum SetupError {
         found: Vec<String>,
     },
     /// The keyspace is missing or has no tables, or they are incomplete.
-    #[error("the keyspace {keyspace} has no tables of Ombak: run `ombak cassandra schema --apply`")]
+    #[error("the keyspace {keyspace} has no Ombak tables: run `ombak cassandra schema --apply`")]
     NoTables {
         /// The keyspace.
         keyspace: String,
@@ -60,7 +60,9 @@ pub enum SetupError {
         fault: &'static str,
     },
     /// Servers write in another datacenter too.
-    #[error("servers write in the datacenter {datacenter} too, so `cassandra_datacenters` must not be \"single\"")]
+    #[error(
+        "other servers are writing in the datacenter {datacenter}, so `cassandra_datacenters` must not be \"single\""
+    )]
     AnotherDatacenter {
         /// Its name.
         datacenter: String,
@@ -72,7 +74,7 @@ pub enum SetupError {
         found: String,
     },
     /// A setting that all servers of a cluster must share has another value here.
-    #[error("{name} is {wanted} here, but the cluster was set up with {found}: all its servers need the same value")]
+    #[error("{name} is {wanted} here, but the cluster was set up with {found}: all servers must use the same value")]
     Setting {
         /// Its name in the configuration.
         name: &'static str,
@@ -82,7 +84,7 @@ pub enum SetupError {
         found: String,
     },
     /// The database refuses the timestamps of writes, or replaces them.
-    #[error("the cluster does not keep the timestamps of writes: {reason}")]
+    #[error("the cluster does not preserve write timestamps: {reason}")]
     Times {
         /// The database's answer.
         reason: String,
@@ -155,7 +157,7 @@ async fn check_nodes(session: &Session, datacenter: &str, schema: &Schema<'_>) -
         Err(SetupError::Keyspace { .. }) => (
             schema::replicas_in(schema.replication)
                 .find_map(|(name, replicas)| (name == datacenter).then_some(replicas)),
-            "set fewer in cassandra_replication",
+            "reduce cassandra_replication",
         ),
         Err(error) => return Err(error),
     };
@@ -231,7 +233,8 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
                 keyspace = name,
                 table = table.name,
                 gc_grace_seconds = table.gc_grace_seconds,
-                "tombstones last less than seven days: repair more often than that, or deleted data can come back"
+                "tombstones are kept for less than seven days: run repairs within gc_grace_seconds, or deleted data \
+                 can come back"
             );
         }
         if is_main {

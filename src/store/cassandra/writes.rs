@@ -292,7 +292,7 @@ impl Writer {
         }
         let Some(tidying) = self.begin_tidying(traces.dot.time) else { return };
         let writer = self.clone();
-        task::spawn("what tidies up after a failed write", async move {
+        task::spawn("the cleanup after a failed write", async move {
             sleep(delay).await;
             writer.keep_trying(traces.dot.time, |effort| writer.remove_traces(&name, &traces, effort)).await;
             drop(tidying);
@@ -318,7 +318,7 @@ impl Writer {
     fn append_again(self: &Arc<Self>, feeds: InFeeds, name: ObjectName, write: Time) {
         let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
-        task::spawn("what repeats an entry of a change feed", async move {
+        task::spawn("the retry of a change feed entry", async move {
             sleep(writer.settling_time()).await;
             let Reader { requests, bounds, .. } = &*writer.reader;
             let append = |_| {
@@ -334,7 +334,7 @@ impl Writer {
     fn try_on(self: &Arc<Self>, write: Time, mutations: Vec<Mutation>) {
         let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
-        task::spawn("what removes old index entries", async move {
+        task::spawn("the removal of old index entries", async move {
             writer.keep_trying(write, |effort| writer.reader.requests.write_all(&mutations, effort)).await;
             drop(tidying);
         });

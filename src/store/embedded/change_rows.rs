@@ -73,7 +73,7 @@ pub(super) struct Chunk {
 
 impl Chunk {
     pub(super) fn read(row: &[u8], value: Bytes) -> Result<Self, StoreError> {
-        Self::decode(row, row_value::content(value)?).ok_or(StoreError::Damaged { what: "entries of a change feed" })
+        Self::decode(row, row_value::content(value)?).ok_or(StoreError::Damaged { what: "change feed entries" })
     }
 
     fn decode(row: &[u8], mut content: Bytes) -> Option<Self> {

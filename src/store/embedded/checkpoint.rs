@@ -85,14 +85,15 @@ fn place(store: &EmbeddedOptions, to: &Path) -> Result<PathBuf, CheckpointError>
     if to.try_exists()? {
         let existing = to.canonicalize()?;
         if !to.is_dir() || fs::read_dir(&to)?.next().is_some() {
-            return Err(CheckpointError::Place("it exists, and is not an empty directory"));
+            return Err(CheckpointError::Place("the destination exists and is not an empty directory"));
         }
         if existing.metadata()?.dev() != existing.join("..").metadata()?.dev() {
-            return Err(CheckpointError::Place("it is a mount point: name a directory inside it"));
+            return Err(CheckpointError::Place("the destination is a mount point: specify a directory inside it"));
         }
         return Ok(existing);
     }
-    let (parent, name) = to.parent().zip(to.file_name()).ok_or(CheckpointError::Place("that names no directory"))?;
+    let (parent, name) =
+        to.parent().zip(to.file_name()).ok_or(CheckpointError::Place("the path does not name a directory"))?;
     directory::make_dir(parent, &*store.log_disk)?;
     Ok(parent.canonicalize()?.join(name))
 }
@@ -104,7 +105,9 @@ fn begin(to: &Path) -> Result<(PathBuf, File), CheckpointError> {
     let lock = || {
         let directory = File::open(&partial)?;
         match directory.try_lock() {
-            Err(fs::TryLockError::WouldBlock) => Err(CheckpointError::Place("another command is making it")),
+            Err(fs::TryLockError::WouldBlock) => {
+                Err(CheckpointError::Place("another command is already creating this checkpoint"))
+            }
             // Some network file systems cannot lock a directory.
             _ => Ok(directory),
         }
@@ -133,7 +136,9 @@ fn fill(store: &EmbeddedOptions, source: Source, to: &Path) -> Result<Linked, Ch
         done if source != Source::ReadOnly => done?,
         // The server uses the files of its log again only after a flush, which changes the list.
         _ if !has_same_list(&from.join(TABLES_DIR), &tables)? => {
-            return Err(CheckpointError::Changed("the server has changed its tables".to_owned()));
+            return Err(CheckpointError::Changed(
+                "the server changed its table files during the checkpoint".to_owned(),
+            ));
         }
         Err(error @ CheckpointError::Open(OpenError::Log { .. })) => {
             return Err(CheckpointError::Changed(error.to_string()));

@@ -593,7 +593,7 @@ impl Commits {
         drop(queue);
         self.wake_flusher.notify_one();
         if is_first {
-            tracing::error!(error = %refusal, "the disk is full; the store is read-only until there is room");
+            tracing::error!(error = %refusal, "the disk is full; the store is read-only until space is freed");
         }
     }
 
@@ -612,7 +612,7 @@ impl Commits {
             self.budget.reopen();
             drop(queue);
             self.records_version.send_modify(|_| {});
-            tracing::info!("the disk has room again, and the store takes writes");
+            tracing::info!("disk space is available again; the store is accepting writes");
         }
     }
 

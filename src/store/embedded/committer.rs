@@ -243,5 +243,5 @@ impl<'a> Committer<'a> {
 }
 
 pub(super) fn log_error(error: io::Error) -> StoreError {
-    StoreError::Failed { kind: FailureKind::of(&error), reason: format!("the commit log: {error}") }
+    StoreError::Failed { kind: FailureKind::of(&error), reason: format!("write-ahead log error: {error}") }
 }

@@ -61,7 +61,8 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// Its format is unknown.
-    #[error("the data directory {} has the format {found:?}, and this release knows only {FORMAT:?} in the file FORMAT", dir.display())]
+    #[error("the data directory {} has the format {found:?} in its FORMAT file, but this release supports only \
+             {FORMAT:?}", dir.display())]
     Format {
         /// The directory.
         dir: PathBuf,
@@ -69,7 +70,7 @@ pub enum OpenError {
         found: String,
     },
     /// It has files but no format. So it is not a data directory.
-    #[error("{} is not empty, and is not a data directory of Ombak (it has no FORMAT file)", dir.display())]
+    #[error("{} is not empty and is not an Ombak data directory (it has no FORMAT file)", dir.display())]
     NotOurs {
         /// The directory.
         dir: PathBuf,
@@ -105,7 +106,7 @@ impl OpenError {
     pub(super) fn incomplete(dir: &Path, faults: &[FileFault]) -> Self {
         let faults: Vec<_> = faults.iter().take(FAULTS_SHOWN_MAX).map(FileFault::to_string).collect();
         let advice =
-            "Nothing was changed. Put that right, restore the directory from a copy, or see `ombak repair --help`";
+            "Nothing was changed. Fix the problem, restore the directory from a copy, or see `ombak repair --help`";
         Self::Failed { dir: dir.to_owned(), reason: format!("{}. {advice}", faults.join("; ")) }
     }
 }
@@ -199,7 +200,7 @@ pub(super) fn read_format(dir: &Path) -> Result<Format, OpenError> {
 /// When a repair has moved the old tables aside, and the new ones are not in their place yet.
 pub(super) fn refuse_half_repaired(dir: &Path) -> Result<(), OpenError> {
     if dir.join(REPAIRED_DIR).join(TABLES_DIR).is_dir() && dir.join(TABLES_DIR).try_exists().is_ok_and(|is| !is) {
-        let reason = format!("{TABLES_DIR} is missing, because a repair was cut off: run `ombak repair` again");
+        let reason = format!("{TABLES_DIR} is missing because a repair was interrupted: run `ombak repair` again");
         return Err(OpenError::Failed { dir: dir.to_owned(), reason });
     }
     Ok(())

@@ -33,7 +33,7 @@ const FLUSHED_FILE_BYTES: u64 = 64 * 1024 * 1024;
 /// The disk space for a new log, and for the lists of a start, in bytes.
 const START_BYTES: u64 = 20 * 1024 * 1024;
 
-const SPACE_NEEDED: &str = "to take writes, a start needs";
+const SPACE_NEEDED: &str = "to accept writes, the server needs";
 
 /// Tells the operator how much of a full disk to free. Rows take less space in a table than in a memtable.
 pub(super) fn space_needed(unwritten_bytes: u64) -> String {
@@ -124,7 +124,7 @@ impl DiskSpace {
     /// When a compaction may not write so many more bytes.
     pub(super) fn admit_compaction(&self, bytes: u64) -> io::Result<()> {
         if self.is_claimed() || self.free_bytes(false) < self.reserve_bytes().saturating_add(bytes) {
-            return Err(io::Error::new(ErrorKind::StorageFull, "the disk is too full for a merge"));
+            return Err(io::Error::new(ErrorKind::StorageFull, "not enough disk space for compaction"));
         }
         Ok(())
     }
@@ -232,7 +232,7 @@ impl Shortages {
     pub(super) fn add(&mut self, work: Work, error: &StoreError, unwritten_bytes: u64) {
         if !self.has(work) {
             let reason = format!(
-                "{error}; {}; with that much, a running server resumes by itself",
+                "{error}; {}; once that space is available, a running server resumes by itself",
                 space_needed(unwritten_bytes)
             );
             self.0.push((work, StoreError::ReadOnly { kind: FailureKind::DiskFull, reason }));

@@ -105,6 +105,6 @@ pub(super) fn expected_log(name: Option<u64>, held: LogPosition, is_migrated: bo
         None if is_migrated => Ok(ExpectedLog::Any),
         // The name is stored before the first write. So there was no log.
         None if held == LogPosition(0) => Ok(ExpectedLog::None),
-        None => Err(StoreError::Damaged { what: "name of the commit log" }),
+        None => Err(StoreError::Damaged { what: "write-ahead log identifier" }),
     }
 }

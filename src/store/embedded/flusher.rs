@@ -98,7 +98,7 @@ impl<'a> Flusher<'a> {
         let admitted = space.admit_flush(memtable.size_bytes() as u64).or_else(|_| space.admit_flush(value_bytes()));
         admitted.map_err(|error| StoreError::Failed {
             kind: FailureKind::of(&error),
-            reason: format!("the tables: {error}"),
+            reason: format!("cannot write table files: {error}"),
         })
     }
 
@@ -185,7 +185,7 @@ impl<'a> Flusher<'a> {
         let view = self.commits.tree.view();
         // A row that cannot be read stops only its own sweep, and no write.
         let step = sweeper.prepare(&view, queued).unwrap_or_else(|error| {
-            tracing::error!(%error, "dead rows cannot be swept; the next start tries again");
+            tracing::error!(%error, "cannot remove obsolete rows; this will be retried at the next startup");
             None
         });
         Some((step?, view.sequence()))

@@ -95,7 +95,9 @@ impl<'a> Merger<'a> {
         self.retry = merged.as_ref().err().map(|error| commits.space().retry(began, Some(error)));
         self.finish(began, merged == Ok(true));
         match merged {
-            Err(error) if can_wait && is_harmless(&error) => tracing::warn!(%error, "tables cannot be merged now"),
+            Err(error) if can_wait && is_harmless(&error) => {
+                tracing::warn!(%error, "cannot compact tables at the moment")
+            }
             Err(error) if error.is_disk_full() => {
                 self.lacks_room = true;
                 commits.note_shortage(Work::Compaction, &error);
@@ -189,7 +191,9 @@ impl<'a> Merger<'a> {
         self.reclaim_retry = (reclaimed != Ok(true)).then(|| space.retry(began, reclaimed.as_ref().err()));
         match reclaimed {
             Err(StoreError::Damaged { .. }) => self.reclaimer.note_damage(),
-            Err(error) if is_harmless(&error) => tracing::warn!(%error, "deleted data cannot be dropped now"),
+            Err(error) if is_harmless(&error) => {
+                tracing::warn!(%error, "cannot reclaim the space of deleted data at the moment")
+            }
             reclaimed => drop(reclaimed?),
         }
         Ok(())

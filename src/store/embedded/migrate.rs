@@ -60,7 +60,7 @@ pub(super) fn migrate(
     let tried = copied.and_then(|()| try_copy(options, &journal, partitions));
     remove_dir(&trial).map_err(io)?;
     tried?;
-    tracing::info!("taking over the data directory from an earlier release");
+    tracing::info!("upgrading the data directory from an earlier release");
     let moved = flush_journal(dir, &engine)?;
     fs::rename(&moved, &tables).map_err(io)?;
     for changed in moved.parent().into_iter().chain([dir]) {
@@ -80,7 +80,8 @@ fn try_copy(options: &EmbeddedOptions, journal: &Path, partitions: Option<Partit
     let found = examined.map_partitions().map_err(|error| OpenError::Log { dir: dir.clone(), error })?;
     match found.filter(|found| partitions.is_some_and(|wanted| wanted != *found)) {
         Some(found) => {
-            let reason = format!("its maps need map_partitions = {}. Nothing was changed", found.count());
+            let reason =
+                format!("the stored Atomix maps require map_partitions = {}. Nothing was changed", found.count());
             Err(OpenError::Failed { dir: dir.clone(), reason })
         }
         None => Ok(()),
@@ -88,7 +89,7 @@ fn try_copy(options: &EmbeddedOptions, journal: &Path, partitions: Option<Partit
 }
 
 fn refused(dir: &Path, fault: &FileFault) -> OpenError {
-    let reason = format!("{fault}. Nothing was changed. Put that right, or restore the directory from a copy");
+    let reason = format!("{fault}. Nothing was changed. Fix the problem, or restore the directory from a copy");
     OpenError::Failed { dir: dir.to_owned(), reason }
 }
 

@@ -305,7 +305,7 @@ impl LogStart {
             identity::renew(&options.dir);
         }
         if self.is_copy {
-            tracing::info!("the data directory is a copy, and has an identity of its own from now on");
+            tracing::info!("the data directory is a copy and has been assigned a new identity");
         }
         unsecured::update(&options.dir, &tree.view());
         Ok(log)

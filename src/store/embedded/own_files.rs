@@ -30,7 +30,7 @@ pub(crate) fn refuse(data_dir: &Path, path: &Path) -> Result<(), &'static str> {
     let path = resolved(path);
     let mut names = NAMES.into_iter().flat_map(|name| [name.to_owned(), format!("{name}.new")]);
     let is_own = names.any(|name| path.starts_with(resolved(&data_dir.join(name))));
-    if is_own { Err("that is among the store's own files") } else { Ok(()) }
+    if is_own { Err("this path is reserved for the store's own files") } else { Ok(()) }
 }
 
 /// An absolute path without links and `..`.

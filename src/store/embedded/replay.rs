@@ -85,7 +85,7 @@ pub(super) fn replay(
         let left_out = replayed.left_out;
         tracing::error!(
             left_out,
-            "acknowledged writes could not be made again, since rows are damaged: see `ombak repair --help`"
+            "acknowledged writes could not be replayed because rows are damaged: see `ombak repair --help`"
         );
     }
     Ok(replayed)
@@ -169,7 +169,10 @@ fn change(
                 deferred.extend(writes_of_key(delta, key));
                 tree.mark_outdated(row_key::map_entry(delta.partition, key).row, damage);
             } else {
-                tracing::error!(?key, position = position.0, error = %damage, "a write to a key of a map is left out");
+                tracing::error!(
+                    ?key, position = position.0, error = %damage,
+                    "skipped a write to an Atomix map key during log replay"
+                );
             }
             Ok(())
         })?;
@@ -189,7 +192,10 @@ fn change(
             // There is one line in the server's log for each object.
             if before.as_ref() != Some(&after) {
                 let position = position.0;
-                tracing::error!(?name, position, error = %damage, "an object is damaged since a write to it is left out");
+                tracing::error!(
+                    ?name, position, error = %damage,
+                    "an object is damaged because a write to it could not be replayed"
+                );
             }
             Ok((ChangedRows::from([(row, Some::<Bytes>(after))]).into(), Vec::new()))
         }

@@ -71,13 +71,13 @@ pub(super) fn split(value: &[u8]) -> Result<(Option<&[u8]>, &[u8]), StoreError> 
             Ok((Some(whole), rest))
         }
         [VERSION_LACKING, ..] => Err(StoreError::Damaged { what: LACKING }),
-        [pieces::MARK, ..] => Err(StoreError::Damaged { what: "a large value lacks a piece" }),
+        [pieces::MARK, ..] => Err(StoreError::Damaged { what: "part of a large value is missing" }),
         _ => Err(DAMAGED),
     }
 }
 
 /// The text of the error for an object that lacks a write.
-const LACKING: &str = "an acknowledged write could not be made again";
+const LACKING: &str = "an acknowledged write could not be replayed";
 
 /// The header of an object after a replay has left out a write to it. Every read of it fails. The former value stays
 /// after the version.

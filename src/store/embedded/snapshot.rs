@@ -63,7 +63,7 @@ impl EmbeddedSnapshot {
     fn read_records(&self) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
         // A deferred write may be the first of its object or key, and then no scan would miss it.
         if self.view.iter(Range::prefix(row_key::all_deferred())).next_uncounted()?.is_some() {
-            return Err(StoreError::Damaged { what: "a table that acknowledged writes wait for" });
+            return Err(StoreError::Damaged { what: "a table that is needed to replay acknowledged writes" });
         }
         metadata::records(&self.view)
     }

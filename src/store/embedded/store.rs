@@ -52,8 +52,8 @@ pub(super) const GRANTED_US: u64 = 10_000_000;
 /// answers, since that would make them wait for readers.
 pub(super) const LARGE_REPLACEMENTS_MAX: usize = 2;
 const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
-const HELD: &str =
-    "the disk is full, and a backup or export from an earlier time like that still holds its memory: end it first";
+const HELD: &str = "the disk is full, and a backup or export from an earlier disk-full period still holds memory: \
+                    finish or cancel it first";
 
 /// The store.
 pub struct EmbeddedStore {
@@ -401,18 +401,20 @@ impl StoreBase for EmbeddedStore {
         let (log, held) = (threads.committer.join(), threads.flusher.join());
         self.commits.end_merging();
         // If somebody still waits now, a thread has panicked.
-        let ended = StoreError::failed("it ended before a write was durable");
+        let ended = StoreError::failed("the store stopped before a write was durable");
         self.commits.watermarks.close(&ended, &ended);
         match (log.ok().flatten().flatten(), held.ok().flatten(), threads.merger.join().ok().flatten()) {
             (Some(log), Some(true), Some(())) => {
                 // The tables already say that there is no log. So it does no harm if the files stay.
                 if let Err(error) = log.remove() {
-                    tracing::warn!(%error, "the commit log could not be removed");
+                    tracing::warn!(%error, "the write-ahead log could not be removed");
                 }
                 identity::renew(&self.dir);
             }
             // The failure itself is already in the log of the server.
-            _ => tracing::error!("the store closes after a failure: the next start replays its log"),
+            _ => tracing::error!(
+                "closing the store after a failure; the write-ahead log will be replayed at the next startup"
+            ),
         }
     }
 }

@@ -131,7 +131,7 @@ fn lock(old_keys: &Mutex<()>) -> MutexGuard<'_, ()> {
 async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    spawn_blocking("the search for old idempotency keys", work).await.unwrap_or(Err(StoreError::Closed))
+    spawn_blocking("the scan for old idempotency keys", work).await.unwrap_or(Err(StoreError::Closed))
 }
 
 fn find(view: &dyn View, id: &KeyId) -> Result<Option<UsedKey>, StoreError> {

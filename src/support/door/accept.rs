@@ -103,7 +103,7 @@ pub async fn accept<L: Accept, F>(
         tracing::warn!(
             target: "ombak::door::accept",
             open = connections.len(),
-            "connections did not end in time and are cut"
+            "closing connections that did not finish in time"
         );
     }
 }

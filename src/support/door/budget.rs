@@ -69,7 +69,10 @@ impl Drop for Loan {
     fn drop(&mut self) {
         if self.0.forget_permits(1) == 0 {
             let repaid = self.0.clone().acquire_owned();
-            task::spawn("the end of a loan", async move { repaid.await.map(OwnedSemaphorePermit::forget) });
+            task::spawn(
+                "the release of a borrowed permit",
+                async move { repaid.await.map(OwnedSemaphorePermit::forget) },
+            );
         }
     }
 }

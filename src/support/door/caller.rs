@@ -53,7 +53,7 @@ impl Caller {
 
     /// Logs that the client has not completed its handshake or its login in time.
     pub(crate) fn log_timed_out(self) {
-        self.log_refused(&"authentication_timeout_ms is over");
+        self.log_refused(&"the client did not log in within authentication_timeout_ms");
     }
 
     /// Logs that the client sends a request in plain text while it must log in.

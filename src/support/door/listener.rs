@@ -50,7 +50,7 @@ pub(crate) struct BoundSocket {
 impl BoundSocket {
     /// The first half of [`Listener::bind`].
     pub(crate) async fn bind(door: Door, address: &str, keepalive: Option<Duration>) -> io::Result<Self> {
-        let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to an address");
         for address in lookup_host(address).await? {
             match Self::bind_one(door, address, keepalive) {
                 Ok(socket) => return Ok(socket),

@@ -49,7 +49,7 @@ impl ProxyProtocol {
             Ok(Ok(client)) => return Some(Caller { peer: client.or(caller.peer), ..caller }),
             // Health checks connect and leave.
             Ok(Err(error)) if error.kind() != io::ErrorKind::InvalidData => {}
-            _ => caller.log_refused(&"it is in trusted_proxies, and sent no header of the PROXY protocol"),
+            _ => caller.log_refused(&"the peer is in trusted_proxies but sent no PROXY protocol header"),
         }
         None
     }

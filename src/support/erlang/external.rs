@@ -47,10 +47,10 @@ pub struct TermLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// The bytes do not begin like an external term.
-    #[error("not an external term")]
+    #[error("not in Erlang's external term format")]
     NotATerm,
     /// The bytes end inside the term.
-    #[error("the external term is cut off at byte {offset}")]
+    #[error("the external term is truncated at byte {offset}")]
     Truncated {
         /// The offset at which more bytes were needed.
         offset: usize,
@@ -81,7 +81,7 @@ pub enum DecodeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum EncodeError {
     /// The term contains a [`Term::Record`].
-    #[error("a record of the server has no external form")]
+    #[error("an internal record cannot be encoded as an external term")]
     Record,
     /// A part is longer than the format allows.
     #[error("a part of the term is too long for the external format")]

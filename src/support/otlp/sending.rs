@@ -62,7 +62,7 @@ pub(super) fn start(exporter: SpanExporter) -> (Spans, Sending) {
     let losses = Losses::default();
     let spans = Spans { waiting: sender, dropped: losses.dropped.clone() };
     let ending = CancellationToken::new();
-    let task = task::spawn("the sender of spans", send(waiting, exporter, losses, ending.clone()));
+    let task = task::spawn("the span exporter", send(waiting, exporter, losses, ending.clone()));
     (spans, Sending { ending, task })
 }
 
@@ -117,7 +117,7 @@ impl Losses {
             tracing::warn!(
                 target: "ombak::otlp::sending",
                 dropped, error,
-                "the collector did not take spans, and they were dropped"
+                "dropped spans that the collector did not accept"
             );
             self.told_at = Some(Instant::now());
         }

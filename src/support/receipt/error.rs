@@ -32,7 +32,7 @@ pub enum StoreError {
         reason: String,
     },
     /// The request needs more replicas than there are. Nothing was done.
-    #[error("{had} of {wanted} replicas are there")]
+    #[error("{had} of {wanted} replicas are available")]
     Unavailable {
         /// How many it needs.
         wanted: u32,
@@ -40,7 +40,7 @@ pub enum StoreError {
         had: u32,
     },
     /// Too few replicas answered in time. If the request was a write, some replicas may have it, or get it later.
-    #[error("{had} of {wanted} replicas answered in time")]
+    #[error("{had} of {wanted} replicas responded in time")]
     Unanswered {
         /// How many it needs.
         wanted: u32,
@@ -48,23 +48,23 @@ pub enum StoreError {
         had: u32,
     },
     /// The database of the store is overloaded. A write may still have been made. The caller can retry.
-    #[error("the database has too much to do")]
+    #[error("the database is overloaded")]
     Overloaded,
     /// The write is too large for the store. Nothing was done.
-    #[error("a write is larger than {size_bytes_max} bytes in the commit log")]
+    #[error("a write is larger than {size_bytes_max} bytes in the write-ahead log")]
     TooLarge {
         /// The largest write, as it is encoded in the log, in bytes.
         size_bytes_max: usize,
     },
     /// Another server has changed the records in the meantime. Nothing was done. The caller can read them again and
     /// retry.
-    #[error("others have changed bucket types or properties meanwhile")]
+    #[error("bucket types or properties were changed concurrently")]
     Overtaken,
     /// The right to issue times has ended. Nothing was done. The caller can retry.
     #[error("this server may not write at the moment")]
     NotGranted,
     /// Too many writes wait for the disk. Nothing was done. The caller can retry.
-    #[error("more than {size_bytes_max} bytes wait for the disk")]
+    #[error("more than {size_bytes_max} bytes are waiting to be written to disk")]
     Crowded {
         /// The greatest number of bytes that may wait.
         size_bytes_max: usize,
@@ -188,7 +188,7 @@ mod tests {
             let error = cause.error();
             assert_eq!(Cause::of(&error), Some(cause));
             assert!(!error.to_string().contains("failed"), "{error}");
-            assert_eq!(Cause::of(&StoreError::failed(format!("the tables: {error}"))), None);
+            assert_eq!(Cause::of(&StoreError::failed(format!("cannot write table files: {error}"))), None);
         }
     }
 }

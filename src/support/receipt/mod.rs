@@ -27,7 +27,7 @@ pub use self::error::{FailureKind, StoreError};
 /// # Errors
 /// When one of these writes has failed. After a restart, it may exist or not.
 #[derive(Debug, Default)]
-#[must_use = "the outcome may be told once its receipt was awaited"]
+#[must_use = "await the receipt before reporting the outcome"]
 pub struct Receipt {
     /// The latest of the writes that were not durable when they were noted. Some stores return only when a write is
     /// durable, and note nothing.
@@ -122,7 +122,7 @@ impl Future for Receipt {
         let mark = if *until_synced { log.synced() } else { &log.durable };
         let teller = told.get_or_insert_with(|| mark.wait(*position));
         let result = ready!(Pin::new(teller).poll(context))
-            .unwrap_or_else(|_| Err(StoreError::failed("it ended before a write was durable")));
+            .unwrap_or_else(|_| Err(StoreError::failed("the store stopped before a write was durable")));
         *told = None;
         Poll::Ready(result)
     }

@@ -35,7 +35,7 @@ fn family(measures: &[&Measure]) -> proto::MetricFamily {
     let mut family = proto::MetricFamily::default();
     if let Some(Measure { metric, .. }) = measures.first() {
         family.set_name(metric.name.to_owned());
-        family.set_help(metric.what.to_owned());
+        family.set_help(metric.description().to_owned());
         family.set_field_type(match metric.metric_type {
             MetricType::Counter => proto::MetricType::COUNTER,
             MetricType::Gauge => proto::MetricType::GAUGE,

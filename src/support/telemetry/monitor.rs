@@ -116,12 +116,24 @@ impl Sighting {
         may_fail: bool,
         text: impl FnOnce() -> String,
     ) -> Self {
+        Self::with_batch_keys(bucket, key, &[], may_fail, text)
+    }
+
+    /// Like [`Self::of`], but a prefix filter also matches any of `batch_keys`.
+    pub(crate) fn with_batch_keys(
+        bucket: Option<(&[u8], &[u8])>,
+        key: Option<&[u8]>,
+        batch_keys: &[Bytes],
+        may_fail: bool,
+        text: impl FnOnce() -> String,
+    ) -> Self {
+        let keys = || key.into_iter().chain(batch_keys.iter().map(|key| &key[..]));
         // An Atomix map without a namespace is named like a bucket without a type.
         let named = bucket.map(|(space, name)| (if space.is_empty() { &b"default"[..] } else { space }, name));
         let has_names = |queue: &&Arc<Queue>| {
             let RequestFilter { bucket: wanted, key_prefix, .. } = &queue.filter;
             wanted.as_ref().is_none_or(|(bucket_type, name)| named == Some((bucket_type, name)))
-                && key_prefix.as_ref().is_none_or(|prefix| key.is_some_and(|key| key.starts_with(prefix)))
+                && key_prefix.as_ref().is_none_or(|prefix| keys().any(|key| key.starts_with(prefix)))
         };
         let queues: Vec<_> =
             QUEUES.read().unwrap_or_else(PoisonError::into_inner).iter().filter(has_names).cloned().collect();

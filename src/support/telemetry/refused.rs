@@ -47,8 +47,8 @@ pub(crate) fn guess(peer: Option<SocketAddr>) {
             target: "ombak::telemetry::refused",
             peer = peer.to_string(),
             suppressed,
-            "the layout of a MapOp was guessed, and it removes its fields: if they are `adds`, send them to \
-             pbc_preview_listen; if not, send a context, or set map_op_layout = \"released\""
+            "the layout of a MapOp was guessed, and its fields were treated as `removes`. If you meant `adds`, \
+             connect to pbc_preview_listen. Otherwise, send a context or set map_op_layout = \"released\""
         );
     }
 }
@@ -74,7 +74,7 @@ pub(crate) fn throttled(address: IpAddr, user: &str) {
         tracing::warn!(
             target: "ombak::telemetry::refused",
             %address, user, suppressed,
-            "logins are delayed: more than auth_failures_per_minute_max failed"
+            "logins are delayed because failed attempts exceeded auth_failures_per_minute_max"
         );
     }
 }

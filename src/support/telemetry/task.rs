@@ -30,7 +30,7 @@ pub(crate) fn panics() -> u64 {
 
 /// Some work has panicked. The panic was logged and counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("a fault in the program ended the work")]
+#[error("the operation failed because of an internal error")]
 pub(crate) struct Panicked;
 
 /// Starts a task. The log calls it `what`.
@@ -218,7 +218,7 @@ pub(crate) fn note(what: &str, panic: &(dyn Any + Send)) {
 /// The text of a panic.
 pub(crate) fn message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("it did not say why")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no panic message")
 }
 
 #[cfg(test)]
@@ -326,6 +326,6 @@ mod tests {
         let panic = |work: fn()| catch_unwind(work).unwrap_err();
         assert_eq!(message(panic(|| panic!("plain")).as_ref()), "plain");
         assert_eq!(message(panic(|| panic!("at {}", std::hint::black_box(7))).as_ref()), "at 7");
-        assert_eq!(message(panic(|| std::panic::panic_any(7)).as_ref()), "it did not say why");
+        assert_eq!(message(panic(|| std::panic::panic_any(7)).as_ref()), "no panic message");
     }
 }

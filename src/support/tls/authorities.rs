@@ -50,7 +50,8 @@ pub(super) fn trust_clients(
             tracing::warn!(
                 target: "ombak::tls::authorities",
                 ?authority,
-                "the clients of an authority are refused: tls_crl_files needs its root in tls_ca_file"
+                "client certificates from this CA are refused: tls_crl_files requires the CA's root certificate in \
+                 tls_ca_file"
             );
         }
     }

@@ -32,7 +32,7 @@ pub fn socket(stream: &MaybeTls) -> &SharedSocket {
 
 /// Logs why a connection got no TLS. A client that only left, as health checks do, was not refused.
 pub(crate) fn log_failed_handshake(caller: Caller, error: &io::Error) {
-    tracing::debug!(target: "ombak::tls::entrance", %error, peer = %caller, "a connection did not begin");
+    tracing::debug!(target: "ombak::tls::entrance", %error, peer = %caller, "connection setup failed");
     match (error.kind(), error.get_ref().and_then(|cause| cause.downcast_ref())) {
         (_, Some(TlsError::Handshake(error))) => {
             if let Some(reason) = error.ssl_error().and_then(|stack| stack.errors().first()?.reason()) {
@@ -78,7 +78,7 @@ impl Entrance {
         let begins = first.get(..arrived).is_some_and(may_be_handshake);
         if !begins && self.tls_required {
             let kind = if arrived == 0 { io::ErrorKind::UnexpectedEof } else { io::ErrorKind::Other };
-            return Err(io::Error::new(kind, "the client does not begin with a handshake"));
+            return Err(io::Error::new(kind, "the client did not start with a TLS handshake"));
         }
         Ok(begins)
     }

@@ -32,15 +32,15 @@ macro_rules! mistaken {
     ($file:ident, $what:literal) => {
         mistaken!($file, $what,
             $file.bytes.is_empty() || $file.pem.as_ref().is_some_and(|pem| pem.is_empty()) => "an empty file",
-            $file.has("OPENSSH PRIVATE KEY-") => "a key for SSH",
+            $file.has("OPENSSH PRIVATE KEY-") => "an SSH key",
             $file.has("PRIVATE KEY-") || PKey::private_key_from_der(&$file.bytes).is_ok() => "a private key",
             $file.has("PUBLIC KEY-") => "a public key",
-            $file.has("CERTIFICATE REQUEST-") => "a certificate request, which an authority has yet to sign",
-            $file.has("TRUSTED CERTIFICATE-") => "a certificate with trust settings, which `openssl x509` removes",
+            $file.has("CERTIFICATE REQUEST-") => "a certificate request, which must first be signed by a CA",
+            $file.has("TRUSTED CERTIFICATE-") => "a certificate with trust settings (remove them with `openssl x509`)",
             $file.has(CERTIFICATE) || X509::from_der(&$file.bytes).is_ok() => "a certificate",
             $file.has(REVOCATIONS) || X509Crl::from_der(&$file.bytes).is_ok() => "a revocation list",
-            $file.has("PKCS7-") || Pkcs7::from_der(&$file.bytes).is_ok() => "PKCS #7, which `openssl pkcs7 -print_certs` converts",
-            Pkcs12::from_der(&$file.bytes).is_ok() => "PKCS #12, which `openssl pkcs12 -nodes` converts")
+            $file.has("PKCS7-") || Pkcs7::from_der(&$file.bytes).is_ok() => "PKCS #7 (convert it with `openssl pkcs7 -print_certs`)",
+            Pkcs12::from_der(&$file.bytes).is_ok() => "PKCS #12 (convert it with `openssl pkcs12 -nodes`)")
     };
     ($file:ident, $what:literal, $($test:expr => $found:literal),+) => {
         $(if $test { unfit!($file.path, $what, "expected PEM or DER, found ", $found) } else)+ {
@@ -84,7 +84,9 @@ impl<'a> TlsFile<'a> {
             return Ok(X509::from_der(&self.bytes).into_iter().collect());
         }
         let found = X509::stack_from_pem(self.pem().as_bytes()).ok().filter(|found| !found.is_empty());
-        found.ok_or_else(|| unfit!(self.path, "certificate", "its PEM is damaged, cut short or without line breaks"))
+        found.ok_or_else(|| {
+            unfit!(self.path, "certificate", "the PEM data is damaged, truncated or missing line breaks")
+        })
     }
 
     pub(super) fn key(&self) -> Result<PKey<Private>, TlsError> {
@@ -95,10 +97,11 @@ impl<'a> TlsFile<'a> {
             // On a terminal, OpenSSL asks for the passphrase.
             let key =
                 io::stdin().is_terminal().then(|| PKey::private_key_from_pem(self.pem().as_bytes()).ok()).flatten();
-            return key.ok_or_else(|| unfit!(self.path, "key", "it has a passphrase, which `openssl pkey` removes"));
+            return key
+                .ok_or_else(|| unfit!(self.path, "key", "the key has a passphrase (remove it with `openssl pkey`)"));
         }
         let key = PKey::private_key_from_pem(self.pem().as_bytes());
-        key.map_err(|_| unfit!(self.path, "key", "its PEM is damaged, cut short or without line breaks"))
+        key.map_err(|_| unfit!(self.path, "key", "the PEM data is damaged, truncated or missing line breaks"))
     }
 
     /// Adds all revocation lists to a store. The library takes them only by path, so the file itself must be strict.
@@ -115,7 +118,8 @@ impl<'a> TlsFile<'a> {
             _ => Err(unfit!(
                 self.path,
                 "revocation list",
-                "its PEM must be whole, in UTF-8 with LF or CRLF, and without indentation or empty lines"
+                "the PEM data must be complete, in UTF-8 with LF or CRLF line endings, and without indentation or \
+                 empty lines"
             )),
         }
     }
@@ -133,7 +137,11 @@ pub(super) fn certificates_at(path: &Path) -> Result<Vec<X509>, TlsError> {
     // `openssl rehash` adds a link to each file.
     found.sort();
     found.dedup();
-    if found.is_empty() { Err(unfit!(path, "certificate", "no file in this directory has one")) } else { Ok(found) }
+    if found.is_empty() {
+        Err(unfit!(path, "certificate", "no file in this directory contains a certificate"))
+    } else {
+        Ok(found)
+    }
 }
 
 /// The files of a directory that are not hidden, in order.

@@ -28,7 +28,8 @@ impl<'a> Identity<'a> {
         let mut given = TlsFile::read(path)?.certificates()?;
         let key = TlsFile::read(key_path)?.key()?;
         let own = given.iter().position(|one| one.public_key().is_ok_and(|public| public.public_eq(&key)));
-        let own = own.ok_or_else(|| unfit!(key_path, "key of the certificate", "it belongs to another certificate"))?;
+        let own =
+            own.ok_or_else(|| unfit!(key_path, "key of the certificate", "the key belongs to another certificate"))?;
         let now = Asn1Time::days_from_now(0)?;
         let is_usable = |one: &&X509| !is_root(one) && one.not_after() > now && check_strength(one, path).is_ok();
         let mut chain = vec![given.remove(own)];
@@ -51,7 +52,7 @@ impl<'a> Identity<'a> {
     pub(super) fn install(&self, context: &mut SslContextBuilder) -> Result<(), TlsError> {
         if context.set_certificate(&self.chain[0]).is_err() {
             self.check_strength()?;
-            return Err(unfit!(self.path, "certificate", "OpenSSL refuses its kind of key or signature"));
+            return Err(unfit!(self.path, "certificate", "OpenSSL rejects the key type or signature algorithm"));
         }
         for certificate in &self.chain[1..] {
             context.add_extra_chain_cert(certificate.clone())?;
@@ -67,11 +68,15 @@ fn check_strength(certificate: &X509, path: &Path) -> Result<(), TlsError> {
         return Err(unfit!(
             path,
             "certificate",
-            "one is signed with SHA-1 or MD5, and must be signed again with SHA-256"
+            "a certificate is signed with SHA-1 or MD5 and must be reissued with SHA-256"
         ));
     }
     if certificate.public_key()?.security_bits() < SECURITY_BITS_MIN {
-        return Err(unfit!(path, "certificate", "the key of one is too short: RSA needs 2048 bits, and a curve 224"));
+        return Err(unfit!(
+            path,
+            "certificate",
+            "a certificate's key is too short: RSA requires 2048 bits, and elliptic curves require 224 bits"
+        ));
     }
     Ok(())
 }

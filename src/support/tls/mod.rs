@@ -74,7 +74,7 @@ pub enum TlsError {
     #[error("no TLS: {0}")]
     Handshake(#[from] ssl::Error),
     /// The handshake was slow while others waited.
-    #[error("no TLS: the handshake took long, and others wait for their turn")]
+    #[error("no TLS: the handshake took too long while other clients were waiting")]
     Crowded,
     /// The server's certificate is not trusted.
     #[error("the certificate of {host} is not trusted: {reason}")]

@@ -171,7 +171,7 @@ fn a_clock_is_off(by_ms: i32) {
         run.retire(server);
         run.site.servers.set_clock(server, ahead_ms);
         let log = run.site.servers.start(server, &Build::WithFakeTime).expect_err("it starts with a wrong clock");
-        assert!(log.contains("the clock is off"), "{log}");
+        assert!(log.contains("the clock is out of sync"), "{log}");
         // This is within the bound.
         run.site.servers.set_clock(server, ahead_ms.signum() * 40);
         run.start(server, &Build::WithFakeTime);
@@ -179,7 +179,9 @@ fn a_clock_is_off(by_ms: i32) {
 
         let logged = run.site.servers.log(server).len();
         let since = run.strike(|site| site.servers.set_clock(server, ahead_ms));
-        wait_until("the server logs it", || run.site.servers.log(server)[logged..].find("the clock is off: nothing"));
+        wait_until("the server logs it", || {
+            run.site.servers.log(server)[logged..].find("the clock is out of sync with the cluster; writes")
+        });
         run.wait_for_refusals(&[server]);
         run.expect_no_writes(&[server], since);
         assert!(!run.site.servers.is_ready(server));

@@ -70,5 +70,5 @@ async fn a_change_outlasts_many_changes_of_other_records_but_not_endless_ones() 
     overtake(50);
     change(&security(&front).await, |directory| directory.add_user("ann", RoleChange::default())).await;
     overtake(usize::MAX);
-    assert!(set_props().await.unwrap_err().to_string().contains("others have changed"));
+    assert!(set_props().await.unwrap_err().to_string().contains("changed concurrently"));
 }

@@ -58,7 +58,7 @@ fn a_set_beyond_the_frame_limit_is_an_error_and_the_connection_goes_on() {
     // Each member has ten bytes.
     assert_eq!(fetched(&mut connection, &fetch("sets", "k")).value.unwrap().set_value.len(), 19_000);
     grow(&mut connection, 21_000);
-    assert_eq!(connection.refused(&fetch("sets", "k")), "the value is larger than a reply may be");
+    assert_eq!(connection.refused(&fetch("sets", "k")), "the value exceeds the response size limit");
     connection.expect_alive();
     // Its parts can still be read, and it can still be changed.
     assert!(matches!(connection.ask(&update("sets", "k", set(&["more"], &["00000000"]))), Reply::DtUpdate(_)));

@@ -287,7 +287,7 @@ async fn a_missing_log_is_refused() {
     for _ in 0..2 {
         let error = open_error(options(&crash));
         assert!(matches!(&error, OpenError::Log { error: LogError::Gone { path }, .. } if *path == log), "{error}");
-        assert!(error.to_string().contains("put it back"), "{error}");
+        assert!(error.to_string().contains("put the original file back"), "{error}");
     }
     // An empty log counts as none, and so does the log of another directory.
     fs::create_dir(&log).unwrap();

@@ -12,6 +12,6 @@ fn run(input: &[u8]) {
     let is_http_2 = input.starts_with(b"PRI * HTTP/2.0");
     assert!(answers.is_empty() || is_http_2 || answers.starts_with(b"HTTP/1."), "{}", answers.escape_ascii());
     // Clients get this text if their request has panicked.
-    let fault = b"a fault in the program";
+    let fault = b"because of an internal error";
     assert!(!answers.windows(fault.len()).any(|part| part == fault), "{}", answers.escape_ascii());
 }

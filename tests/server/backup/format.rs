@@ -102,9 +102,9 @@ const MANIFEST: &str = "3a04 1801 2002";
 #[test]
 fn sound_blocks_with_wrong_records_or_in_a_wrong_order_are_refused() {
     for (records, fault) in [
-        (&[OBJECT][..], "is no header"),
+        (&[OBJECT][..], "is not a header"),
         (&[HEADER, MEMBER], "out of order"),
-        (&[HEADER, OBJECT, MEMBER, MANIFEST], "counts other records"),
+        (&[HEADER, OBJECT, MEMBER, MANIFEST], "record counts do not match"),
         // An unknown kind of record, one of cell, a key without its partition, and the bucket type `t` without JSON.
         (&[HEADER, "7a00"], "later release"),
         (&[HEADER, OBJECT, "3202 7a00"], "later release"),

@@ -23,7 +23,7 @@ fn names_forge_no_lines_in_the_log() {
         server.warnings();
         let log = std::fs::read_to_string(server.data_dir.with_extension("log")).unwrap();
         assert_escaped(&log);
-        let warning = log.lines().find(|line| line.contains("an object grows")).unwrap();
+        let warning = log.lines().find(|line| line.contains("an object is large")).unwrap();
         match format {
             "json" => assert_eq!(serde_json::from_str::<Json>(warning).unwrap()["fields"]["key"], NAME),
             _ => assert!(warning.contains("key=\"é\\nforged"), "{warning}"),

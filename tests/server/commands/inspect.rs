@@ -124,7 +124,7 @@ fn questions_that_have_no_answer() {
     let mut connection = server.connect();
     connection.ask(&update("sets", "long", set(&[&format!("{long}1"), &format!("{long}2"), &format!("{long}3")], &[])));
     let (line, code) = failed(&server, &["sets/b", "long", "value"]);
-    assert_eq!((line.as_str(), code), ("ombak: the value is larger than a reply may be\n", Some(1)));
+    assert_eq!((line.as_str(), code), ("ombak: the value exceeds the response size limit\n", Some(1)));
     let range = inspect(&server, &["sets/b", "long"], &["members"]);
     assert_eq!(range["members"].as_array().unwrap().len(), 1);
     assert_eq!(range["next"], format!("{long}2"));

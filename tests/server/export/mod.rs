@@ -25,7 +25,7 @@ fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() 
         (format!("[{GOOD}]"), "must be a JSON object"),
         ("\0".to_owned(), "zero byte"),
         (r#"{"bucket":"b"}"#.to_owned(), "has no `key`"),
-        (line("default", r#""key":"other""#), "`key` is there twice"),
+        (line("default", r#""key":"other""#), "`key` appears more than once"),
         (line("default", r#""\u001b[2J":1"#), "is unknown"),
         (line("default", r#""value":"v""#), "goes into \"siblings\""),
         (line("default", r#""siblings":[]"#), "has neither"),
@@ -35,17 +35,22 @@ fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() 
         (sibling(r#""charset":{"base64":"?"}"#), "`siblings.0.charset` `?` is not base64"),
         (sibling(r#""indexes":[["n_int","x"]]"#), "in _int if"),
         (sibling(r#""last_modified_us":9000000000000000000"#), "before the year 2106"),
-        (line("default", r#""siblings":[{"value":"a"}],"last_modified_us":1"#), "goes into its sibling"),
+        (line("default", r#""siblings":[{"value":"a"}],"last_modified_us":1"#), "on each sibling"),
         (line("sets", r#""type":"counter","value":1"#), "is for a set"),
         (line("sets", r#""type":"set","value":[],"continued":true"#), "does not follow"),
-        (line("sets", &long), "a member may have 1048576 bytes: see member_size_bytes_max"),
-        (line("counters", r#""type":"counter","value":9223372036854775808"#), "integer of 64 bits"),
+        (line("sets", &long), "a member is limited to 1048576 bytes: see member_size_bytes_max"),
+        (line("counters", r#""type":"counter","value":9223372036854775808"#), "64-bit integer"),
         (line("maps", r#""type":"map","value":{"m_map":{"f_flag":1}}"#), "`value.m_map.f_flag` must be true"),
-        (line("counters", r#""type":"counter","value":1.5"#), "integer of 64 bits"),
-        (line("counters", r#""type":"counter","value":9007199254740993.0"#), "integer of 64 bits"),
+        (line("counters", r#""type":"counter","value":1.5"#), "64-bit integer"),
+        (line("counters", r#""type":"counter","value":9007199254740993.0"#), "64-bit integer"),
+        (line("counters", r#""type":"counter","value":"9223372036854775808""#), "64-bit integer"),
+        (sibling(r#""json":{}"#), "`siblings.0` is invalid"),
         (line("maps", &deep), "nested deeper"),
         (line("hlls", r#""type":"hll","value":3"#), "`registers`"),
-        (line("hlls", r#""type":"hll","value":3,"registers":{"precision":99,"dense":""}"#), "not those of"),
+        (
+            line("hlls", r#""type":"hll","value":3,"registers":{"precision":99,"dense":""}"#),
+            "valid HyperLogLog registers",
+        ),
     ];
     let check = |cases: &[(String, &str)]| {
         let server = Server::start_with(&[("OMBAK_SIBLINGS_MAX", "2"), ("OMBAK_SIBLINGS_WARN", "2")]);
@@ -164,4 +169,34 @@ fn a_map_whose_halves_are_unequal_is_imported_whole() {
 fn the_export_of_a_bucket_without_objects_warns() {
     let output = Server::start().ombak(&["export", "sets"]);
     assert!(output.status.success() && text(&output.stderr).contains("has no objects"), "{output:?}");
+}
+
+#[test]
+fn an_import_accepts_the_forms_that_v1_returns_and_accepts() {
+    let server = Server::start();
+    let mut client = crate::v1::Client::of(&server);
+    for (bucket_type, method, body) in [
+        ("maps", "POST", json!({ "update": { "n_counter": 1_i64 << 60 } })),
+        ("default", "PUT", json!({ "json": { "a": [1] } })),
+    ] {
+        client.write(method, &crate::v1::key(bucket_type, "k"), body);
+        let page = format!("/v1/types/{bucket_type}/buckets/b/keys?values=true&json=true&etags=true");
+        let mut line = client.get(&page)["objects"][0].take();
+        (line["bucket_type"], line["bucket"]) = (json!(bucket_type), json!("copy"));
+        imported(&server, line.to_string());
+        let [original, copy] =
+            ["b", "copy"].map(|bucket| exported(&server, &[&format!("{bucket_type}/{bucket}")]).remove(0));
+        assert_eq!((&copy["value"], &copy["siblings"]), (&original["value"], &original["siblings"]));
+    }
+
+    let map = r#"{"a_register":1.50,"b_register":true,"c_set":[7],"d_counter":5.0}"#;
+    imported(&server, format!(r#"{{"bucket_type":"maps","bucket":"c","key":"k","type":"map","value":{map}}}"#));
+    let expected = json!({ "a_register": "1.50", "b_register": "true", "c_set": ["7"], "d_counter": 5 });
+    assert_eq!(exported(&server, &["maps/c"])[0]["value"], expected);
+    let document = r#"{"z": 1.50, "a": null}"#;
+    for field in ["json", "value"] {
+        imported(&server, format!(r#"{{"bucket":"{field}","key":"k","siblings":[{{"{field}":{document}}}]}}"#));
+        let sibling = &exported(&server, &[field])[0]["siblings"][0];
+        assert!(sibling["value"] == document && sibling["content_type"] == "application/json", "{sibling}");
+    }
 }

@@ -130,7 +130,7 @@ fn a_connection_with_tls_does_not_keep_the_memory_of_its_answers() {
     };
     let _idle: Vec<_> = (0..20).map(read).collect();
     assert!(server.memory("VmRSS").unwrap() < before + 100_000_000);
-    server.expect_warning("grows beyond");
+    server.expect_warning("an object is large");
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn an_update_counts_once_through_every_front_end() {
     assert_eq!([ours, riaks].map(|path| status(server, "POST", path, "a", "2")), [422; 2]);
     assert_eq!(status(server, "DELETE", ours, "a", ""), 422);
     assert_eq!(over_pbc(2, "a"), error_frame("this idempotency key was used for another request to this object"));
-    assert_eq!(over_pbc(1, ""), error_frame("an idempotency key must have 1 to 255 bytes"));
+    assert_eq!(over_pbc(1, ""), error_frame("an idempotency key must be 1 to 255 bytes long"));
     assert_eq!([ours, riaks].map(|path| status(server, "POST", path, &"k".repeat(256), "1")), [400; 2]);
     assert_eq!(status(server, "POST", "/types/counters/buckets/b/datatypes", "a", "1"), 400);
     assert_eq!(status(server, "POST", &key("counters", "other"), "a", "2"), 204);
@@ -108,7 +108,7 @@ fn keys_survive_a_backup_and_a_full_table_forgets_none() {
     assert_eq!((status(&server, "POST", &key("counters", "k"), "c", "1"), increment(&server, "a")), (503, 2));
     server.expect_warning("idempotency_keys_max");
     status(&server, "POST", "/v1/types/counters/buckets/b/write", "c", r#"{"writes":[{"key":"k","increment":1}]}"#);
-    assert!(server.warnings()[1].contains("a part of the batch"));
+    assert!(server.warnings()[1].contains("a write in the batch failed"));
     let restored = restored(&second, &backup(embedded(&first), &[]));
     assert_eq!(["a", "b", "c"].map(|name| increment(&restored, name)), [2, 2, 3]);
 }

@@ -166,12 +166,15 @@ fn a_changed_schema_takes_effect_and_is_in_dumps_and_imports() {
     let (imported, from) = (&Server::start(), server.address.to_string());
     let import =
         |options: &[&str]| imported.ombak(&[&["import", "riak", "--from", &from, "--type", "maps"], options].concat());
-    assert!(text(&import(&["--verify"]).stdout).contains("search index i: it is missing here"));
+    assert!(text(&import(&["--verify"]).stdout).contains("search index i: missing on this server"));
     assert!(import(&[]).status.success() && import(&["--verify"]).status.success());
     assert_eq!(found(&copy, below_5), "3");
     reach(imported, below_5, "3");
     put_schema(imported, "s", &schema_with(server, "StrField")).unwrap();
-    assert!(text(&import(&[]).stdout).contains("search index i: it has another schema here, which stays"));
+    assert!(
+        text(&import(&[]).stdout)
+            .contains("search index i: the schema differs from the source; the local index is unchanged")
+    );
     assert_eq!(import(&["--verify"]).status.code(), Some(3));
 }
 
@@ -191,5 +194,5 @@ fn rejected_and_expired_objects_leave_the_index() {
     let rejected = metric(server, "rejected_total");
     assert!(rejected >= 1.0 && server.printed(&["status"]).contains(&format!(" s behind, {rejected} rejected")));
     let warning = &server.warnings()[0];
-    assert!(["rejects an object", "wide", "n_counter"].iter().all(|part| warning.contains(part)), "{warning}");
+    assert!(["rejected an object", "wide", "n_counter"].iter().all(|part| warning.contains(part)), "{warning}");
 }

@@ -53,7 +53,7 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
         "sets/b/closes: ",
         &format!("sets/b/cut%1B[2J: {damaged}: it is not a complete Erlang term"),
         &format!("sets/b/lying%20bomb: {damaged}: its compressed term is corrupt"),
-        "sets/b/no%20vclock: its vclock is empty",
+        "sets/b/no%20vclock: the source does not return the object because its vclock is empty",
         r"sets/b/refused: the source returned `\u001b[2J\nno`",
         "sets/b/siblings: the object would have 101 siblings: see siblings_max",
         "typo: the bucket type and its objects are skipped: the source returned `Invalid bucket type",

@@ -148,15 +148,15 @@ fn verify_finds_twenty_planted_differences_of_each_kind() {
         let set = RpbSetBucketReq { bucket: Some(format!("props{at}").into()), props, r#type: None };
         assert_eq!(there.ask(&Request::SetBucket(Box::new(set))), Reply::SetBucket);
         planted.extend([
-            format!("default/b/missing{at}: it is missing here"),
-            format!("default/b/extra{at}: it is only here"),
+            format!("default/b/missing{at}: missing on this server"),
+            format!("default/b/extra{at}: the object exists only on this server"),
             format!("default/b/value{at}: its value differs"),
             format!("default/b/metadata{at}: its metadata differs"),
             format!("default/b/index{at}: its index entries differ"),
-            format!("mult/b/mult{at}: it has another number of siblings"),
+            format!("mult/b/mult{at}: its sibling count differs"),
             format!("default/props{at}: its properties differ: r"),
         ]);
-        planted.extend(KINDS[4..].iter().map(|kind| format!("{kind}/b/{kind}{at}: its data type has another value")));
+        planted.extend(KINDS[4..].iter().map(|kind| format!("{kind}/b/{kind}{at}: its CRDT value differs")));
     }
     planted.sort();
     let before = exported(&target, &[]);
@@ -205,7 +205,11 @@ fn the_source_may_want_tls_and_a_login_that_can_only_read() {
     std::fs::write(&password, "right\r\n").unwrap();
     let options = format!("{login} --tls-ca {pem} --type default --type hlls");
     let (lines, _) = imported(&target, source.address, &options, INCOMPLETE);
-    assert_eq!(lines, ["hlls/b/k: an Ombak shows only the estimate of a HyperLogLog: use `ombak export` there"]);
+    assert_eq!(
+        lines,
+        ["hlls/b/k: the source is an Ombak server, which returns only the estimate of a HyperLogLog: \
+             use `ombak export` on the source"]
+    );
     assert_eq!(exported(&target, &[])[0]["siblings"][0]["value"], "secret");
     source.warnings();
 }

@@ -107,7 +107,7 @@ fn each_default_shows_and_acts_after_a_restart_and_reset_returns_to_it() {
     drop(server);
 
     let (mut server, mut connection) = start(&data_dir, &[("PRECOMMIT", "m:f")]);
-    server.expect_warning("the precommit hook m:f cannot run here");
+    server.expect_warning("Ombak cannot run the precommit hook m:f");
     assert_eq!(props(&mut connection, "b").precommit, [hook("f")]);
     let refused = connection.refused(&put("default", "b", "k", "v"));
     assert_eq!(refused, "{precommit_fail,{hook_crashed,{m,f,error,undef}}}");

@@ -92,7 +92,7 @@ impl Deployment {
         Target { env, ..Target::of(server) }.play(&self.fixtures, &format!("{steps}.steps.gz"));
         // A rebuilt index would give the same answers without reading the release's files or its search feed.
         if ["primary", "standby"].iter().any(|name| server.data_dir == self.data_dir(name)) {
-            assert_eq!(server.logged("a search index is built"), [""; 0]);
+            assert_eq!(server.logged("building a search index"), [""; 0]);
         }
     }
 

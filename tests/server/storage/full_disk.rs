@@ -89,7 +89,7 @@ fn a_full_disk_makes_the_store_read_only_until_there_is_room() {
         assert!(matches!(reply, Reply::Get(reply) if reply.content[0].value == value(number)));
     }
     for refusal in [refusal, connection.refused(&put("default", "b", "more", "x"))] {
-        let needed = refusal.split_once("a start needs ").and_then(|(_, rest)| rest.split_once(" bytes"));
+        let needed = refusal.split_once("the server needs ").and_then(|(_, rest)| rest.split_once(" bytes"));
         assert!(needed.expect(&refusal).0.parse::<usize>().unwrap() > acknowledged * MIB, "{refusal}");
     }
     let mut tables = std::fs::read_dir(data.join("rows/tables")).unwrap();

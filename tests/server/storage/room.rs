@@ -79,7 +79,9 @@ fn writes_resume_after_a_flush_had_no_room() {
     limit_files(&server, None);
     assert_resumes(&server);
     server.printed(&["compact"]);
-    assert!(fs::read_to_string(server.data_dir.with_extension("log")).unwrap().contains("has room again"));
+    assert!(
+        fs::read_to_string(server.data_dir.with_extension("log")).unwrap().contains("disk space is available again")
+    );
     assert_kept(server, 10);
 }
 
@@ -94,7 +96,7 @@ fn writes_resume_after_the_log_had_no_room_and_a_change_of_unknown_outcome_takes
         wait_until("the store accepts writes", || has_metric(&server, "ombak_store_failed 0"));
         limit_files(&server, Some(MIB as u64));
         let failed = server.ombak(&["bucket-type", "create", "late", r#"{"props": {}}"#]);
-        assert!(text(&failed.stderr).contains("the commit log"), "{failed:?}");
+        assert!(text(&failed.stderr).contains("write-ahead log"), "{failed:?}");
         !text(&failed.stderr).contains("read-only")
     });
     assert_refuses(&server);
@@ -186,7 +188,7 @@ fn privileged_a_compaction_that_cannot_fit_changes_nothing_and_one_that_can_need
     server.printed(&["compact"]);
     leave_free(&ballast, 35 * MIB);
     let refused = server.ombak(&["compact"]);
-    assert!(text(&refused.stderr).contains("too full for a merge"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("not enough disk space for compaction"), "{refused:?}");
     assert!((30..35).all(|number| is_put(&server, number)));
     leave_free(&ballast, 62 * MIB);
     server.printed(&["compact"]);

@@ -75,7 +75,7 @@ export default {
       };
       await tab.openKey(...ALICE);
       await tab.logIn("admin", "wrong");
-      await tab.sees("refused this name and password");
+      await tab.sees("Invalid user name or password");
       await logsIn();
       await tab.click("Log out");
       await logsIn();
@@ -96,16 +96,16 @@ export default {
       server.update(...ALICE, { update: { visits_counter: 1 } });
       await tab.open("#/types");
       await tab.logIn("reader");
-      await tab.sees("No bucket types that you may list");
+      await tab.sees("You do not have permission to list any bucket types");
       await tab.click("Open by name");
       await tab.answer("Open", ["Bucket type", "maps"], ["Bucket", "users"]);
-      await tab.sees(/You lack a permission.*riak_kv.list_keys/);
+      await tab.sees(/You do not have permission.*riak_kv.list_keys/);
       await tab.click("Open by name");
       await tab.answer("Open", ["Key", "alice"]);
       await tab.click("Add 1 to visits");
-      await tab.sees(/You lack a permission.*riak_kv.put/);
+      await tab.sees(/You do not have permission.*riak_kv.put/);
       server.run("security revoke riak_kv.get on maps users from reader".split(" "));
-      await tab.sees(/You lack a permission.*riak_kv.get/);
+      await tab.sees(/You do not have permission.*riak_kv.get/);
       await tab.sees("Not live");
     },
   },

@@ -5,7 +5,7 @@ import { becomes } from "./browser.mjs";
 
 const NOTE = ["default/notes", "n"];
 const ALICE = ["maps/users", "alice"];
-const DISCARD = "Discard that change";
+const DISCARD = "Overwrite the other change";
 const note = (server) => server.siblings(...NOTE).map(({ value }) => value).join();
 const rename = (server, name) => server.update(...ALICE, { update: { name_register: name } });
 const warnsOf = (tab, text) => becomes(() => tab.dialog.locator(".warning pre").allTextContents(), [text]);
@@ -61,7 +61,7 @@ export default {
     await tab.openKey(...NOTE);
     await tab.beforeWrites(2, () => server.put(...NOTE, `write ${++writes}`));
     await tab.click("Create it");
-    await tab.isRefused("Create", "exists already");
+    await tab.isRefused("Create", "already exists");
     await tab.answer("Cancel");
     await tab.click("Delete key");
     await tab.isRefused("Delete", DISCARD);
@@ -78,8 +78,8 @@ export default {
     await becomes(() => tab.value("register name"), "second");
     await tab.beforeWrites(Infinity, visit);
     await tab.click("Edit name");
-    await tab.isRefused("Save", "Take that risk");
-    await tab.tick("Take that risk");
+    await tab.isRefused("Save", "Accept the risk");
+    await tab.tick("Accept the risk");
     await tab.answer("Save", ["Value", "third"]);
     assert.equal(server.fetch(...ALICE).name_register, "third");
   },
@@ -91,8 +91,8 @@ export default {
       for (const name of "wxyz") server.update(...ALICE, { update: { [`${name}_register`]: name.repeat(30000) } });
       await tab.openKey(...ALICE);
       await tab.click("Edit name");
-      await tab.isRefused("Save", "Take that risk");
-      await tab.tick("Take that risk");
+      await tab.isRefused("Save", "Accept the risk");
+      await tab.tick("Accept the risk");
       await tab.answer("Save", ["Value", "second"]);
       await becomes(() => tab.value("register name"), "second");
     },

@@ -9,7 +9,7 @@ const numbered = (from, to) => Array.from({ length: to - from }, (_, i) => `m${S
 export default {
   async "a map that a client updates changes on the page, and spares focus, typed text and closed nodes"(tab, server) {
     await tab.openKey(...ALICE);
-    await tab.sees("There is nothing at this key");
+    await tab.sees("This key does not exist");
     const home = (update) => ({ home_map: { update } });
     server.update(...ALICE, { update: { visits_counter: 1, old_flag: true, tags_set: { add: ["a"] }, ...home({ city_register: "Ubud" }) } });
     await becomes(() => tab.value("register city"), "Ubud");
@@ -38,7 +38,7 @@ export default {
     server.update(...ALICE, { update: { visits_counter: 1, home_map: home, old_map: home, old_register: "x" } });
     await tab.openKey(...ALICE);
     await tab.click("Remove map old");
-    await tab.sees("even what you have not seen");
+    await tab.sees("including changes that you have not seen");
     await tab.answer("Remove");
     await tab.click("Remove register old");
     await tab.answer("Remove");
@@ -78,7 +78,7 @@ export default {
 
     await tab.click("Delete key");
     await tab.answer("Delete");
-    await tab.sees("There is nothing at this key");
+    await tab.sees("This key does not exist");
     assert.deepEqual(server.keys(ALICE[0]), []);
   },
 
@@ -125,7 +125,7 @@ export default {
     await becomes(() => tab.list("Fields of alice"), ["m00058", "m00058", "m00059"]);
     await tab.click("Find");
     await tab.answer("Find", ["Field name", "m0004"]);
-    await tab.sees("No field is named m0004. These follow it");
+    await tab.sees("No field is named m0004. The next entries are");
     assert.equal((await tab.list("Fields of alice"))[0], "m00040");
   },
 
@@ -168,7 +168,7 @@ export default {
     await create("default", ["Value", "first"]);
     await tab.button("Delete key").waitFor();
     await create("default", ["Value", "second"]);
-    await tab.sees("This key exists already");
+    await tab.sees("This key already exists");
     assert.deepEqual(server.siblings("b", "k").map(({ value }) => value), ["first"]);
   },
 

@@ -86,7 +86,7 @@ export default {
       await tab.logIn("reader");
       await becomes(() => tab.list("Keys"), ["k"]);
       await tab.page.getByText("Properties").click();
-      await tab.sees(/You lack a permission.*riak_core.get_bucket/);
+      await tab.sees(/You do not have permission.*riak_core.get_bucket/);
     },
   },
 };

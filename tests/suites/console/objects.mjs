@@ -50,7 +50,7 @@ export default {
 
     await tab.click("Keep this one", card(tab, "has deleted the object"));
     await tab.answer("Keep");
-    await tab.sees("There is nothing at this key");
+    await tab.sees("This key does not exist");
   },
 
   async "a large value is cut for display, but downloaded and edited whole"(tab, server) {

@@ -10,7 +10,7 @@ export default {
   async "an empty server shows a command and a button that write the first map"(tab, server) {
     await tab.open();
     execSync(await tab.page.locator("pre").textContent(), { stdio: "pipe", env: { PATH: process.env.PATH } });
-    await tab.follow("The map has arrived. Open it");
+    await tab.follow("The map was created. Open it");
     await becomes(() => tab.value("register city"), "Denpasar");
     const written = server.fetch(...ALICE);
     await tab.click("Delete key");
@@ -95,7 +95,7 @@ export default {
     await tab.openKey(...ALICE);
     await becomes(() => tab.value("counter visits"), "1");
     await server.kill();
-    await tab.sees("The server does not answer. The console keeps trying.");
+    await tab.sees("The server is not responding. Retrying automatically.");
     await tab.click("Add 1 to visits");
     await tab.sees("may or may not have been made");
     await server.start();
@@ -105,7 +105,7 @@ export default {
 
     await server.kill();
     await tab.follow("users");
-    await tab.page.locator("main .card").getByText("The server does not answer").waitFor();
+    await tab.page.locator("main .card").getByText("The server is not responding").waitFor();
     await server.start();
     await becomes(() => tab.list("Keys"), ["alice"]);
   },

@@ -69,7 +69,7 @@ def is_expected(failure, case, response):
     status, headers = response.status_code, response.request.headers
     if isinstance(failure, RejectedPositiveData) and name_of(case) == "changes":
         # Only the server can make a token.
-        return status == 400 and case.query.get("since", "now") != "now" and "the token is damaged" in response.text
+        return status == 400 and case.query.get("since", "now") != "now" and "invalid token" in response.text
     if isinstance(failure, RejectedPositiveData):
         # Whether a condition holds depends on the object.
         return (status == 412 and "If-Match" in headers) or (status in (304, 412) and "If-None-Match" in headers)

@@ -291,7 +291,8 @@ fn refused_for_size(round: &Round, complaint: &str) -> Option<Vec<String>> {
         let ledger = round.ledgers.iter().find(|ledger| problem.starts_with(&(ledger.path() + "/")))?;
         let shape = &ledger.family.shape;
         let is_too_large = shape.outgrows_riak() && problem.contains("object_size_bytes_max");
-        let is_too_heavy = 320 * shape.members_max() > SETTINGS.import_bytes_max() && problem.contains("of the memory");
+        let is_too_heavy =
+            320 * shape.members_max() > SETTINGS.import_bytes_max() && problem.contains("server's memory");
         (is_too_large || is_too_heavy).then(|| ledger.path())
     };
     let is_all = complaint.contains(&format!(" {0} failed; {0} problem", problems.len()));

@@ -38,6 +38,8 @@ pub(in crate::api::http) struct RiakApi {
     pub(in crate::api::http) report: Report,
     /// Whether only health and metrics are served.
     pub(in crate::api::http) is_for_report: bool,
+    /// The path of the console, if this listener serves it.
+    pub(in crate::api::http) console_path: Option<&'static str>,
     /// The last answer of `/stats`.
     pub(in crate::api::http) stats: Cached<Map<String, Value>>,
     /// The address of the listener.

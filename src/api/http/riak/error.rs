@@ -35,11 +35,11 @@ use crate::support::telemetry::task::Panicked;
 /// The reason to refuse a request. Some of Riak's texts end with a line break.
 #[derive(Debug, Error)]
 pub(in crate::api::http) enum Refusal {
-    #[error("There is nothing at this path.\n")]
+    #[error("No resource exists at this path.\n")]
     NoResource,
-    #[error("This method is not known.\n")]
+    #[error("Unknown HTTP method.\n")]
     UnknownMethod,
-    #[error("This method is not for this path.\n")]
+    #[error("This method is not allowed for this path.\n")]
     Method(&'static [Method]),
     /// The request is malformed. The text has the reason.
     #[error("{0}")]
@@ -49,11 +49,11 @@ pub(in crate::api::http) enum Refusal {
     #[error(transparent)]
     Off(#[from] Off),
     /// The client accepts no form of the answer.
-    #[error("There is no answer in a form that the request accepts.\n")]
+    #[error("No available response format matches the request's Accept headers.\n")]
     NotAcceptable,
     #[error("{0}")]
     ContentType(Cow<'static, str>),
-    #[error("The condition of the request does not hold.\n")]
+    #[error("Precondition failed.\n")]
     Precondition,
     /// A write to a strongly consistent bucket lacks the current vclock.
     #[error("failed")]
@@ -67,7 +67,7 @@ pub(in crate::api::http) enum Refusal {
     /// Clients must log in, which needs TLS.
     #[error("Security is enabled and Riak does not accept credentials over HTTP. Try HTTPS instead.")]
     Insecure,
-    #[error("There is no user with this password.\n")]
+    #[error("Invalid user name or password.\n")]
     NoLogin,
     #[error(transparent)]
     NoAccess(#[from] NoAccess),
@@ -93,11 +93,11 @@ pub(in crate::api::http) enum Refusal {
     Props(#[from] PropsError),
     #[error(transparent)]
     Type(#[from] TypeError),
-    #[error("the answer is larger than one may be\n")]
+    #[error("the response exceeds the size limit\n")]
     AnswerTooLarge,
     #[error("{0}\n")]
     NotText(#[from] NotText),
-    #[error("The object has more than {HEADERS_MAX} names of metadata and indexes: read it with Protocol Buffers.\n")]
+    #[error("The object has more than {HEADERS_MAX} metadata and index headers: read it with Protocol Buffers.\n")]
     TooManyHeaders,
     /// The quorums of a request are impossible. For a write, the answer has the media type of the written object.
     #[error("Specified w/dw/pw/node_confirms values invalid for bucket n value of {n_val}\n")]
@@ -117,7 +117,9 @@ pub(in crate::api::http) enum Refusal {
     /// No extractor can read the value.
     #[error("{0}\n")]
     Extract(String),
-    #[error("the metrics cannot be written: {0}\n")]
+    #[error("Extracting the fields of this value exceeds the limit of {bytes_max} bytes.\n")]
+    ExtractTooLarge { bytes_max: usize },
+    #[error("cannot encode the metrics: {0}\n")]
     Metrics(String),
     #[error("{0}\n")]
     Panicked(#[from] Panicked),
@@ -236,7 +238,7 @@ fn status(refusal: &Refusal) -> StatusCode {
         Refusal::Precondition | Refusal::Stale => StatusCode::PRECONDITION_FAILED,
         Refusal::NotModified(_) => StatusCode::NOT_MODIFIED,
         Refusal::CounterWithoutSiblings => StatusCode::CONFLICT,
-        Refusal::Metadata(_) => StatusCode::PAYLOAD_TOO_LARGE,
+        Refusal::Metadata(_) | Refusal::ExtractTooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
         Refusal::Search { error, .. } => search_status(error),
         Refusal::Props(_)
         | Refusal::JobSearch(_)

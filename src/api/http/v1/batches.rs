@@ -35,11 +35,12 @@ const OWN: [&str; 5] = ["key", "delete", "if_match", "if_none_match", "idempoten
 pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let body = call.json_body().await?;
     let keys = list(&body, "keys", raw_bytes)?;
+    call.exchange.held.note_batch_keys(keys.iter());
     let Values { mut json, count, .. } = Values::read(&mut call, &keys, ANSWER_BYTES_MAX).await?;
     if count < keys.len() {
         return Err(Problem::new(
             Code::TOO_LARGE,
-            format_args!("the first {count} objects fill an answer: ask for fewer keys"),
+            format_args!("the response reached its size limit after {count} objects: request fewer keys"),
         ));
     }
     json.extend(b"}\n");
@@ -48,13 +49,17 @@ pub(super) async fn get(mut call: Call<'_, '_>) -> Result<Response, Problem> {
 
 pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     if !call.guarantees.preconditions.is_empty() {
-        return Err(Problem::new(Code::MALFORMED, "a batch has no tag: give each write `if_match` or `if_none_match`"));
+        return Err(Problem::new(
+            Code::MALFORMED,
+            "conditional headers are not supported on a batch: set `if_match` or `if_none_match` on each write",
+        ));
     }
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
     let mut counts = HashMap::new();
     let mut items = list(&body, "writes", |item| Item::read(item, &mut counts))?;
     items.iter_mut().for_each(|item| item.writes = counts[&item.key]);
+    call.exchange.held.note_batch_keys(counts.keys());
     let Call { api, name, guarantees, access, receipt, exchange, .. } = call;
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
     while !rest.is_empty() {
@@ -102,7 +107,10 @@ fn list<'a, T>(
     mut read: impl FnMut(Raw<'a>) -> Result<T, Mismatch>,
 ) -> Result<Vec<T>, Problem> {
     let over_limit = || {
-        Problem::new(Code::OVER_LIMIT, format_args!("a batch may have {LIMIT_MAX} {name} and {BODY_BYTES_MAX} bytes"))
+        Problem::new(
+            Code::OVER_LIMIT,
+            format_args!("a batch is limited to {LIMIT_MAX} {name} and {BODY_BYTES_MAX} bytes"),
+        )
     };
     if body.len() > BODY_BYTES_MAX {
         return Err(over_limit());
@@ -111,7 +119,8 @@ fn list<'a, T>(
         let mut members = Raw::new(text(body)?)?.members().into_iter().flatten();
         let only = members.next().filter(|(found, _)| found.is(name) && members.next().is_none());
         let items = only.and_then(|(_, list)| list.items());
-        let items = items.ok_or_else(|| Mismatch::from(format!("must have the list `{name}`, and nothing else")))?;
+        let items =
+            items.ok_or_else(|| Mismatch::from(format!("must be an object that contains only the list `{name}`")))?;
         let item = |(index, item): (usize, _)| match index {
             LIMIT_MAX => Err(over_limit()),
             _ => Ok(read(item).map_err(|error| error.within(index.to_string().as_bytes()).within(name.as_bytes()))?),
@@ -144,7 +153,7 @@ impl<'a> Item<'a> {
             true
         });
         if let Some(name) = twice {
-            return Err(Mismatch::from("is there twice").within(name.as_bytes()));
+            return Err(Mismatch::from("appears more than once").within(name.as_bytes()));
         }
         let key = raw_bytes(own[0].ok_or("must be an object with a `key`")?).map_err(|error| error.within(b"key"))?;
         let ([.., idempotency_key], count) = (own, counts.entry(key.clone()).or_default());
@@ -174,7 +183,7 @@ impl<'a> Item<'a> {
 
     fn guarantees(&self, of_batch: &Guarantees) -> Result<Guarantees, Problem> {
         let text = |at: usize| {
-            let no_text = || Mismatch::from("must be a text").within(OWN[at].as_bytes());
+            let no_text = || Mismatch::from("must be a string").within(OWN[at].as_bytes());
             self.own[at]
                 .filter(|member| !member.is_null())
                 .map(|member| member.string().ok_or_else(no_text))

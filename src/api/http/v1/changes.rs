@@ -37,7 +37,10 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let Call { api, engine, name, parameters: asked, access, exchange, receipt, .. } = call;
     let is_stream = exchange.head.text("accept").is_some_and(|accepted| accepted.to_lowercase().contains(EVENT_STREAM));
     if is_stream && !asked.wait.is_zero() {
-        return Err(Problem::new(Code::MALFORMED, "a stream has no `wait_ms`: it waits for ever"));
+        return Err(Problem::new(
+            Code::MALFORMED,
+            "`wait_ms` cannot be used with an event stream, which stays open indefinitely",
+        ));
     }
     let rights = Rights { name: name.detached(), access, logins: exchange.server.logins.clone() };
     check(&rights, &asked)?;
@@ -46,10 +49,9 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let since = since(last_event.as_deref().or(asked.since.as_deref()))?;
     let feed = exchange.idle(engine.change_feed(rights.name.bucket.clone(), asked.prefix.clone(), since)).await?;
     if feed.token().cursor.listed.is_some() {
-        api.shared
-            .service
-            .check(Switch::StreamListKeys)
-            .map_err(|off| Problem::new(Code::DISABLED, format_args!("{off}, so begin with `since=now`")))?;
+        api.shared.service.check(Switch::StreamListKeys).map_err(|off| {
+            Problem::new(Code::DISABLED, format_args!("{off}; use `since=now` to skip the initial key listing"))
+        })?;
     }
     let _watcher = (is_stream || !asked.wait.is_zero()).then(|| api.shared.watches.admit()).transpose()?;
     // If the answer is lost, the client needs its old token again.
@@ -78,7 +80,7 @@ fn since(text: Option<&[u8]>) -> Result<Since, Problem> {
         None => Ok(Since::Start),
         Some(b"now") => Ok(Since::Now),
         Some(text) => Token::decode(text).map(Since::Token).ok_or_else(|| {
-            Problem::new(Code::MALFORMED, "the token is damaged: pass the `next` of a change feed, or `now`")
+            Problem::new(Code::MALFORMED, "invalid token: pass the `next` value from a change feed response, or `now`")
         }),
     }
 }

@@ -96,7 +96,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[],
         body: None,
         answer: Some("Document"),
-        summary: "This document",
+        summary: "Get this OpenAPI document",
     },
     Endpoint {
         action: Action::Status,
@@ -107,7 +107,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[],
         body: None,
         answer: Some("Status"),
-        summary: "The health of this server, and its requests since the start",
+        summary: "Get the server's health and its request statistics since startup",
     },
     Endpoint {
         action: Action::Types,
@@ -118,7 +118,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Prefix, After, Limit],
         body: None,
         answer: Some("Types"),
-        summary: "List the active bucket types whose buckets the client may list",
+        summary: "List the active bucket types in which the user may list buckets",
     },
     Endpoint {
         action: Action::Buckets,
@@ -129,7 +129,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Prefix, After, Limit],
         body: None,
         answer: Some("Buckets"),
-        summary: "List the buckets that have keys",
+        summary: "List non-empty buckets",
     },
     Endpoint {
         action: Action::Keys,
@@ -140,7 +140,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Prefix, After, Limit, Values, ValueBytesMax, Etags, Documents],
         body: None,
         answer: Some("Keys"),
-        summary: "List keys, in the order of their bytes",
+        summary: "List keys in byte order",
     },
     Endpoint {
         action: Action::Index,
@@ -151,7 +151,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Term, From, To, After, Limit, Values, ValueBytesMax, Etags, Documents],
         body: None,
         answer: Some("Hits"),
-        summary: "Query a secondary index, in the order of terms and then of keys",
+        summary: "Query a secondary index; results are sorted by term, then by key",
     },
     Endpoint {
         action: Action::Changes,
@@ -162,7 +162,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Since, Prefix, Limit, Wait, Values, ValueBytesMax, Etags, Documents],
         body: None,
         answer: Some("ChangePage"),
-        summary: "Follow the changes of a bucket that has the property changes_retention_ms",
+        summary: "Read a bucket's change feed, which requires the changes_retention_ms property",
     },
     Endpoint {
         action: Action::Search,
@@ -185,7 +185,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         ],
         body: None,
         answer: Some("SearchPage"),
-        summary: "Find objects by their fields, in a search index",
+        summary: "Query a search index",
     },
     Endpoint {
         action: Action::Props,
@@ -207,7 +207,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[ValueBytesMax, Etags, Documents],
         body: Some("GetMany"),
         answer: Some("Objects"),
-        summary: "Read many objects, each at a moment of its own",
+        summary: "Read multiple objects; the result is not a consistent snapshot across keys",
     },
     Endpoint {
         action: Action::WriteMany,
@@ -218,7 +218,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[IgnoreAbsent],
         body: Some("WriteMany"),
         answer: Some("Results"),
-        summary: "Make many writes, each with a result of its own. They are not atomic together",
+        summary: "Write multiple objects; each write succeeds or fails independently",
     },
     Endpoint {
         action: Action::Get,
@@ -240,7 +240,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[ReturnBody, Documents],
         body: Some("Put"),
         answer: Some("Object"),
-        summary: "Store a plain value, which replaces the siblings that the context covers",
+        summary: "Store a plain value, replacing the siblings that were read with the given context",
     },
     Endpoint {
         action: Action::Update,
@@ -251,7 +251,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[ReturnBody, IgnoreAbsent],
         body: Some("Update"),
         answer: Some("Object"),
-        summary: "Change a counter, set, gset, hll or map",
+        summary: "Update a counter, set, gset, hll or map",
     },
     Endpoint {
         action: Action::Delete,
@@ -273,7 +273,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Field],
         body: None,
         answer: Some("FieldValue"),
-        summary: "Read one field of a map, with all that is in it",
+        summary: "Read one map field, including its nested content",
     },
     Endpoint {
         action: Action::Fields,
@@ -295,7 +295,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Field, After, Limit],
         body: None,
         answer: Some("Members"),
-        summary: "List the members of a set, in the order of their bytes",
+        summary: "List the members of a set in byte order",
     },
     Endpoint {
         action: Action::Member,
@@ -306,7 +306,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Field],
         body: None,
         answer: Some("Member"),
-        summary: "Ask whether a set has a member: 200 or 404",
+        summary: "Check whether a set contains a member; returns 200 or 404",
     },
     Endpoint {
         action: Action::Count,
@@ -317,7 +317,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Field],
         body: None,
         answer: Some("Count"),
-        summary: "Count the members of a set or the fields of a map, which reads all of it",
+        summary: "Count the members of a set or the fields of a map; this scans the entire set or map",
     },
     Endpoint {
         action: Action::Watch,
@@ -328,6 +328,6 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Events],
         body: None,
         answer: Some("State"),
-        summary: "Get the state of an object as server-sent events, now and after changes",
+        summary: "Stream an object's current state and later changes as server-sent events",
     },
 ];

@@ -18,8 +18,8 @@ const REFUSED: [(&str, &str); 9] = [
     ("x-riak-meta-", "send `meta` in the body of a PUT"),
     ("link", "send `links` in the body of a PUT"),
     ("content-range", "send the whole value"),
-    ("x-http-method", "use that method itself"),
-    ("x-http-method-override", "use that method itself"),
+    ("x-http-method", "use the intended HTTP method directly"),
+    ("x-http-method-override", "use the intended HTTP method directly"),
     ("x-idempotency-key", "send Idempotency-Key"),
 ];
 
@@ -36,7 +36,10 @@ pub(super) fn of_write(head: &Head) -> Result<Guarantees, Problem> {
     for name in head.headers.keys() {
         let is = |refused: &str| name == refused || (refused.ends_with('-') && name.as_str().starts_with(refused));
         if let Some((_, advice)) = REFUSED.iter().find(|(refused, _)| is(refused)) {
-            return Err(Problem::new(Code::MALFORMED, format_args!("this API has no header {name}: {advice}")));
+            return Err(Problem::new(
+                Code::MALFORMED,
+                format_args!("this API does not support the {name} header: {advice}"),
+            ));
         }
     }
     let preconditions = Preconditions {
@@ -46,7 +49,7 @@ pub(super) fn of_write(head: &Head) -> Result<Guarantees, Problem> {
         ..conditions(head)
     };
     if preconditions.if_unmodified_since.is_none() && head.headers.contains_key("if-unmodified-since") {
-        return Err(Problem::new(Code::MALFORMED, "If-Unmodified-Since is no date of HTTP"));
+        return Err(Problem::new(Code::MALFORMED, "If-Unmodified-Since is not a valid HTTP date"));
     }
     Ok(Guarantees { preconditions, idempotency_key: idempotency_key(head, true)?, ..Guarantees::default() })
 }
@@ -64,12 +67,19 @@ fn tags(value: &[u8], takes_weak: bool) -> Result<Tags, Problem> {
     if value == b"*" {
         return Ok(Tags::Any);
     }
-    let tag = |item: &[u8]| match item.trim_ascii() {
+    let malformed =
+        || Problem::new(Code::MALFORMED, "If-Match and If-None-Match must be `*` or a list of quoted entity tags");
+    // Empty list items are ignored (RFC 9110, 5.6.1.2).
+    let items = value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+    let mut items = items.filter(|item| !item.is_empty()).peekable();
+    // An empty If-None-Match would silently make the write unconditional.
+    items.peek().ok_or_else(malformed)?;
+    let tag = |item: &[u8]| match item {
         [b'"', tag @ .., b'"'] => Some(Ok(Bytes::copy_from_slice(tag))),
         [b'W', b'/', b'"', tag @ .., b'"'] => takes_weak.then(|| Ok(Bytes::copy_from_slice(tag))),
-        _ => Some(Err(Problem::new(Code::MALFORMED, "a condition takes `*`, or entity tags with their quotes"))),
+        _ => Some(Err(malformed())),
     };
-    value.split(|byte| *byte == b',').filter_map(tag).collect::<Result<_, _>>().map(Tags::OneOf)
+    items.filter_map(tag).collect::<Result<_, _>>().map(Tags::OneOf)
 }
 
 /// Checks the conditions of a read. Returns the answer if the client already has this version.

@@ -74,11 +74,11 @@ pub(super) async fn index(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         }
         (Some(term), None, None) => IndexRange::exact(call.member, term.clone()),
         (None, Some(from), Some(to)) => IndexRange::between(call.member, from.clone(), to.clone()),
-        _ => return Err(Problem::new(Code::INVALID, "a query needs `term`, or else `from` and `to`")),
+        _ => return Err(Problem::new(Code::INVALID, "an index query requires either `term`, or both `from` and `to`")),
     }?;
     let position = |token: &Bytes| {
         let position = continuation::position(&with_pluses(token), &range, false).filter(|last| range.contains(last));
-        position.ok_or_else(|| Problem::new(Code::INVALID, "`after` is no `next` of this query"))
+        position.ok_or_else(|| Problem::new(Code::INVALID, "`after` must be a `next` value returned by the same query"))
     };
     let after = asked.after.as_ref().map(position).transpose()?;
     let (results_max, patience) = (Some(asked.limit + 1), service.index_queries.timeout(None));

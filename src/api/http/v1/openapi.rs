@@ -14,9 +14,9 @@ use super::schemas::{schema, schemas};
 use crate::api::http::problem::{Code, PROBLEM};
 use crate::api::http::response::JSON;
 
-const DESCRIPTION: &str = "Objects and convergent data types as JSON: whole, in parts, and as they change. \
-    Names in paths and queries are percent-encoded bytes. In a path, a name that is empty, `.` or `..`, or that begins \
-    with `base64:`, is written as `base64:` and its base64.";
+const DESCRIPTION: &str = "A JSON API for reading, writing and watching objects and CRDTs. Names in paths and query \
+                           strings are percent-encoded bytes. If a name in a path is empty, is `.` or `..`, or \
+                           starts with `base64:`, encode it in base64 and add the prefix `base64:`.";
 
 /// The names in paths, each with an example.
 const NAMES: [(&str, &str); 6] = [
@@ -42,7 +42,7 @@ fn describe_all() -> Json {
         let content = json!({ PROBLEM: { "schema": schema("Problem") } });
         (
             status.to_string(),
-            json!({ "description": format!("The code is {}.", codes.join(" or ")), "content": content }),
+            json!({ "description": format!("The error code is {}.", codes.join(" or ")), "content": content }),
         )
     };
     json!({
@@ -80,7 +80,7 @@ fn describe(endpoint: &Endpoint) -> Json {
     let mut operation = json!({
         "operationId": endpoint.name.trim_start_matches("v1_"),
         "summary": endpoint.summary,
-        "description": format!("If security is enabled, this needs {needs}."),
+        "description": format!("When security is enabled, this operation requires {needs}."),
         "parameters": parameters.chain(headers(endpoint)).collect::<Json>(),
         "responses": responses(endpoint),
     });
@@ -100,11 +100,21 @@ fn headers(endpoint: &Endpoint) -> Vec<Json> {
     if endpoint.is_of_object() {
         // A read takes a malformed tag, which matches nothing.
         let tags = if endpoint.writes() { schema("Tags") } else { json!({ "type": "string" }) };
-        headers.push(header("If-Match", tags.clone(), "Only if the object has this ETag. With `*`, if it exists."));
-        headers.push(header("If-None-Match", tags, "Not if the object has this ETag. With `*`, not if it exists."));
+        headers.push(header(
+            "If-Match",
+            tags.clone(),
+            "Perform the request only if the object's ETag matches. `*` requires that the object exists.",
+        ));
+        headers.push(header(
+            "If-None-Match",
+            tags,
+            "Perform the request only if the object's ETag does not match. `*` requires that the object does not \
+             exist.",
+        ));
     }
     if endpoint.writes() {
-        let description = "A write with this key takes effect once for its object, however often it is sent.";
+        let description =
+            "Makes retries safe: repeated writes to an object with the same idempotency key are applied only once.";
         headers.push(header("Idempotency-Key", schema("IdempotencyKey"), description));
     }
     headers
@@ -122,19 +132,19 @@ fn responses(endpoint: &Endpoint) -> Json {
     if let Some(answer) = endpoint.answer {
         responses["200"] = if endpoint.action == Action::Watch {
             let description =
-                "The data of an event `state` is a State. That of an event `error` is a Problem, and ends the stream.";
+                "Each `state` event contains a State. An `error` event contains a Problem and ends the stream.";
             json!({ "description": description, "content": { EVENT_STREAM: {} } })
         } else {
-            json!({ "description": "The answer.", "content": { JSON: { "schema": schema(answer) } } })
+            json!({ "description": "The request succeeded.", "content": { JSON: { "schema": schema(answer) } } })
         };
     }
     if endpoint.action == Action::Changes {
         responses["200"]["description"] =
-            "A page. With `Accept: text/event-stream`, an event `change` for each Change, \
-            whose id resumes as `Last-Event-ID`."
+            "A page of changes. With `Accept: text/event-stream`, each Change is sent as a `change` event. To resume \
+             the stream, send the last event's id in `Last-Event-ID`."
                 .into();
     }
-    let description = "The tag of the object, for If-Match and If-None-Match.";
+    let description = "The object's entity tag, for use in If-Match and If-None-Match.";
     let etag = json!({ "ETag": { "description": description, "required": true, "schema": { "type": "string" } } });
     if endpoint.answer == Some("Object") {
         responses["200"]["headers"] = etag.clone();

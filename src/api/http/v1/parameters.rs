@@ -80,53 +80,70 @@ impl Parameter {
 
     /// The parameter object of OpenAPI.
     pub(super) fn describe(self) -> Json {
-        const AFTER: &str = "Begin after this. For the next page, pass the `next` of the last one.";
+        const AFTER: &str = "Return items after this position. To get the next page, pass the `next` value from the \
+                             previous response.";
         let text = json!({ "type": "string" });
         let switch = json!({ "type": "boolean", "default": false });
         let (schema, description) = match self {
-            Self::Prefix => (text, "Only names that begin with these bytes."),
+            Self::Prefix => (text, "Return only names that start with this prefix."),
             Self::After => (text, AFTER),
             Self::AfterField => (schema("FieldName"), AFTER),
             Self::Limit => (
                 json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT }),
-                "The most items in the page. One with large items may have fewer, and still a `next`.",
+                "Maximum number of items per page. If items are large, a page may contain fewer even though more \
+                 pages follow.",
             ),
             Self::Field => (
                 json!({ "type": "array", "items": schema("FieldName"), "maxItems": DEPTH_MAX }),
-                "A field of the map. Each further one goes one map deeper.",
+                "The name of a map field. Repeat the parameter to select a field in a nested map.",
             ),
-            Self::Context => (text, "The context of the whole object. What was written after it stays."),
-            Self::ReturnBody => {
-                (switch, "Answer with the object as it is afterwards. This also needs the permission riak_kv.get.")
+            Self::Context => {
+                (text, "The context from a read of the whole object. Data written after that read is not deleted.")
             }
-            Self::Values => (switch, "Add the object of each key. This also needs the permission riak_kv.get."),
+            Self::ReturnBody => (switch, "Return the updated object. Also requires the riak_kv.get permission."),
+            Self::Values => {
+                (switch, "Include each key's object in the response. Also requires the riak_kv.get permission.")
+            }
             Self::ValueBytesMax => (
                 json!({ "type": "integer", "minimum": 1, "maximum": VALUE_BYTES_MAX, "default": VALUE_BYTES_MAX }),
-                "A larger one of the `objects` has `too_large` instead of its value.",
+                "Objects larger than this many bytes are returned with `too_large` instead of a value.",
             ),
-            Self::Etags => (switch, "Give each of the `objects` its `etag`."),
-            Self::Documents => (switch, "Show a plain value that is JSON as the member `json`, instead of `value`."),
-            Self::IgnoreAbsent => (switch, "Let a remove without a context succeed if there is nothing to remove."),
-            Self::Term => (text, "Only this term. A query needs it, or else `from` and `to`."),
+            Self::Etags => (switch, "Include an `etag` with each returned object."),
+            Self::Documents => {
+                (switch, "Return plain values that contain JSON in the `json` field instead of `value`.")
+            }
+            Self::IgnoreAbsent => {
+                (switch, "Do not fail when a request without a context removes a field or member that does not exist.")
+            }
+            Self::Term => (text, "Match exactly this term. Required unless `from` and `to` are given."),
             Self::From => (text, "The first term of a range."),
             Self::To => (text, "The last term of a range."),
-            Self::Since => (text, "The `next` of the last answer, or `now`. Without it, all present keys come first."),
-            Self::Query => (text, "A query in Solr's syntax, such as `age_counter:[18 TO *]`. Without it, all match."),
-            Self::Filter => (text, "A further query that each hit must match. It adds nothing to the score."),
-            Self::DefaultField => (text, "The field of words that name none."),
-            Self::Sort => (text, "Such as `age_counter desc,name_register asc`. The default is `score desc`."),
-            Self::StoredFields => (text, "The stored fields to show, with commas between them. The default is `*`."),
+            Self::Since => (
+                text,
+                "The `next` token from the previous response, or `now`. If omitted, the feed starts by listing all \
+                 existing keys.",
+            ),
+            Self::Query => {
+                (text, "A query in Solr syntax, such as `age_counter:[18 TO *]`. If omitted, all documents match.")
+            }
+            Self::Filter => (text, "An additional query that results must match. It does not affect the score."),
+            Self::DefaultField => (text, "The field to search when a query term does not specify one."),
+            Self::Sort => {
+                (text, "The sort order, such as `age_counter desc,name_register asc`. The default is `score desc`.")
+            }
+            Self::StoredFields => (text, "A comma-separated list of stored fields to return. The default is `*`."),
             Self::Start => (
                 json!({ "type": "integer", "minimum": 0, "maximum": START_MAX, "default": 0 }),
-                "Leave out so many hits. For the next page, pass the `next` of the last one.",
+                "Number of results to skip. To get the next page, pass the `next` value from the previous response.",
             ),
             Self::Wait => (
                 json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX, "default": 0 }),
-                "Wait for up to so many milliseconds while there is no change.",
+                "Maximum time to wait for a change, in milliseconds.",
             ),
-            Self::Events => {
-                (json!({ "type": "integer", "minimum": 1, "maximum": EVENTS_MAX }), "End after so many events.")
-            }
+            Self::Events => (
+                json!({ "type": "integer", "minimum": 1, "maximum": EVENTS_MAX }),
+                "Close the stream after this many events.",
+            ),
         };
         json!({ "name": self.name(), "in": "query", "description": description, "schema": schema })
     }
@@ -169,20 +186,22 @@ impl Parameters {
             let Some(&parameter) = known.iter().find(|known| known.name() == name) else {
                 let names: Vec<_> = known.iter().map(|known| known.name()).collect();
                 let takes = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-                return Err(refuse(&format!("is unknown: this request takes {takes}")));
+                return Err(refuse(&format!("is unknown; supported parameters: {takes}")));
             };
             if parameter != Parameter::Field && given.contains(&parameter) {
-                return Err(refuse("is there twice"));
+                return Err(refuse("appears more than once"));
             }
             given.push(parameter);
             let number = |min: usize, max: usize| {
                 let number = std::str::from_utf8(value).ok().and_then(|digits| digits.parse().ok());
                 number
                     .filter(|number| (min..=max).contains(number))
-                    .ok_or_else(|| refuse(&format!("must be {min} to {max}")))
+                    .ok_or_else(|| refuse(&format!("must be between {min} and {max}")))
             };
-            let field =
-                || field::parse(value, Dialect::Web).map_err(|error| refuse(&format!("is no field: {}", error.fault)));
+            let field = || {
+                field::parse(value, Dialect::Web)
+                    .map_err(|error| refuse(&format!("is not a valid field name: {}", error.fault)))
+            };
             let switch = || {
                 (value == "true" || value == "false")
                     .then(|| value == "true")
@@ -194,7 +213,9 @@ impl Parameters {
                 Parameter::AfterField => read.after_field = Some(field()?),
                 Parameter::Limit => read.limit = number(1, LIMIT_MAX)?,
                 Parameter::Events => read.events = Some(number(1, EVENTS_MAX)?),
-                Parameter::Field if read.path.fields().len() == DEPTH_MAX => return Err(refuse("is there too often")),
+                Parameter::Field if read.path.fields().len() == DEPTH_MAX => {
+                    return Err(refuse("is repeated too many times"));
+                }
                 Parameter::Field => read.path = read.path.child(field()?),
                 Parameter::Context => read.context = Some(context(value)?),
                 Parameter::ReturnBody => read.returns_body = switch()?,

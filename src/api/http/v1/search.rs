@@ -28,8 +28,10 @@ struct Page {
 
 pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let shared = &call.api.shared;
-    let search =
-        shared.search.as_ref().ok_or_else(|| Problem::new(Code::DISABLED, "search is off: see the key `search`"))?;
+    let search = shared
+        .search
+        .as_ref()
+        .ok_or_else(|| Problem::new(Code::DISABLED, "search is disabled: see the `search` configuration key"))?;
     let parameters = solr_parameters(&call.parameters)?;
     let (mut json, Page { total, mut hits }) =
         search.query(call.member, &parameters, shared.service.reply_size_bytes_max, call.receipt, write_hits).await?;

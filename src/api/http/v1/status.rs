@@ -6,7 +6,11 @@ use super::call::{Call, answer};
 use super::endpoints::Action;
 use super::route::kind_of;
 use crate::api::http::response::Response;
+use crate::api::riak::search::{INDEXES, index_place};
+use crate::search::Search;
+use crate::security::Permission;
 use crate::support::door::Door;
+use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::{Measure, Value};
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::requests::totals;
@@ -24,11 +28,22 @@ pub(super) fn status(call: &Call<'_, '_>) -> Response {
         "user": call.access.user(),
         "ready": checked.iter().all(|check| check.problem.is_none()),
         "checks": checked.iter().map(|check| json!({ "name": check.name, "problem": check.problem })).collect::<Json>(),
-        "notices": call.api.shared.report.health.notices(),
+        "notices": visible_notices(call),
         "resources": resources(&call.api.shared.report.measures()),
         "requests": requests.collect::<Json>(),
         "latency": latency.map(|(bound, count)| json!({ "up_to_seconds": bound, "count": count })).collect::<Json>(),
     }))
+}
+
+/// Omits the search indexes that the user may neither list nor query.
+fn visible_notices(call: &Call<'_, '_>) -> Vec<Notice> {
+    let mut notices = call.api.shared.report.health.notices();
+    if call.access.require(Permission::SEARCH_ADMIN, INDEXES).is_err() {
+        let may_query =
+            |index: &str| call.access.require(Permission::SEARCH_QUERY, index_place(index.as_bytes())).is_ok();
+        notices.retain(|notice| Search::index_of(notice).is_none_or(may_query));
+    }
+    notices
 }
 
 /// A figure is null if the system or the store does not have it.

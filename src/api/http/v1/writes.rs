@@ -23,6 +23,9 @@ use crate::support::receipt::Receipt;
 /// The body of a delete has three terms. A few more give a better error than their number.
 const DELETE_TERMS_MAX: usize = 1000;
 
+const CONTEXT_REQUIRED: &str = "replacing an object in a strongly consistent bucket requires a context: read the \
+                                object, then send its `context` in the body or its ETag in If-Match";
+
 /// A write that fits its bucket.
 pub(super) enum Write {
     Put,
@@ -62,7 +65,11 @@ impl Write {
         let made = match self {
             Self::Put => {
                 let request = decode_aside(body.len(), || read_put(&parser, body))?;
-                engine.put_with(name, request, guarantees, None, receipt).await?.map(drop)
+                let has_context = request.context.is_some();
+                match engine.put_with(name, request, guarantees, None, receipt).await? {
+                    Err(Unmet::Stale) if !has_context => return Err(Problem::new(Code::CONFLICT, CONTEXT_REQUIRED)),
+                    made => made.map(drop),
+                }
             }
             Self::Update(bucket, data_type) => {
                 let update = decode_aside(body.len(), || {
@@ -113,9 +120,11 @@ fn read_delete(parser: &Parser, body: &[u8], mut context: Option<Bytes>) -> Resu
     if !matches!(body.trim_ascii(), b"" | b"null") {
         let parser = Parser { terms_max: DELETE_TERMS_MAX, ..*parser };
         let (rest, in_body) = parser.term_and_context(Raw::new(text(body)?)?.text(), false)?;
-        shape::members(&rest, |_, _| Err("is unknown: a delete takes only one `context`".into()))?;
+        shape::members(&rest, |_, _| {
+            Err("is unknown: the body of a delete may contain only a single `context`".into())
+        })?;
         if context.is_some() && in_body.is_some() && context != in_body {
-            return Err(Problem::new(Code::INVALID, "the query and the body have different contexts"));
+            return Err(Problem::new(Code::INVALID, "the query string and the body contain different contexts"));
         }
         context = context.or(in_body);
     }
@@ -125,7 +134,7 @@ fn read_delete(parser: &Parser, body: &[u8], mut context: Option<Bytes>) -> Resu
 
 fn check_name(name: &ObjectName) -> Result<(), Problem> {
     if name.key.is_empty() || name.bucket.bucket.is_empty() {
-        return Err(Problem::new(Code::INVALID, "the names of the bucket and of the key must not be empty"));
+        return Err(Problem::new(Code::INVALID, "the bucket name and the key must not be empty"));
     }
     Ok(())
 }
@@ -138,7 +147,10 @@ fn check_given(context: Option<&Bytes>) -> Result<(), Problem> {
 fn of_whole_object(context: Option<Bytes>) -> Result<Option<Bytes>, Problem> {
     check_given(context.as_ref())?;
     if context.as_deref().is_some_and(is_part_context) {
-        return Err(Problem::new(Code::OUT_OF_SCOPE, "the context came with a part, and not with the whole object"));
+        return Err(Problem::new(
+            Code::OUT_OF_SCOPE,
+            "this request requires the context of the whole object, but the context is from a partial read",
+        ));
     }
     Ok(context)
 }

@@ -21,7 +21,10 @@ const BATCH_BYTES: usize = 64 * 1024;
 pub(crate) enum ExportError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    #[error("{0} has a counter beyond 64 bits, which only a backup can keep: count it back, or delete it")]
+    #[error(
+        "{0} has a counter beyond 64 bits, which cannot be exported: bring the counter back into range, delete it, \
+         or use `ombak backup`"
+    )]
     Inexact(String),
     #[error(transparent)]
     Output(#[from] io::Error),

@@ -27,13 +27,13 @@ pub(crate) const WITHDRAWN: &str = "\0";
 pub(crate) enum ImportError {
     #[error("line {number}: {reason}. {}", imported_before(*objects))]
     Line { number: u64, reason: String, objects: u64 },
-    #[error("the lines may not be on disk: {0}")]
+    #[error("the imported lines may not have been written to disk: {0}")]
     NotDurable(#[from] StoreError),
 }
 
 /// Says what became of the lines before a bad one.
 pub(crate) fn imported_before(objects: u64) -> &'static str {
-    if objects == 0 { "Nothing was imported before it" } else { "The lines before it are imported" }
+    if objects == 0 { "Nothing was imported before this line" } else { "All earlier lines were imported" }
 }
 
 /// An import in progress.
@@ -92,8 +92,8 @@ impl<'a> Importer<'a> {
         }
         if weight > weight_max {
             let reason = format!(
-                "needs more than {weight_max} bytes of memory, which is half of what the server has beside \
-                 store_memory_bytes_max. If it has a set or map, that can go on in further lines with \"continued\": true"
+                "needs more than {weight_max} bytes of memory (half of the server's memory after subtracting \
+                 store_memory_bytes_max). Split a large set or map across several lines with \"continued\": true"
             );
             return Err(self.refuse(reason).await);
         }
@@ -160,7 +160,7 @@ impl<'a> Importer<'a> {
         if self.line.end().is_empty() || self.line.end().ends_with(WITHDRAWN.as_bytes()) {
             return self.sync().await;
         }
-        Err(self.refuse("has no end".to_owned()).await)
+        Err(self.refuse("is incomplete".to_owned()).await)
     }
 
     async fn sync(&mut self) -> Result<u64, ImportError> {
@@ -173,7 +173,7 @@ impl<'a> Importer<'a> {
         let replacement = parse(line).map_err(|mismatch| mismatch.to_string())?;
         let (is_continued, name) = (replacement.is_continued, replacement.name.clone());
         if is_continued && self.last.as_ref() != Some(&name) {
-            return Err("it is `continued`, but does not follow a line of its object".to_owned());
+            return Err("the line is marked `continued`, but does not follow a line for the same object".to_owned());
         }
         let checked = self.engine.check_replacement(replacement).map_err(|error| refusal(&error, &name.bucket))?;
         self.last = Some(name);
@@ -197,7 +197,7 @@ impl<'a> Importer<'a> {
                         error.to_string()
                     }
                     _ => {
-                        format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}")
+                        format!("the object may be partly replaced, because one of its writes failed: {error}{key}")
                     }
                 };
                 return Err(ImportError::Line { number, reason, objects: self.objects });
@@ -216,7 +216,7 @@ fn refusal(error: &EngineError, bucket: &BucketName) -> String {
             format!("there is no active bucket type `{bucket_type}`: see `ombak bucket-type create --help`")
         }
         EngineError::MustAllowMult => format!(
-            "the bucket `{bucket_type}/{bucket}` must keep siblings for this object: set allow_mult to true, and \
+            "this object requires the bucket `{bucket_type}/{bucket}` to keep siblings: set allow_mult to true and \
              last_write_wins to false"
         ),
         EngineError::Index(_) => {
@@ -224,7 +224,11 @@ fn refusal(error: &EngineError, bucket: &BucketName) -> String {
         }
         EngineError::NoDataType => format!("the bucket type `{bucket_type}` has no data type"),
         EngineError::DataTypeMismatch { operation, bucket } => {
-            format!("it has a {}, but the bucket type `{bucket_type}` is for a {}", operation.name(), bucket.name())
+            format!(
+                "the line contains a {}, but the bucket type `{bucket_type}` is for a {}",
+                operation.name(),
+                bucket.name()
+            )
         }
         error => error.with_setting(),
     }

@@ -4,6 +4,7 @@ mod export;
 mod import;
 mod long_line;
 mod read;
+mod values;
 mod weight;
 mod write;
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
+use super::values;
 use crate::api::json::shape::{self, Mismatch};
 use crate::api::json::{Dialect, content, field};
 use crate::domain::cell::{FieldKind, FieldName};
@@ -10,7 +11,7 @@ use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperatio
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::replacement::Replacement;
-use crate::support::erlang::{Term, json};
+use crate::support::erlang::Term;
 
 /// The longest line, in bytes.
 pub(crate) const LINE_BYTES_MAX: usize = 512 * 1024 * 1024;
@@ -27,14 +28,16 @@ const NAMES: &str = "bucket_type, bucket, key, siblings, type, value, registers,
 /// When it is no JSON, or no object of an export.
 pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
     if line.trim_ascii_start().starts_with(b"[") {
-        return Err("begins a list, but each line must be a JSON object: `jq -c '.[]'` converts the file".into());
+        return Err(
+            "starts with a JSON array, but each line must be a JSON object: convert the file with `jq -c '.[]'`".into(),
+        );
     }
     // Riak's reader overlooks some mistakes, such as unknown escapes.
     serde_json::from_slice::<IgnoredAny>(line).map_err(|error| match error.is_eof() {
-        true => "ends too early: the file is cut off, or the object is not on one line".to_owned(),
+        true => "ends too early: the file is truncated, or the object spans several lines".to_owned(),
         false => format!("is not JSON: {}", error.to_string().replace("line 1 ", "")),
     })?;
-    let term = json::parse_counting_all(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
+    let term = values::parse(line, TERMS_MAX).map_err(|error| format!("cannot be read: {error}"))?;
     let (mut bucket_type, mut bucket, mut key, mut siblings) = (None, None, None, Vec::new());
     let (mut data_type, mut value, mut registers, mut is_continued) = (None, None, None, false);
     let mut updated = None;
@@ -45,19 +48,22 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
             b"bucket_type" => bucket_type = Some(shape::bytes(term)?),
             b"bucket" => bucket = Some(shape::bytes(term)?),
             b"key" => key = Some(shape::bytes(term)?),
-            b"siblings" => siblings = shape::list(term, content::read)?,
+            b"siblings" => siblings = values::siblings(term, line)?,
+            b"type" if term.as_binary().is_some_and(|name| name == "object") => {}
             b"type" => {
                 let named = term.as_binary().and_then(|name| DataType::from_name(name));
-                data_type =
-                    Some(named.ok_or("must be counter, set, gset, hll or map; a bucket type is `bucket_type`")?);
+                data_type = Some(named.ok_or(
+                    "must be counter, set, gset, hll, map or object; use `bucket_type` to specify a bucket type",
+                )?);
             }
             b"value" => value = Some(term),
             b"registers" => registers = Some(hll_registers(term)?),
             b"last_modified_us" => updated = Some(content::time(term)?),
             b"continued" => is_continued = shape::boolean(term)?,
-            // `ombak get` and `ombak fetch` print these.
-            b"vclock" | b"context" => {}
-            _ => return Err(format!("is unknown; a line has {NAMES}").into()),
+            // `ombak get`, `ombak fetch` and `/v1` return these.
+            b"vclock" | b"context" | b"etag" => {}
+            b"deleted" if term.is_atom("false") => {}
+            _ => return Err(format!("is unknown; the supported fields are {NAMES}").into()),
         }
         Ok(())
     })?;
@@ -75,15 +81,17 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
         (None, None) => None,
     };
     if registers.is_some() != (data_type == Some(DataType::Hll)) {
-        return Err("must have `registers` exactly if its type is hll".into());
+        return Err("must have `registers` if and only if its type is hll".into());
     }
     if updated.is_some() && data_type.is_none() {
-        return Err("has `last_modified_us`, but no `type`; the time of a plain value goes into its sibling".into());
+        return Err(
+            "has `last_modified_us` but no `type`; for a plain object, set `last_modified_us` on each sibling".into()
+        );
     }
     if is_continued
         && !(siblings.is_empty() && matches!(data_type, Some(DataType::Set | DataType::GSet | DataType::Map)))
     {
-        return Err("is `continued`, so it must have a set or a map, and no siblings".into());
+        return Err("is marked `continued`, so it must contain a set or a map and no siblings".into());
     }
     Ok(Replacement { name, siblings, operation, updated, registers, is_continued })
 }
@@ -91,29 +99,31 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
 /// The operation that makes this value of an empty one.
 fn operation(data_type: DataType, value: &Term) -> Result<Operation, Mismatch> {
     Ok(match data_type {
-        DataType::Counter => Operation::Counter(shape::integer(value)?),
+        DataType::Counter => Operation::Counter(values::counter(value)?),
         DataType::Set => Operation::Set(set(value)?),
         DataType::GSet => Operation::GSet(set(value)?.adds),
         // The estimate follows from the registers.
-        DataType::Hll => shape::integer(value).map(|_| Operation::Hll(Vec::new()))?,
+        DataType::Hll => values::counter(value).map(|_| Operation::Hll(Vec::new()))?,
         DataType::Map => Operation::Map(map(value, MAP_DEPTH_MAX)?),
     })
 }
 
 fn set(value: &Term) -> Result<SetOperation, Mismatch> {
-    Ok(SetOperation { adds: shape::list(value, shape::bytes)?, removes: Vec::new() })
+    Ok(SetOperation { adds: shape::list(value, values::scalar)?, removes: Vec::new() })
 }
 
 fn map(value: &Term, depth_left: usize) -> Result<MapOperation, Mismatch> {
-    let depth_left = depth_left.checked_sub(1).ok_or("is nested deeper than any map may be")?;
+    let depth_left = depth_left.checked_sub(1).ok_or("is nested deeper than the maximum map depth")?;
     let mut updates = Vec::new();
     shape::members(value, |name, value| {
-        let field = field::parse(name, Dialect::Extended).map_err(|error| format!("is no field: {}", error.fault));
+        let field = field::parse(name, Dialect::Extended)
+            .map_err(|error| format!("is not a valid field name: {}", error.fault));
         let FieldName { name, kind } = field?;
         let operation = match kind {
-            FieldKind::Counter => FieldOperation::Counter(shape::integer(value)?),
+            FieldKind::Counter => FieldOperation::Counter(values::counter(value)?),
             FieldKind::Set => FieldOperation::Set(set(value)?),
-            FieldKind::Register => FieldOperation::Register(shape::bytes_or_null(value)?),
+            FieldKind::Register if value.is_atom("null") => FieldOperation::Register(None),
+            FieldKind::Register => FieldOperation::Register(Some(values::scalar(value)?)),
             FieldKind::Flag => FieldOperation::Flag(shape::boolean(value)?),
             FieldKind::Map => FieldOperation::Map(map(value, depth_left)?),
         };
@@ -130,10 +140,14 @@ fn hll_registers(term: &Term) -> Result<Registers, Mismatch> {
             b"precision" => precision = u8::try_from(shape::integer(term)?).ok(),
             b"sparse" if packed.is_none() => packed = Some((Form::Sparse, shape::bytes(term)?)),
             b"dense" if packed.is_none() => packed = Some((Form::Dense, shape::bytes(term)?)),
-            _ => return Err("does not belong here; registers have precision, and either sparse or dense".into()),
+            _ => {
+                return Err(
+                    "is not allowed here; `registers` must contain `precision` and either `sparse` or `dense`".into()
+                );
+            }
         }
         Ok(())
     })?;
     let registers = precision.zip(packed).and_then(|(bits, (form, packed))| Registers::from_packed(bits, form, packed));
-    Ok(registers.ok_or("are not those of a HyperLogLog")?)
+    Ok(registers.ok_or("does not contain valid HyperLogLog registers")?)
 }

@@ -101,9 +101,10 @@ async fn passes(job: &Arc<Job>, types: &[Bytes], keys: Option<&Sorted>) -> Resul
     let link = Link::new(job.plan.access.clone(), job.is_following(), object_bytes_max)?;
     if keys.is_none() {
         let text = format!(
-            "Riak reads all of its keys to list those of one bucket, which slows a busy cluster. --keys-from needs no \
-             listing. A listing asks one replica of each key, and this joins {}. A key can still be missed if some replica \
-             lacks it: have all nodes up, no transfers and finished repairs, or raise --listings",
+            "Listing a bucket makes Riak scan all of its keys, which slows a busy cluster. Use --keys-from to avoid \
+             this. Each listing reads only one replica of each key, and this import combines {}. A key that is \
+             missing from a replica can still be skipped: make sure that all nodes are up and that transfers and \
+             repairs have finished, or raise --listings",
             job.plan.listings()
         );
         job.tell(Event::Warning(text)).await;
@@ -173,8 +174,9 @@ async fn report(job: &Job, title: &str, tally: Tally) -> bool {
     if tally.unsteady_keys > 0 {
         let (keys, listings) = (counted(tally.unsteady_keys, "key"), job.plan.listings());
         let text = format!(
-            "{title}{keys} missing from some of the {listings} listings. Unless clients are writing, replicas differ, and other \
-             keys may be missing from all: let Riak repair them, and run this again with more --listings"
+            "{title}{keys} missing from some of the {listings} listings. Unless clients are writing, this means that \
+             Riak's replicas differ, and other keys may have been missed entirely. Let Riak repair the replicas, \
+             then run the import again with a higher --listings"
         );
         job.tell(Event::Line(text)).await;
     }
@@ -209,7 +211,7 @@ async fn keep_following(job: &Job, types: &[Bytes]) -> Infallible {
         sleep(FOLLOWING_LEASE / 3).await;
         // If this fails until the lease ends, contexts count as they do after the import.
         if let Err(error) = note_following(job, types, Some(Bytes::new())).await {
-            let text = format!("cannot note that this import still follows Riak: {error}");
+            let text = format!("cannot record that this import is still following Riak: {error}");
             job.tell(Event::Warning(text)).await;
         }
     }
@@ -236,7 +238,7 @@ mod tests {
         tokio::select! {
             never = keep_following(&job, &types) => match never {},
             () = sleep(FOLLOWING_LEASE) => panic!("it was told nothing"),
-            event = told.recv() => assert!(matches!(event, Some(Event::Warning(text)) if text.contains("still follows"))),
+            event = told.recv() => assert!(matches!(event, Some(Event::Warning(text)) if text.contains("still following"))),
         }
     }
 }

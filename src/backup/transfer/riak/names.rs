@@ -50,14 +50,14 @@ pub(crate) fn parse_line(line: &str) -> Result<Option<ObjectName>, &'static str>
         return Ok(None);
     }
     if line.starts_with('"') {
-        return Err("is in quotes: leave them out");
+        return Err("is in quotes: remove the quotes");
     }
     if line.contains('\t') {
-        return Err("has a tab: write TYPE/BUCKET/KEY and nothing else, and a tab in a name as %09");
+        return Err("contains a tab: write only TYPE/BUCKET/KEY, and encode a tab in a name as %09");
     }
     if line.ends_with(char::is_whitespace) {
         // With it and without it, the line names different keys.
-        return Err("ends with a blank: remove it, or write it as %20 if it belongs to the key");
+        return Err("ends with a space: remove it, or write it as %20 if it is part of the key");
     }
     let is_escape = |after: &str| after.get(..2).is_some_and(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()));
     if !line.split('%').skip(1).all(is_escape) {

@@ -33,7 +33,7 @@ pub(super) fn arrival(
     memory_bytes_max: usize,
 ) -> Result<Option<Arrival>, String> {
     if reply.unchanged() {
-        return Err("its vclock is empty, so the source does not show it".to_owned());
+        return Err("the source does not return the object because its vclock is empty".to_owned());
     }
     if reply.content.iter().all(RpbContent::deleted) {
         return Ok(None);
@@ -78,6 +78,9 @@ fn of_ombak(mut contents: Vec<Content>, data_type: DataType, memory_bytes_max: u
         return RiakObject::decode(contents, None, false).map_err(|error| error.to_string());
     };
     let modified = contents.remove(0).modified;
-    RiakObject::of_value(&value, modified, contents)
-        .ok_or_else(|| "an Ombak shows only the estimate of a HyperLogLog: use `ombak export` there".to_owned())
+    RiakObject::of_value(&value, modified, contents).ok_or_else(|| {
+        "the source is an Ombak server, which returns only the estimate of a HyperLogLog: use `ombak export` on the \
+         source"
+            .to_owned()
+    })
 }

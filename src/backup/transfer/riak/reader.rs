@@ -36,8 +36,8 @@ const OBJECTS_BYTES_MAX: usize = 1024 * 1024;
 const PLAIN_WEIGHT: usize = 4;
 const COLLECTION_WEIGHT: usize = 128;
 
-const WIDE_COUNTER: &str =
-    "it has a counter beyond 64 bits. That is kept exactly, but reads fail until an update brings it back";
+const WIDE_COUNTER: &str = "the object has a counter beyond 64 bits. The exact value is preserved, but reads fail \
+                            until an update brings it back into range";
 
 /// Reads all keys. The receipt resolves when all that was written is on disk.
 pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &Sorted) -> Result<Receipt, Stop> {
@@ -60,7 +60,7 @@ pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &S
     let readers = (0..job.plan.readers.get()).map(|_| {
         let mut reader = Reader { shared: shared.clone(), link: link.another(), receipt: Receipt::until_synced() };
         let stop = stop.clone();
-        task::spawn("a reader of an import", async move {
+        task::spawn("an import reader", async move {
             reader.run(&stop).await.inspect_err(|_| stop.cancel()).map(|()| reader.receipt)
         })
     });
@@ -211,7 +211,7 @@ impl Shared {
         let has_expired = engine.zip(written).is_some_and(|(it, written)| it.is_past_expiry(&name.bucket, written));
         let arrival = arrival.filter(|_| !has_expired);
         let damage = arrival.as_ref().and_then(|arrival| arrival.object.damage);
-        let damage = damage.map(|damage| format!("a damaged value of its data type is kept as a plain one: {damage}"));
+        let damage = damage.map(|damage| format!("a damaged CRDT value is imported as a plain value: {damage}"));
         let wide = arrival.as_ref().filter(|it| it.object.has_wide_counter()).map(|_| WIDE_COUNTER.to_owned());
         let damage = damage.or_else(|| wide.clone());
 
@@ -232,7 +232,7 @@ impl Shared {
             },
             // A name in a file of keys may be misspelled.
             (_, None) if job.plan.has_keys => {
-                return Ok((Fate::Absent, Some("the source does not have it".to_owned())));
+                return Ok((Fate::Absent, Some("the object does not exist in the source".to_owned())));
             }
             (_, None) => return Ok((Fate::Absent, None)),
         };
@@ -242,7 +242,7 @@ impl Shared {
             Verdict::Remove => (Fate::Removed, None),
             Verdict::Unchanged => (Fate::Unchanged, wide),
             Verdict::Keep => (Fate::Kept, None),
-            Verdict::Conflict(conflict) => (Fate::Conflict, Some(format!("{conflict}, so it stays as it is here"))),
+            Verdict::Conflict(conflict) => (Fate::Conflict, Some(format!("{conflict}, so the local state is kept"))),
         })
     }
 }

@@ -23,12 +23,14 @@ pub(super) async fn visit(job: &Job, link: &mut Link, is_first: bool) -> Result<
         let index = IndexInfo::with_defaults(index.name.unwrap_or_default(), index.schema, index.n_val, N_VAL);
         let subject = format!("search index {}", printable::line(&index.name));
         let settled = match link.search_schema(&index.schema).await? {
-            Ok(xml) => settle(job, &index, &xml).await.map_err(|error| format!("it is not copied: {error}")),
+            Ok(xml) => settle(job, &index, &xml).await.map_err(|error| format!("the index is not copied: {error}")),
             Err(reason) => Err(format!("its schema cannot be read: {reason}")),
         };
         match settled {
             Ok(Some(difference)) if job.plan.mode == Mode::Verify => job.problem(&subject, difference).await,
-            Ok(Some(difference)) if is_first => job.remark(&subject, &format!("{difference}, which stays")).await,
+            Ok(Some(difference)) if is_first => {
+                job.remark(&subject, &format!("{difference}; the local index is unchanged")).await
+            }
             Ok(_) => {}
             Err(reason) => job.problem(&subject, &reason).await,
         }
@@ -51,10 +53,10 @@ async fn settle(job: &Job, index: &IndexInfo, xml: &[u8]) -> Result<Option<&'sta
     }
     let here = engine.buckets().catalog();
     Ok(match here.indexes.get_key_value(&index.name).map(IndexInfo::of) {
-        None => Some("it is missing here"),
-        Some(found) if found.n_val != index.n_val => Some("it has another n_val here"),
+        None => Some("missing on this server"),
+        Some(found) if found.n_val != index.n_val => Some("the n_val differs from the source"),
         Some(found) if catalog::schema(&here, &found.schema).is_none_or(|found| found != xml) => {
-            Some("it has another schema here")
+            Some("the schema differs from the source")
         }
         Some(_) => None,
     })

@@ -55,14 +55,14 @@ impl Settings {
                 of_hooks(BucketProps { postcommit: hooks.clone(), ..BucketProps::default() })
             }
             Property::Backend(name) => Some(Unserved::Remark(format!(
-                "it has the backend {}. If objects expire there, set the property expire_after_ms here",
+                "uses the Riak backend {}. If that backend expires objects, set the expire_after_ms property in Ombak",
                 text(name)
             ))),
             Property::SearchIndex(index) if !index.is_empty() && index != DONT_INDEX => {
                 let not_copied = |reason: &str| format!("the search index {} is not copied: {reason}", text(index));
                 match indexes {
                     Ok(names) if names.contains(index) => None,
-                    Ok(_) => Some(Unserved::Remark(not_copied("the source does not have it"))),
+                    Ok(_) => Some(Unserved::Remark(not_copied("the object does not exist in the source"))),
                     // The source has no search, so the property has no effect there either.
                     Err(reason) if reason.contains("Unknown message code") => {
                         Some(Unserved::Remark(not_copied(reason)))
@@ -70,7 +70,7 @@ impl Settings {
                     Err(reason) => Some(Unserved::Problem(not_copied(reason))),
                 }
             }
-            Property::Search(true) => Some(Unserved::Remark("Riak Search 1 is not served".to_owned())),
+            Property::Search(true) => Some(Unserved::Remark("Riak Search 1 is not supported".to_owned())),
             _ => None,
         });
         unserved.collect()
@@ -146,7 +146,7 @@ impl Settings {
 
     /// Fails with the names of the properties that have other values here.
     pub(super) fn compare(&self, here: Option<&BucketProps>) -> Result<(), String> {
-        let here = here.ok_or("it is missing here")?.properties();
+        let here = here.ok_or("missing on this server")?.properties();
         let differs = |property: &&Property| match here.iter().find(|it| it.name() == property.name()) {
             Some(found) => found != *property,
             None => {

@@ -29,9 +29,9 @@ const REPLY_SPARE_BYTES: usize = 16 * 1024 * 1024;
 /// Parts of refusals that no retry changes, each with what to do.
 const LASTING: [(&str, &str); 7] = [
     ("Security is enabled", ": log in with --user and --password-file"),
-    ("Security not enabled", ": leave out the options for TLS and login"),
+    ("Security not enabled", ": omit the TLS and login options"),
     ("Permission denied", ""),
-    ("is not enabled", ": name the keys with --keys-from"),
+    ("is not enabled", ": provide the keys with --keys-from"),
     ("Invalid bucket type", ""),
     ("No bucket-type named", ""),
     ("Unknown message code", ""),
@@ -43,7 +43,7 @@ pub(super) type Answer<T> = Result<T, String>;
 /// Why one attempt has failed.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
-    #[error("the source has not answered in time")]
+    #[error("the source did not respond in time")]
     Late,
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -62,11 +62,14 @@ impl Fault {
     fn text(&self) -> String {
         match self {
             Self::Client(ClientError::Refused { reason }) => {
-                format!("the source answers `{reason}`{}", self.advice().unwrap_or_default())
+                format!("the source returned `{reason}`{}", self.advice().unwrap_or_default())
             }
             Self::Client(ClientError::ConnectionRefused { address }) => format!("nothing listens on {address}"),
             Self::Client(error @ ClientError::Frame(_)) => {
-                format!("{error}: check that the port is that of Protocol Buffers, and see object_size_bytes_max")
+                format!(
+                    "{error}: check that this is the Protocol Buffers port, and that object_size_bytes_max is large \
+                     enough"
+                )
             }
             other => other.to_string(),
         }

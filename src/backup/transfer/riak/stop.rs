@@ -15,9 +15,9 @@ pub(super) const TYPES_MAX: usize = 1000;
 pub(super) enum Stop {
     #[error("cannot read from the source: {0}")]
     Source(String),
-    #[error("cannot keep the names of the keys in a temporary file: {0}")]
+    #[error("cannot write the key list to a temporary file: {0}")]
     Spool(#[from] io::Error),
-    #[error("the keys name more than {TYPES_MAX} bucket types: does each line begin with its type?")]
+    #[error("the key list contains more than {TYPES_MAX} bucket types: check that each line starts with a bucket type")]
     TooManyTypes,
     #[error(transparent)]
     Tls(#[from] TlsError),

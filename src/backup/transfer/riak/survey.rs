@@ -133,7 +133,9 @@ impl Survey<'_> {
         match async { self.settle_type(name, settings?).await }.await {
             Ok(found) => Ok(Some(found)),
             Err(reason) => {
-                self.job.problem(&type_text(name), &format!("the type and its objects are left out: {reason}")).await;
+                self.job
+                    .problem(&type_text(name), &format!("the bucket type and its objects are skipped: {reason}"))
+                    .await;
                 Ok(None)
             }
         }
@@ -211,8 +213,7 @@ impl Survey<'_> {
         let Some((began, _)) = engine.ledger_entry(topic).await? else {
             return Ok(engine.write_ledger_entry(topic, Some(Bytes::new()), receipt).await.map(|()| None)?);
         };
-        let text =
-            "an earlier import was cut off, and this one goes on with it. What that one copied is not read again";
+        let text = "resuming an interrupted import. Objects that were already copied are not read again";
         self.job.tell(Event::Warning(format!("{}: {text}", type_text(name)))).await;
         Ok(Some(began))
     }

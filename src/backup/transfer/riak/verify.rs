@@ -25,8 +25,8 @@ pub(super) async fn difference(
     let view = engine.look(name, Some(&mut value), receipt).await?;
     Ok(match (there, view.is_deleted()) {
         (None, true) => None,
-        (None, false) => Some("it is only here"),
-        (Some(_), true) => Some("it is missing here"),
+        (None, false) => Some("the object exists only on this server"),
+        (Some(_), true) => Some("missing on this server"),
         (Some(there), false) => {
             let siblings = view.siblings.into_iter().map(|(_, content)| content).collect();
             compare(there.into_values(Some(data_type)), (view.typed.map(|_| value.finish()), siblings))
@@ -36,7 +36,7 @@ pub(super) async fn difference(
 
 fn compare(there: (Option<Value>, Vec<Content>), here: (Option<Value>, Vec<Content>)) -> Option<&'static str> {
     if there.0 != here.0 {
-        return Some("its data type has another value");
+        return Some("its CRDT value differs");
     }
     let [there, here] = [there.1, here.1].map(|mut contents| {
         // Beside a value, a tombstone comes and goes with `delete_mode`.
@@ -47,7 +47,7 @@ fn compare(there: (Option<Value>, Vec<Content>), here: (Option<Value>, Vec<Conte
     });
     let pairs = || there.iter().zip(&here);
     if there.len() != here.len() {
-        Some("it has another number of siblings")
+        Some("its sibling count differs")
     } else if pairs().any(|(a, b)| a.value != b.value) {
         Some("its value differs")
     } else if pairs().any(|(a, b)| a.indexes != b.indexes) {

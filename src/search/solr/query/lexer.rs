@@ -135,7 +135,7 @@ impl<'a> Lexer<'a> {
 
     fn until(&mut self, delimiter: char) -> Result<&'a str, QueryError> {
         let end = find_unescaped(self.rest, |character| character == delimiter);
-        let text = self.take(end.ok_or_else(|| self.error_here(format_args!("nothing closes the {delimiter}")))?);
+        let text = self.take(end.ok_or_else(|| self.error_here(format_args!("unclosed {delimiter}")))?);
         self.take(1);
         Ok(text)
     }

@@ -94,7 +94,7 @@ fn analyzer(element: Option<&Element>) -> Result<Analyzer, Unknown> {
     if filters.len() > FILTERS_MAX
         || filters.iter().filter(|filter| filter.multiplies()).count() > MULTIPLYING_FILTERS_MAX
     {
-        return Err(Unknown("an analyzer with so many filters".into()));
+        return Err(Unknown("an analyzer with this many filters".into()));
     }
     Ok(Analyzer { tokenizer, filters })
 }

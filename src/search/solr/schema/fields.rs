@@ -73,7 +73,7 @@ impl Schema {
         let field = self.field(name).ok_or_else(|| QueryError(format!("undefined field {}", excerpt(name))))?;
         match &*field.kind {
             Kind::Place { .. } => {
-                Err(QueryError::unsupported(format_args!("searching by the place {}", excerpt(name))))
+                Err(QueryError::unsupported(format_args!("spatial search on the field {}", excerpt(name))))
             }
             Kind::Unsupported(class) => {
                 Err(QueryError::unsupported(format_args!("the field {} needs {class}, which", excerpt(name))))

@@ -23,7 +23,7 @@ impl Schema {
             types.insert(attribute(element, "name")?, (element, Arc::new(classes::kind(element))));
         }
         if declared(&root, &["dynamicField", "copyField"]).count() > PATTERNS_MAX {
-            return Err(SchemaError(format!("there are more than {PATTERNS_MAX} of dynamicField and copyField")));
+            return Err(SchemaError(format!("there are more than {PATTERNS_MAX} dynamicField and copyField elements")));
         }
         let mut schema = Self {
             default_field: root.all("defaultSearchField").next().map(|element| element.text.clone()),
@@ -71,7 +71,11 @@ impl Schema {
         let stays_empty = ["_yz_ed", "_yz_pn", "_yz_fpn"].contains(&name);
         let default = element.get("default");
         if default.is_some_and(|default| field.scalar().term(default, Duration::ZERO).is_none()) {
-            return Err(problem(element, name, &format!("has a default that is no {}", field.scalar().name())));
+            return Err(problem(
+                element,
+                name,
+                &format!("has a default that is not a valid {}", field.scalar().name()),
+            ));
         }
         if default.is_some() || (flag("required", false) && !stays_empty) {
             self.required.push((name.into(), default.map(Into::into)));
@@ -86,12 +90,12 @@ impl Schema {
             if name.contains('*') {
                 check_pattern(element, name)?;
             } else if self.field(name).is_none() {
-                return Err(problem(element, name, "is no field of the schema"));
+                return Err(problem(element, name, "is not a field in the schema"));
             }
         }
         let characters_max = match element.get("maxChars").map(str::parse) {
             None | Some(Ok(0)) => usize::MAX,
-            Some(count) => count.map_err(|_| problem(element, source, "has a maxChars that is no number"))?,
+            Some(count) => count.map_err(|_| problem(element, source, "has a maxChars that is not a number"))?,
         };
         self.copies.push(CopyField { source: source.into(), destination: destination.into(), characters_max });
         Ok(())
@@ -111,7 +115,7 @@ fn attribute<'a>(element: &'a Element, name: &str) -> Result<&'a str, SchemaErro
 fn check_pattern(element: &Element, pattern: &str) -> Result<(), SchemaError> {
     match pattern.strip_prefix('*').or(pattern.strip_suffix('*')) {
         Some(rest) if !rest.contains('*') => Ok(()),
-        _ => Err(problem(element, pattern, "must have one star, at its beginning or its end")),
+        _ => Err(problem(element, pattern, "must contain exactly one *, at the start or the end")),
     }
 }
 

@@ -83,7 +83,7 @@ pub enum SessionError {
         reason: String,
     },
     /// A statement does not fit the tables.
-    #[error("cannot prepare the statements of this release")]
+    #[error("cannot prepare the CQL statements")]
     Tables(#[from] PrepareError),
     /// The database refuses a request, or does not answer.
     #[error(transparent)]
@@ -98,7 +98,7 @@ impl From<NewSessionError> for SessionError {
                 last_connection_error: ConnectionError::ConnectionSetupRequestError(setup),
             })) => match setup.error {
                 ConnectionSetupRequestErrorKind::MissingAuthentication => {
-                    "it requires a password, see cassandra_password_file".to_owned()
+                    "the cluster requires a password: set cassandra_password_file".to_owned()
                 }
                 ConnectionSetupRequestErrorKind::DbError(_, text) => text,
                 error => error.to_string(),
@@ -123,8 +123,8 @@ impl Connection {
         let nodes = SlowNodesLast::new(nodes_of(options));
         let session = Arc::new(connect_to(nodes.clone(), options).await?);
         let tasks = [
-            task::spawn("what finds slow nodes", nodes.watch(session.clone(), options.datacenter.clone())),
-            task::spawn("the timer that ends early", keep_earlier_timer()),
+            task::spawn("the slow node detector", nodes.watch(session.clone(), options.datacenter.clone())),
+            task::spawn("the driver's timer task", keep_earlier_timer()),
         ];
         Ok(Self { session, _tasks: tasks.map(AbortOnDropHandle::new) })
     }
@@ -168,16 +168,19 @@ async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOption
                 tracing::info!(
                     target: "ombak::store::cassandra::connection",
                     %error,
-                    "the nodes do not answer: connecting again"
+                    "the Cassandra nodes are not responding; reconnecting"
                 );
             }
             Ok(built) => return Ok(built?),
             Err(_) => {
-                tracing::info!(target: "ombak::store::cassandra::connection", "the nodes have not answered in time")
+                tracing::info!(
+                    target: "ombak::store::cassandra::connection",
+                    "the Cassandra nodes did not respond in time"
+                )
             }
         }
     }
-    Err(SessionError::Connect { reason: "the nodes do not answer".to_owned() })
+    Err(SessionError::Connect { reason: "the Cassandra nodes are not responding".to_owned() })
 }
 
 /// Runs [`EARLIER_TIMER`] again and again.

@@ -184,13 +184,13 @@ impl KeyTable {
     fn write_later(&self, mutation: Mutation) {
         let reader = self.reader.clone();
         if Handle::try_current().is_ok() {
-            task::spawn("what ends an attempt", async move {
+            task::spawn("the idempotency key cleanup task", async move {
                 let effort = reader.requests.quorum_within(reader.bounds.write_deadline);
                 if let Err(error) = reader.requests.write(&mutation, effort).await {
                     tracing::debug!(
                         target: "ombak::store::cassandra::key_table",
                         %error,
-                        "an attempt with an idempotency key has left a row"
+                        "cannot clean up the idempotency key row of a write attempt"
                     );
                 }
             });

@@ -126,7 +126,7 @@ impl Heartbeat {
         let Some(since) = since.filter(|_| first_living.is_some_and(|row| row.key == self.key(HEARTBEAT))) else {
             return Ok(());
         };
-        tracing::info!("sweeping the lists of keys and the indexes for what unfinished writes have left");
+        tracing::info!("sweeping key lists and indexes to clean up after unfinished writes");
         let removed = self.writer.sweep(Time(since), resolve).await?;
         tracing::info!(removed, "the sweep has ended");
         let delete =
@@ -156,7 +156,8 @@ impl Heartbeat {
             && self.has_begun.load(Ordering::Acquire)
             && let Err(error) = ending.await
         {
-            tracing::debug!(%error, "another server will sweep without need");
+            tracing::debug!(%error, "cannot record a clean shutdown; another server will run an unnecessary recovery \
+                                     sweep");
         }
     }
 }

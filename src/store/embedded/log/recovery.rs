@@ -31,18 +31,18 @@ const BUFFER_BYTES: usize = 256 * 1024;
 #[derive(Debug, Error)]
 pub enum LogError {
     /// The system reports an error.
-    #[error("cannot read the commit log: {0}")]
+    #[error("cannot read the write-ahead log: {0}")]
     Io(#[from] io::Error),
     /// The file does not belong to a log, or to a log of a later release.
-    #[error("{} is no file of a commit log that this release knows", path.display())]
+    #[error("{} is not a write-ahead log file in a format that this release supports", path.display())]
     Version {
         /// The file.
         path: PathBuf,
     },
     /// The log, or a part of it, is missing.
     #[error(
-        "{} is missing or unreadable, as a whole or in part, and the commit log may hold acknowledged writes that are \
-         nowhere else: put it back as it was, or restore the whole data directory from one copy",
+        "{} is missing or unreadable, in whole or in part. The write-ahead log may hold the only copy of \
+         acknowledged writes: put the original file back, or restore the whole data directory from one copy",
         path.display()
     )]
     Gone {
@@ -51,8 +51,8 @@ pub enum LogError {
     },
     /// The log belongs to other tables.
     #[error(
-        "the commit log in {} does not belong to the tables next to it; their own log may hold acknowledged writes that \
-         are nowhere else: put that log back, or restore the whole data directory from one copy",
+        "the write-ahead log in {} does not belong to the tables in this data directory. The original log may hold \
+         the only copy of acknowledged writes: put that log back, or restore the whole data directory from one copy",
         dir.display()
     )]
     Foreign {
@@ -61,8 +61,8 @@ pub enum LogError {
     },
     /// Writes that were acknowledged cannot be read.
     #[error(
-        "the commit log in {} is damaged: writes from number {} on cannot be read, and up to {} they were acknowledged; \
-         restore the whole data directory from one copy",
+        "the write-ahead log in {} is damaged: it is unreadable from write {}, but writes up to {} were \
+         acknowledged; restore the whole data directory from one copy",
         dir.display(), missing, synced
     )]
     Missing {
@@ -74,7 +74,7 @@ pub enum LogError {
         synced: u64,
     },
     /// An entry is damaged, or cannot be applied again.
-    #[error("the commit log cannot be replayed: {0}")]
+    #[error("the write-ahead log cannot be replayed: {0}")]
     Replay(#[from] StoreError),
 }
 
@@ -640,7 +640,7 @@ mod tests {
         fs::remove_dir_all(bench.path()).unwrap();
         let error = bench.recover(0).unwrap_err();
         assert!(matches!(error, LogError::Gone { .. }), "{error}");
-        assert!(error.to_string().contains("put it back"), "{error}");
+        assert!(error.to_string().contains("put the original file back"), "{error}");
     }
 
     #[test]

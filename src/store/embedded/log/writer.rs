@@ -151,7 +151,7 @@ impl Log {
     /// write, and a later sync could still succeed.
     fn unless_failed<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         if self.has_failed {
-            return Err(io::Error::other("an earlier write to it failed"));
+            return Err(io::Error::other("an earlier write to the log failed"));
         }
         let done = work(self);
         self.has_failed = done.as_ref().is_err_and(|error| FailureKind::of(error) != FailureKind::DiskFull);

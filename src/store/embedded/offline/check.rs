@@ -52,11 +52,14 @@ pub(crate) fn current_format(dir: &Path) -> Result<Option<FileFault>, OpenError>
     let is_format = |text: &str| text.starts_with("ombak ") && text.ends_with('\n');
     let kind = match directory::read_format(dir) {
         Ok(format) if matches!(format, Format::Earlier { .. }) || migrate::has_engine(dir).unwrap_or(false) => {
-            return Err(failed(dir, "it has the format of an earlier release, which `ombak serve` converts"));
+            return Err(failed(
+                dir,
+                "the directory uses the format of an earlier release: run `ombak serve` to convert it",
+            ));
         }
         Ok(Format::Current) => return Ok(None),
         Ok(_) if has_tables => FaultKind::Missing,
-        Ok(_) => return Err(failed(dir, "there is no data directory; --data-dir names another place")),
+        Ok(_) => return Err(failed(dir, "there is no data directory at this path; specify one with --data-dir")),
         Err(OpenError::Format { found, .. }) if has_tables && !is_format(&found) => FaultKind::Damaged,
         Err(error) => return Err(error),
     };

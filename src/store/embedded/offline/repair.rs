@@ -95,7 +95,10 @@ pub(crate) fn repair(
         return Err(match error {
             LogError::Replay(error) if error.is_disk_full() => {
                 let needed = tables.size_bytes();
-                failed(dir, format!("a repair needs {needed} bytes of free disk space, and as much as the log has"))
+                failed(
+                    dir,
+                    format!("a repair needs {needed} bytes of free disk space, plus the size of the write-ahead log"),
+                )
             }
             LogError::Replay(error) => failed(dir, error),
             error => failed(dir, error),
@@ -123,7 +126,10 @@ fn rebuild(
 ) -> Result<(), LogError> {
     let salvage = Salvage::new(old)?;
     if !old.is_listed {
-        report.found("the list of tables is lost, so all tables are used: deleted data may be back, and a missing table would go unnoticed");
+        report.found(
+            "the list of tables is lost, so all table files are used: deleted data may reappear, and missing tables \
+             cannot be detected",
+        );
     }
     salvage.gaps().flat_map(subjects_in).for_each(|subjects| report.found(&format!("may be lost: {subjects}")));
     for (path, range) in &salvage.altered {
@@ -141,7 +147,7 @@ fn rebuild(
     let (position, is_log_whole) = replay_log(store, &tree, is_certain)?;
     report_partial(&salvage, &copied, &tree.view(), report)?;
     if !is_log_whole {
-        report.found("may be lost or older: all that was written last, since the commit log is incomplete");
+        report.found("may be lost or older: the most recent writes, because the write-ahead log is incomplete");
     }
 
     report.begin("reading objects", tree.stored().versions());
@@ -164,12 +170,17 @@ fn rebuild(
     let membership = row_key::record(MAP_GROUP.as_bytes()).row;
     if tree.view().get(&membership)?.is_some() {
         mend(membership, None)?;
-        report.found("the maps may lack writes of their group, so they can no longer join it, only found a new one");
+        report.found(
+            "the Atomix maps may be missing writes, so this server cannot rejoin its group; it can only start a new \
+             group",
+        );
     }
     let following = row_key::record(STANDBY.as_bytes()).row;
     if tree.view().get(&following)?.is_some() {
         mend(following, None)?;
-        report.found("it may lack writes of the archive that it has followed: begin a standby anew, or remove standby_of_archive");
+        report.found(
+            "this standby may be missing writes from its archive: create a new standby, or remove standby_of_archive",
+        );
     }
     let history = row_key::record(HISTORY.as_bytes());
     mend(history.row.clone(), Some(row_value::encode_record(&history, &new_history())))?;
@@ -182,8 +193,9 @@ fn rebuild(
         let locked = row_value::encode_record(&security, &(options.lock_out)(record.as_deref()));
         mend(security.row, Some(locked))?;
         report.found(
-            "users and permissions may be lost or older, so security is enabled without sources, and nobody can log in: \
-             review them, then use `ombak security add-source`, or `ombak security disable`",
+            "users and permissions may be lost or outdated, so security is enabled with no sources and nobody can \
+             log in. Review the users and permissions, then run `ombak security add-source` or `ombak security \
+             disable`",
         );
     }
     flush(&tree, &mut active, position, true)?;

@@ -86,7 +86,7 @@ fn is_listed(item: Item, findings: &[String]) -> bool {
     findings.iter().map(|line| line.replace(" in partition 1", "")).any(|line| {
         line.ends_with(&format!(": {kind} {name}"))
             || line.strip_prefix(&format!("may be lost: {kind}s ")).is_some_and(has)
-            || line.contains("the commit log is incomplete")
+            || line.contains("the write-ahead log is incomplete")
     })
 }
 
@@ -217,7 +217,7 @@ fn a_repair_that_was_cut_off_is_not_served_and_the_next_one_finishes_it() {
     model.repair();
     fs::create_dir(dir.join("repair")).unwrap();
     fs::rename(dir.join("rows"), dir.join("repair/rows")).unwrap();
-    assert!(model.start().unwrap_err().contains("a repair was cut off"));
+    assert!(model.start().unwrap_err().contains("a repair was interrupted"));
     assert_eq!(assert_repaired(&mut model), 0);
     let repaired = files(&dir);
     assert!(model.repair().is_empty() && files(&dir) == repaired, "a sound directory stays as it is");
@@ -347,7 +347,7 @@ fn a_wrong_byte_in_the_name_of_the_list_and_a_table_of_another_copy_are_named() 
     fs::write(&current, sound).unwrap();
     fs::copy(other.options.dir.join("rows/tables/2"), model.options.dir.join("rows/tables/2")).unwrap();
     let mixed = files(&model.options.dir);
-    assert!(model.start().unwrap_err().contains("rows/tables/2 is not the table that the list means"));
+    assert!(model.start().unwrap_err().contains("rows/tables/2 does not match the list of tables"));
     assert!(files(&model.options.dir) == mixed);
     assert!(model.repair().concat().contains("rows/tables/2 is from another copy: objects"));
 }

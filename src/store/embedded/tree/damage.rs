@@ -24,7 +24,8 @@ impl DamagedTables {
         let mut tables = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let what = *tables.entry(table.id()).or_insert_with(|| {
             let file = table.path.display();
-            tracing::error!(%file, "a table is damaged: requests that need the damaged part fail until `ombak repair`");
+            tracing::error!(%file, "a table is damaged: requests that need the damaged part fail until you run \
+                                    `ombak repair`");
             // The error needs a static text. There is one for each damaged file.
             format!("a block of {} cannot be read; see `ombak repair --help`", file_name(table)).leak()
         });
@@ -61,8 +62,8 @@ pub(super) fn is_bad_file(error: &io::Error) -> bool {
 pub(super) fn tables_error(error: lsm_tree::Error) -> StoreError {
     match error {
         lsm_tree::Error::Io(error) => {
-            StoreError::Failed { kind: FailureKind::of(&error), reason: format!("the tables: {error}") }
+            StoreError::Failed { kind: FailureKind::of(&error), reason: format!("cannot write table files: {error}") }
         }
-        error => StoreError::failed(format!("the tables: {error}")),
+        error => StoreError::failed(format!("cannot write table files: {error}")),
     }
 }

@@ -20,15 +20,15 @@ pub(crate) struct FileFault {
 pub(crate) enum FaultKind {
     #[error("is missing")]
     Missing,
-    #[error("is damaged or cut short")]
+    #[error("is damaged or truncated")]
     Damaged,
-    #[error("does not have the checksum in the file `current` next to it: one of the two is damaged")]
+    #[error("does not match the checksum in the file `current`: one of the two files is damaged")]
     Mismatched,
-    #[error("is older than the files next to it")]
+    #[error("is older than the other files in its directory")]
     Outdated,
-    #[error("is not the table that the list means: it is from another copy or checkpoint")]
+    #[error("does not match the list of tables: it is from another copy or checkpoint")]
     Exchanged,
-    #[error("does not belong there")]
+    #[error("does not belong in this directory")]
     Foreign,
     /// The file may be sound.
     #[error("cannot be read: {0}")]

@@ -130,7 +130,8 @@ pub(super) fn cut(owner: Bytes, value: Bytes, number: u64) -> (Bytes, impl Itera
 /// # Errors
 /// When the system gives no random numbers.
 pub(super) fn split(rows: impl Iterator<Item = Row>) -> Result<impl Iterator<Item = Row>, StoreError> {
-    let mut number = getrandom::u64().map_err(|error| StoreError::failed(format!("no random numbers: {error}")))?;
+    let mut number =
+        getrandom::u64().map_err(|error| StoreError::failed(format!("cannot generate random numbers: {error}")))?;
     let (mut rows, mut large, mut pieces) = (rows.fuse(), Vec::new(), None);
     Ok(iter::from_fn(move || match rows.next() {
         Some((key, Some(value))) if is_large(&value) => {

@@ -183,7 +183,7 @@ impl Tables {
     pub(crate) fn flush(&self, rows: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
         if self.tree.l0_run_count() >= LEVEL_RUNS_MAX {
-            return Err(StoreError::failed("too many tables wait for a merge"));
+            return Err(StoreError::failed("too many tables are waiting for compaction"));
         }
         *last_written += 1;
         let number = *last_written;

@@ -59,7 +59,7 @@ impl Syncs {
         for number in numbers.into_iter().rev().take(WRITTEN_AT_ONCE) {
             if let Ok(Err(error)) = File::open(self.dir.join(number.to_string())).map(|table| table.sync_data()) {
                 state.failures += 1;
-                state.last_failure = Some((error.kind(), format!("the sync of the table {number}: {error}")));
+                state.last_failure = Some((error.kind(), format!("cannot sync table {number}: {error}")));
             }
         }
     }

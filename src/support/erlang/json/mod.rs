@@ -7,14 +7,16 @@ use bytes::Bytes;
 use thiserror::Error;
 
 pub use self::read::{ParseError, parse};
-pub(crate) use self::read::{has_more_commas, parse_counting_all, parse_keeping_floats};
+pub(crate) use self::read::{
+    has_more_commas, parse_counting_all, parse_counting_all_keeping_floats, parse_keeping_floats,
+};
 use super::{Term, print};
 
 /// A term has no JSON form.
 #[derive(Clone, Debug, PartialEq, Error)]
 pub enum RenderError {
     /// JSON has no form for this term at this place.
-    #[error("a result has no JSON form")]
+    #[error("a result cannot be represented as JSON")]
     NoForm(Term),
     /// A text is not UTF-8.
     #[error("a result is not UTF-8")]

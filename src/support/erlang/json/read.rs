@@ -18,7 +18,7 @@ pub enum ParseError {
         offset: usize,
     },
     /// A string is not UTF-8, or does not end.
-    #[error("the JSON string that begins at byte {offset} is not UTF-8 or does not end")]
+    #[error("the JSON string that begins at byte {offset} is unterminated or not UTF-8")]
     String {
         /// The offset of the string.
         offset: usize,
@@ -53,6 +53,11 @@ pub(crate) fn parse_counting_all(text: &[u8], terms_max: usize) -> Result<Term, 
 /// Like [`parse`], but a number that is no integer of 128 bits becomes an atom with its text. So no digit is lost.
 pub(crate) fn parse_keeping_floats(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
     read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: false, keeps_floats: true })
+}
+
+/// Combines [`parse_counting_all`] and [`parse_keeping_floats`].
+pub(crate) fn parse_counting_all_keeping_floats(text: &[u8], terms_max: usize) -> Result<Term, ParseError> {
+    read(Reader { text, offset: 0, terms_left: terms_max, counts_wrappers: true, keeps_floats: true })
 }
 
 fn read(mut reader: Reader<'_>) -> Result<Term, ParseError> {

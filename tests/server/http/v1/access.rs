@@ -220,3 +220,45 @@ fn a_user_who_may_only_write_is_told_to_name_the_data_type() {
     server.printed(&[&update[..], &["--as", "counter"]].concat());
     server.warnings();
 }
+
+#[test]
+fn the_status_shows_only_indexes_that_the_user_may_list_or_query() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut server = start_with_https(dir.path());
+    for index in ["a", "b"] {
+        server.printed(&["search", "create", index, &format!("maps/{index}")]);
+    }
+    for command in ["add-user bob", "add-source bob 127.0.0.1/32 trust", "enable"] {
+        security(&server, command);
+    }
+    let url = format!("https://{}/v1/status", server.https.unwrap());
+    for (grant, expected) in [
+        ("riak_kv.get on any", [false, false]),
+        ("search.query on index b", [false, true]),
+        ("search.admin on index", [true, true]),
+    ] {
+        security(&server, &format!("grant {grant} to bob"));
+        let status = curl_trusting(dir.path(), &["-u", "bob:x", &url]);
+        expect_status(200, &status);
+        assert_eq!(["search index a", "search index b"].map(|name| status.contains(name)), expected, "{status}");
+    }
+    server.warnings();
+}
+
+#[test]
+fn browser_credentials_are_allowed_only_for_reads_from_named_origins() {
+    for (allowed, is_named) in [("https://app.example", true), ("*", false)] {
+        let server = Server::start_with(&[("OMBAK_HTTP_ALLOWED_ORIGINS", allowed)]);
+        for (origin, method, expected) in [("app", "GET", is_named), ("app", "DELETE", false), ("other", "GET", false)]
+        {
+            let (origin, path) = (format!("Origin: https://{origin}.example"), key("maps", "k"));
+            let preflight = format!("Access-Control-Request-Method: {method}");
+            for response in [
+                ask(&server, &format!("{method} {path}"), &[&origin], ""),
+                ask(&server, &format!("OPTIONS {path}"), &[&origin, &preflight], ""),
+            ] {
+                assert_eq!(response.contains("Access-Control-Allow-Credentials: true"), expected, "{response}");
+            }
+        }
+    }
+}

@@ -104,3 +104,39 @@ fn the_listener_for_metrics_has_neither_data_nor_a_console() {
         assert_eq!(crate::support::http_get(server.http.unwrap(), path, &[]).0, 200);
     }
 }
+
+#[test]
+fn the_root_page_links_to_the_console() {
+    let page = ask(&Server::start(), "GET /", &["Accept: text/html"], "");
+    assert!(page.contains(r#"<a href="/console">"#), "{page}");
+}
+
+#[test]
+fn empty_items_in_a_tag_list_are_ignored() {
+    let server = Server::start();
+    let path = key("counters", "k");
+    let add = |header: &str| ask(&server, &format!("POST {path}"), &["Content-Type: application/json", header], "1");
+    expect_status(204, &add("If-None-Match: *"));
+    let read = ask(&server, &format!("GET {path}"), &[], "");
+    let tags = format!(", {},,", exact_header(&read, "Etag"));
+    expect_status(412, &add(&format!("If-None-Match: {tags}")));
+    expect_status(204, &add(&format!("If-Match: {tags}")));
+    expect_status(412, &add(&format!("If-Match: {tags}")));
+    expect_status(400, &add("If-None-Match: ,"));
+}
+
+#[test]
+fn a_consistent_put_without_a_context_is_told_to_send_one() {
+    let server = Server::start();
+    server.create_type("strong", r#"{"consistent":true}"#);
+    let path = key("strong", "k");
+    let put = |header: &str| {
+        ask(&server, &format!("PUT {path}"), &["Content-Type: application/json", header], r#"{"value":"v"}"#)
+    };
+    expect_status(204, &put("If-None-Match: *"));
+    let refused = put("If-Match: *");
+    expect_status(409, &refused);
+    assert!(refused.contains("requires a context"), "{refused}");
+    let read = ask(&server, &format!("GET {path}"), &[], "");
+    expect_status(204, &put(&format!("If-Match: {}", exact_header(&read, "Etag"))));
+}

@@ -67,11 +67,11 @@ fn a_pass_replaces_and_removes_only_what_was_not_written_here() {
     }
     let conflicts = ["default", "sets"].map(|kind| {
         [
-            "removed-written: it is gone there, but was written here",
-            "written-removed: it has changed there, but was removed here",
-            "written-written: it has changed both there and here",
+            "removed-written: the object was deleted in the source but has changed locally",
+            "written-removed: the object has changed in the source but was deleted locally",
+            "written-written: the object has changed both in the source and locally",
         ]
-        .map(|conflict| format!("{kind}/b/{conflict}, so it stays as it is here"))
+        .map(|conflict| format!("{kind}/b/{conflict}, so the local state is kept"))
     });
     for counts in ["16 keys, 2 replaced, 2 removed, 2 unchanged", "14 keys, 4 unchanged"] {
         let (lines, last) = imported(&server, source.address, FOLLOW, INCOMPLETE);
@@ -109,7 +109,10 @@ fn what_was_here_before_stays_and_so_does_its_removal() {
     server.printed(&["put", "b", "k", "own"]);
     server.printed(&["put", "b", "other", "own"]);
     let (lines, _) = imported(&server, source.address, "--follow --passes 1", INCOMPLETE);
-    assert_eq!(lines, ["default/b/k: it was written here before it was imported, so it stays as it is here"]);
+    assert_eq!(
+        lines,
+        ["default/b/k: the object was written locally before it was imported, so the local state is kept"]
+    );
     assert_eq!(["default/b/k", "default/b/other"].map(|key| shown(&server, key)), ["own"; 2]);
     erase(&server, "default/b/k");
     imported(&server, source.address, "", INCOMPLETE);
@@ -131,7 +134,7 @@ fn a_key_is_gone_only_when_a_get_says_so_and_the_import_follows() {
     assert_eq!(server.printed(&["index", "emptied", "i_bin", "term"]), "gone\n");
 
     let (lines, _) = imported(&server, source.address, "--follow --passes 1 --retries 1", INCOMPLETE);
-    assert_eq!(lines, ["default/b/unanswered: the source answers `{pr_val_unsatisfied,3,2}`"]);
+    assert_eq!(lines, ["default/b/unanswered: the source returned `{pr_val_unsatisfied,3,2}`"]);
     assert_eq!(keys.map(|key| shown(&server, key)), ["v", "v", ""]);
     assert_eq!(server.printed(&["index", "emptied", "i_bin", "term"]), "");
 }

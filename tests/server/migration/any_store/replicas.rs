@@ -17,7 +17,7 @@ fn an_import_is_complete_if_one_of_its_listings_is() {
     source.data().unlucky = vec![true; 3];
     let output = import(&server, source.address, "");
     assert_eq!(text(&output.stdout), "90 keys, 90 copied; no problems\n");
-    assert!(text(&output.stderr).contains("A key can still be missed"), "{output:?}");
+    assert!(text(&output.stderr).contains("can still be skipped"), "{output:?}");
 
     for (lucky, options, exit_code, counts) in [
         (0, "--verify", INCOMPLETE, "90 equal, 10 different; 10 problems"),
@@ -68,7 +68,7 @@ fn a_counter_beyond_64_bits_is_a_problem_and_never_another_number() {
     for mode in ["--dry-run", "", "", "--verify"] {
         let (lines, _) = imported(&server, source.address, &format!("--type counters {mode}"), INCOMPLETE);
         assert!(
-            lines.iter().any(|line| line.starts_with("counters/b/k: it has a counter beyond 64 bits")),
+            lines.iter().any(|line| line.starts_with("counters/b/k: the object has a counter beyond 64 bits")),
             "{lines:?}"
         );
     }

@@ -18,17 +18,17 @@ export const logins = new EventTarget();
 
 /** @type {Record<string, string>} */
 const ADVICE = {
-  forbidden: "You lack a permission for this.",
+  forbidden: "You do not have permission to do this.",
   insecure: "Open the console at the server's HTTPS address.",
-  not_present: "It is no longer there.",
+  not_present: "This item no longer exists.",
 };
 
-export const DELETED = "This key has been deleted, and an edit does not bring it back.";
+export const DELETED = "This key has been deleted and can no longer be edited.";
 
 export class Problem extends Error {
   /** @param {{status: number, code?: string, title?: string, detail?: string}} problem status 0 if there was no answer */
   constructor({ status, code = "", title, detail }) {
-    const reason = detail || title || `The server answered with status ${status}.`;
+    const reason = detail || title || `The server returned status ${status}.`;
     super([ADVICE[code], reason[0].toUpperCase() + reason.slice(1)].filter(Boolean).join(" "));
     this.status = status;
     this.code = code;
@@ -53,7 +53,7 @@ export function hasCode(error, ...codes) {
 
 export function noAnswer(method = "GET") {
   const doubt = method === "GET" || method === "HEAD" ? "" : " The change may or may not have been made.";
-  return new Problem({ status: 0, detail: `The server does not answer.${doubt}` });
+  return new Problem({ status: 0, detail: `The server is not responding.${doubt}` });
 }
 
 /** @param {Bytes[]} names a bucket type, a bucket and a key, or the first of these */

@@ -49,8 +49,8 @@ export function listView(route, signal) {
   const { names, prefix, after } = route;
   const level = ["types", "buckets", "keys"][names.length];
   const title = ["Bucket types", "Buckets", "Keys"][names.length];
-  const pagers = ["Pages", "Pages, below the list"].map((label) => pageLinks(route, label));
-  const none = names.length ? `No ${level}` : "No bucket types that you may list";
+  const pagers = ["Pages", "Bottom pagination"].map((label) => pageLinks(route, label));
+  const none = names.length ? `No ${level}` : "You do not have permission to list any bucket types";
   const empty = h("p", { class: "hint", hidden: true }, `${none}${prefix ? " with this prefix" : ""}.`);
   const table = keyTable(names);
   const list = h("ul", { class: "names", "aria-label": title });

@@ -34,7 +34,7 @@ export async function createKey(known) {
       if (kind === "object") await put(path, /** @type {import("./sibling.js").Sibling} */ (content), condition);
       else await request(path, { method: "POST", body: kind === "counter" ? { increment: content } : content, condition });
     } catch (error) {
-      throw hasCode(error, "precondition_failed") ? new Error("This key exists already.") : error;
+      throw hasCode(error, "precondition_failed") ? new Error("This key already exists.") : error;
     }
     location.hash = linkTo({ names });
   }

@@ -21,7 +21,7 @@ const VERBATIM = { autocomplete: "off", autocapitalize: "off", autocorrect: "off
  * @returns {Editor<Bytes>}
  */
 export function bytesEditor(label, initial = "", lines = 1) {
-  if (toArray(initial).length > EDITABLE_BYTES_MAX) throw new Error("The console edits values of up to 256 KiB.");
+  if (toArray(initial).length > EDITABLE_BYTES_MAX) throw new Error("Values larger than 256 KiB cannot be edited in the console.");
   const input = lines > 1 ? h("textarea", { ...VERBATIM, rows: lines }) : h("input", VERBATIM);
   const format = select(["text", "hex"], { "aria-label": `Format of ${label}` });
   let hex = false;
@@ -120,7 +120,7 @@ export function operationEditor(kind) {
       return amountEditor();
     case "flag":
       // To disable a flag is a removal, which needs a context.
-      return { node: h("p", { class: "hint" }, "A new flag is on."), read: () => true };
+      return { node: h("p", { class: "hint" }, "New flags are enabled."), read: () => true };
     case "map": {
       const { node, read } = fieldEditor();
       return { node: h("fieldset", {}, h("legend", {}, "First field of the map"), node), read };

@@ -54,7 +54,7 @@ function bodyFor(type, names, part) {
   const name = spell(names[2]);
   if (type === "object") return siblingsPanel(part, name, true);
   if (type === null) {
-    const text = h("p", {}, "There is nothing at this key. When a client writes it, it appears here.");
+    const text = h("p", {}, "This key does not exist. Its value will appear here when a client writes it.");
     const create = button("Create it", () => createKey(names), { class: "primary" });
     return { node: h("div", { class: "card" }, text, create), show() {} };
   }
@@ -72,7 +72,7 @@ function bodyFor(type, names, part) {
  */
 function askToDelete(key, name, shown) {
   const isPlain = shown.type === "object";
-  const extent = isPlain ? "This deletes the values that you see." : "This deletes all that it holds at that moment.";
+  const extent = isPlain ? "This deletes the values that you see." : "This deletes the entire value, including changes that you have not seen.";
   const question = { title: "Delete this key?", content: [h("p", {}, showBytes(name)), h("p", {}, extent)], verb: "Delete", loss: true };
   if (isPlain) askToReplace(key, shown, question, () => ({ deleted: true }));
   else ask({ ...question, submit: () => deleteKey(key.path) });

@@ -12,7 +12,7 @@ export function loginView(done) {
     try {
       await logIn(user.value, password.value);
     } catch (error) {
-      throw hasCode(error, "no_login") ? new Error("The server has refused this name and password.") : error;
+      throw hasCode(error, "no_login") ? new Error("Invalid user name or password.") : error;
     }
     done();
   }

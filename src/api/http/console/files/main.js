@@ -40,7 +40,7 @@ function showView() {
 
 function showFrame() {
   const { status, error } = server;
-  setText(byId("trouble"), error ? `${messageOf(error)}${isPassing(error) ? " The console keeps trying." : ""}` : "");
+  setText(byId("trouble"), error ? `${messageOf(error)}${isPassing(error) ? " Retrying automatically." : ""}` : "");
   if (!status) return;
   setText(byId("user"), status.user ?? "");
   byId("account").hidden = status.user === null;

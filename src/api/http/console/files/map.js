@@ -33,7 +33,7 @@ function addFieldButton(part, name) {
   function add() {
     const { node, read } = fieldEditor();
     const submit = () => part.update(read()).then(() => notice("Added."));
-    const hint = h("p", { class: "hint" }, "If a field has this name and kind already, it is updated.");
+    const hint = h("p", { class: "hint" }, "If a field with this name and kind already exists, it is updated.");
     ask({ title: `Add a field to ${name}`, content: [node, hint], verb: "Add", submit });
   }
   return button("Add field", add, { "aria-label": `Add field to ${name}` });
@@ -77,7 +77,7 @@ function fieldRow(map, current, tree) {
   function remove() {
     // The context of a page does not cover what is inside its sets and maps.
     const context = isBranch ? undefined : current.context;
-    const warning = isBranch && h("p", {}, "This removes all that it holds at that moment, even what you have not seen.");
+    const warning = isBranch && h("p", {}, "This removes the entire field, including changes that you have not seen.");
     const submit = () => map.update({ remove: [current.name] }, context);
     ask({ title: `Remove this ${kind}?`, content: [h("p", {}, showBytes(name)), warning], verb: "Remove", loss: true, submit });
   }
@@ -127,7 +127,7 @@ export function mapPanel(part, name, tree = { toOpen: 12 }) {
   const showHint = changing(
     hint,
     (/** @type {{missing: Bytes | null, empty: boolean}} */ { missing, empty }) =>
-      missing === null ? [empty && "No fields here."] : ["No field is named ", showBytes(missing), ".", !empty && " These follow it:"],
+      missing === null ? [empty && "No fields here."] : ["No field is named ", showBytes(missing), ".", !empty && " The next entries are:"],
     false,
   );
   const large = h("span", { class: "pager", hidden: true }, button("Find", find), countButton(part, "field"));
@@ -139,7 +139,7 @@ export function mapPanel(part, name, tree = { toOpen: 12 }) {
 
   function find() {
     const { node, read } = bytesEditor("Field name");
-    const advice = h("p", { class: "hint" }, "The name without its kind, or the beginning of it.");
+    const advice = h("p", { class: "hint" }, "Enter a name or prefix, without a suffix such as _set.");
     ask({ title: `Find a field of ${name}`, content: [node, advice], verb: "Find", submit: () => pages.seek(read()) });
   }
 

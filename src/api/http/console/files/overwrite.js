@@ -24,8 +24,8 @@ const ATTEMPTS_MAX = 4;
  * @param {Target<T>} target
  */
 export function askToOverwrite(part, question, { read, conflict, write }) {
-  const newer = warning("Discard that change");
-  const unguarded = warning("Take that risk");
+  const newer = warning("Overwrite the other change");
+  const unguarded = warning("Accept the risk");
 
   async function look() {
     const now = await read().catch((error) => {
@@ -34,7 +34,7 @@ export function askToOverwrite(part, question, { read, conflict, write }) {
       throw new Error(DELETED);
     });
     const content = conflict(now);
-    if (content) newer.raise(JSON.stringify(now), h("p", {}, "This has changed since you opened the dialog. It is now:"), ...content);
+    if (content) newer.raise(JSON.stringify(now), h("p", {}, "The value has changed since you opened the dialog. It is now:"), ...content);
     else newer.clear();
     return now;
   }
@@ -44,7 +44,7 @@ export function askToOverwrite(part, question, { read, conflict, write }) {
     const now = await look();
     newer.check();
     if (tag === "*") {
-      unguarded.raise("", h("p", {}, "This key is too busy or too large to rule out that a write at the same moment is lost."));
+      unguarded.raise("", h("p", {}, "Saving may overwrite a concurrent write. This key is too busy or too large to check for conflicts."));
       unguarded.check();
     }
     if (!closed.aborted) await write(now, tag);

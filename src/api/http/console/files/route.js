@@ -47,7 +47,7 @@ export function heading(names, ...beside) {
   return h(
     "div",
     {},
-    h("nav", { class: "crumbs", "aria-label": "Levels above" }, ...links),
+    h("nav", { class: "crumbs", "aria-label": "Breadcrumb" }, ...links),
     h("div", { class: "heading" }, h("h1", { tabindex: -1 }, labels[names.length]), ...beside),
   );
 }

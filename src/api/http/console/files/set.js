@@ -81,7 +81,7 @@ export function setPanel(part, name, removable = true) {
   const showHint = changing(
     hint,
     (/** @type {{missing: Bytes | null, empty: boolean}} */ { missing, empty }) =>
-      missing === null ? [empty && "No members here."] : [showBytes(missing), " is not a member.", !empty && " These follow it:"],
+      missing === null ? [empty && "No members here."] : [showBytes(missing), " is not a member.", !empty && " The next entries are:"],
     false,
   );
   const large = h("span", { class: "pager", hidden: true }, button("Find", find), countButton(part, "member"));

@@ -80,7 +80,7 @@ export function siblingsPanel(key, name, writable) {
   function show(state) {
     const siblings = marked(state.siblings ?? []);
     if (!writable) setText(hint, siblings.length ? "This key also has plain values." : "");
-    else setText(hint, siblings.length > 1 ? `Concurrent writes have left ${siblings.length} siblings. Their differences are marked.` : "");
+    else setText(hint, siblings.length > 1 ? `Concurrent writes created ${siblings.length} siblings. Their differences are marked.` : "");
     showCards(siblings.map((_, index) => ({ seen: state, siblings, index })));
   }
   return { node: h("div", {}, hint, list), show };

@@ -29,7 +29,7 @@ export function warning(label) {
     check() {
       if (node.hidden || box.checked) return;
       box.focus();
-      throw new Error(`Nothing was changed. To go on, tick “${label}”.`);
+      throw new Error(`Nothing was changed. To continue, select “${label}”.`);
     },
   };
 }

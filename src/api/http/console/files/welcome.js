@@ -40,7 +40,7 @@ function instructions(names, user, signal) {
     location.hash = linkTo({ names });
   }
   const tools = h("div", { class: "tools", "aria-live": "polite" }, button("Write it for me", write, { class: "primary" }));
-  const link = h("a", { href: linkTo({ names }) }, "The map has arrived. Open it");
+  const link = h("a", { href: linkTo({ names }) }, "The map was created. Open it");
   watch(pathOf(names), signal, ({ type }) => type && !link.isConnected && fill(tools, link), () => {});
   return h(
     "section",

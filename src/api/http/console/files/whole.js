@@ -43,7 +43,7 @@ export function showWhole(name, bytes) {
   const outcome = h("span", { class: "hint", role: "status" });
   tell(name, showBlock(bytes, { room: WHOLE_CHARACTERS_MAX }), [
     outcome,
-    typeof bytes === "string" && button("Copy", () => setText(outcome, copy(bytes) ? "Copied." : "The browser refuses to copy.")),
+    typeof bytes === "string" && button("Copy", () => setText(outcome, copy(bytes) ? "Copied." : "The browser blocked access to the clipboard.")),
     button("Download", () => download(name, bytes)),
   ]);
 }

@@ -40,7 +40,7 @@ impl Resource for Counter {
             let body = ask.body_to_check().await?;
             // The body may not have any blanks or line breaks.
             let amount = std::str::from_utf8(&body).ok().and_then(|text| text.parse().ok());
-            self.amount = amount.ok_or(Refusal::malformed("The body must be a whole number and nothing else.\n"))?;
+            self.amount = amount.ok_or(Refusal::malformed("The body must be a single integer.\n"))?;
         }
         Ok(())
     }

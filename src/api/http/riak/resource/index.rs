@@ -43,7 +43,11 @@ impl Index {
             [] => return Ok(None),
             [value] => IndexRange::exact(&self.index, value.clone()),
             [from, to] => IndexRange::between(&self.index, from.clone(), to.clone()),
-            _ => return Err(Refusal::malformed("Invalid query: an index is asked for one value or two.\n")),
+            _ => {
+                return Err(Refusal::malformed(
+                    "Invalid query: an index query requires one value, or two for a range.\n",
+                ));
+            }
         };
         let refusal = |failure| Refusal::malformed(format!("Invalid query: {}\n", index_failure(&failure)));
         range.map(Some).map_err(refusal)

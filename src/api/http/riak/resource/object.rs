@@ -317,7 +317,9 @@ fn is_only_new(conditions: &Preconditions) -> bool {
 fn vclock(head: &Head, name: &str) -> Result<Option<Bytes>, Refusal> {
     let Some(vclock) = head.header(name) else { return Ok(None) };
     let decoded = BASE64.decode(&vclock[..]).ok().filter(|vclock| !vclock.is_empty());
-    decoded.map(|vclock| Some(vclock.into())).ok_or_else(|| Refusal::malformed(format!("{name} is no vclock.\n")))
+    decoded
+        .map(|vclock| Some(vclock.into()))
+        .ok_or_else(|| Refusal::malformed(format!("{name} is not a valid vclock.\n")))
 }
 
 /// Checks a media type. Riak only allows lower case.
@@ -329,7 +331,7 @@ fn check_media_type(media_type: &[u8]) -> Result<(), Refusal> {
         return Err(Refusal::ContentType(text.into()));
     }
     if media_type.iter().any(u8::is_ascii_uppercase) {
-        return Err(Refusal::ContentType("The Content-Type must be in small letters.\n".into()));
+        return Err(Refusal::ContentType("The Content-Type must be lowercase.\n".into()));
     }
     Ok(())
 }

@@ -18,10 +18,10 @@ pub(super) fn parse(
     parser.parse(data_type, text).map_err(|error| match error.fault {
         Fault::Syntax(reason) => format!("Couldn't decode JSON: {reason}\n"),
         fault @ Fault::TooMany(_) => format!("Couldn't decode JSON: it {fault}\n"),
-        Fault::Context => "Couldn't decode JSON: the context is no base64\n".to_owned(),
-        Fault::Updates => "Couldn't decode JSON: the update is no object\n".to_owned(),
+        Fault::Context => "Couldn't decode JSON: the context is not valid base64\n".to_owned(),
+        Fault::Updates => "Couldn't decode JSON: the update is not an object\n".to_owned(),
         Fault::FieldName(name) => format!("Invalid map field name '{name}'\n"),
-        Fault::TooDeep(max) => format!("Maps may be nested {max} deep.\n"),
+        Fault::TooDeep(max) => format!("Maps may be nested at most {max} levels deep.\n"),
         Fault::Invalid { kind, excerpt, .. } => format!("Invalid operation on datatype '{kind}': {excerpt}\n"),
     })
 }
@@ -94,8 +94,11 @@ mod tests {
             (r#"{"remove":"foo"}"#, "Invalid map field name 'foo'\n"),
             (r#"{"update":{"c_Counter":1}}"#, "Invalid map field name 'c_Counter'\n"),
             (r#"{"update":{"f_flag":true}}"#, "Invalid operation on datatype 'flag': true\n"),
-            (r#"{"update":5}"#, "Couldn't decode JSON: the update is no object\n"),
-            (r#"{"update":{"a_map":{"update":{"a_map":{"update":{"a_map":{}}}}}}}"#, "Maps may be nested 3 deep.\n"),
+            (r#"{"update":5}"#, "Couldn't decode JSON: the update is not an object\n"),
+            (
+                r#"{"update":{"a_map":{"update":{"a_map":{"update":{"a_map":{}}}}}}}"#,
+                "Maps may be nested at most 3 levels deep.\n",
+            ),
         ] {
             assert_eq!(parsed(DataType::Map, body), Err(text.to_owned()), "{body}");
         }

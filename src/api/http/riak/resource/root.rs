@@ -51,7 +51,9 @@ impl Resource for Root {
             (JSON, format!("{{{}}}", each(&|name, path| format!("\"{name}\":\"{path}\""), ",")))
         } else {
             let items = each(&|name, path| format!("<li><a href=\"{path}\">{name}</a></li>"), "");
-            (HTML, format!("<html><body><ul>{items}</ul></body></html>"))
+            let link = |path| format!("<p><a href=\"{path}\">Open the Ombak console</a></p><p>Riak API resources:</p>");
+            let console = ask.api.console_path.map(link).unwrap_or_default();
+            (HTML, format!("<html><body>{console}<ul>{items}</ul></body></html>"))
         };
         let mut response = response::with_body(StatusCode::OK, media_type, bytes::Bytes::from(body));
         let links = each(&|name, path| format!("<{path}>; rel=\"{name}\""), ",");

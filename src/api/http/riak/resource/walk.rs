@@ -113,7 +113,7 @@ impl Resource for Walk {
         if !self.start.bucket.is_default_type() {
             return Err(Refusal::Forbidden(TYPED));
         }
-        let missing = Refusal::Missing("There is no object to begin with.\n".into());
+        let missing = Refusal::Missing("The starting object of the link walk does not exist.\n".into());
         let start = read(&self.start, ask).await?.ok_or(missing)?;
         self.links = links(start.siblings);
         Ok(Some(Found::default()))

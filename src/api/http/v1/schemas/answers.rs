@@ -9,7 +9,9 @@ use crate::domain::datatype::DataType;
 pub(super) fn schemas() -> Named {
     let (bytes, context, text) = (|| schema("Bytes"), || schema("Context"), || of_type("string"));
     let count = || json!({ "type": "integer", "minimum": 0 });
-    let next_of = |place: Json| described("Pass it as `after`. It is null at the end.", or_null(place));
+    let next_of = |place: Json| {
+        described("Pass this value as `after` to get the next page. Null on the last page.", or_null(place))
+    };
     let next = || next_of(bytes());
     let data_types = DataType::ALL.map(DataType::name);
     let scalar = || any_of([schema("Integer"), bytes(), of_type("boolean"), of_type("null")]);
@@ -21,7 +23,8 @@ pub(super) fn schemas() -> Named {
         "version": text(), "node": text(), "user": or_null(text()), "ready": of_type("boolean"),
         "checks": list(object(json!({ "name": text(), "problem": or_null(text()) }), &[])),
         "notices": list(object(json!({ "name": text(), "text": text(), "problem": or_null(text()) }), &[])),
-        "resources": described("A figure is null if the system or the store does not have it.", resources),
+        "resources": described("Resource usage. A value is null if the operating system or the store does not report \
+                                it.", resources),
         "requests": list(object(json!({ "door": text(), "count": count(), "errors": count() }), &[])),
         "latency": list(object(json!({ "up_to_seconds": of_type("number"), "count": count() }), &[])),
     });
@@ -31,7 +34,8 @@ pub(super) fn schemas() -> Named {
     let hits = json!({ "keys": list(bytes()), "terms": list(bytes()), "objects": items(), "next": next_of(text()) });
     let result = object(json!({ "key": bytes(), "status": count(), "error": schema("Problem") }), &["error"]);
     let search_hit = json!({ "type": bytes(), "bucket": bytes(), "key": bytes(), "score": of_type("number"), "fields": of_type("object") });
-    let next_start = described("Pass it as `start`. It is null at the end.", or_null(count()));
+    let next_start =
+        described("Pass this value as `start` to get the next page. Null on the last page.", or_null(count()));
     let search_page =
         json!({ "total": count(), "hits": list(schema("SearchHit")), "objects": items(), "next": next_start });
     vec![
@@ -50,7 +54,10 @@ pub(super) fn schemas() -> Named {
         ),
         ("ChangePage", all(json!({ "changes": list(schema("Change")), "next": text(), "more": of_type("boolean") }))),
         ("Objects", all(json!({ "objects": items() }))),
-        ("WriteResult", described("The status is 204, or that of the error.", result)),
+        (
+            "WriteResult",
+            described("The result of one write. `status` is 204 on success, or the HTTP status of the error.", result),
+        ),
         ("Results", all(json!({ "results": list(schema("WriteResult")) }))),
         ("Fields", all(json!({ "fields": list(field), "next": or_null(schema("FieldName")), "context": context() }))),
         ("Members", all(json!({ "members": list(bytes()), "next": next(), "context": context() }))),

@@ -35,14 +35,16 @@ fn map() -> Json {
 fn put() -> Json {
     let bytes = || schema("Bytes");
     let pairs = || or_null(list(tuple(any_of([bytes(), of_type("integer")]), 2)));
-    let ignored = || described("Ignored, so that a sibling can be sent back.", json!({}));
+    let ignored =
+        || described("Ignored. Accepted so that a sibling from a read can be written back unchanged.", json!({}));
     // `Base64` would take a document that has such a member among others.
     let value = any_of([schema("Document"), schema("Scalar"), list(json!({})), of_type("null")]);
     json!({
-        "description": "It needs either `value` or `json`.",
+        "description": "Either `value` or `json` is required.",
         "type": "object", "unevaluatedProperties": of_type("null"),
         "properties": {
-            "value": described("Bytes. Anything else is stored as a JSON document.", value),
+            "value": described("A string or base64 object is stored as bytes. Any other value is stored as a JSON \
+                                document.", value),
             "json": { "description": "A JSON document, which is stored byte for byte." },
             "content_type": or_null(bytes()), "charset": or_null(bytes()), "content_encoding": or_null(bytes()),
             "meta": pairs(), "indexes": pairs(), "links": or_null(list(tuple(or_null(bytes()), 3))),
@@ -65,7 +67,7 @@ fn operations() -> Named {
     let flag = json!({ "enum": [true, false, "enable", "disable"] });
     let updates = fields([schema("CounterOperation"), register, flag, schema("SetOperation"), schema("MapOperation")]);
     vec![
-        ("Scalar", described("A member or a register takes a number or a boolean as its text.", scalar)),
+        ("Scalar", described("A set member or register value. Numbers and booleans are stored as text.", scalar)),
         ("Step", json!({ "enum": ["increment", "decrement"] })),
         ("IncrementOperation", counter("increment")),
         ("DecrementOperation", counter("decrement")),
@@ -116,10 +118,18 @@ fn batches(items_max: usize) -> Named {
     let example = json!([{ "key": "alice", "update": { "visits_counter": 1 } }, { "key": "bob", "delete": true }]);
     let tags = json!({ "type": "string", "pattern": format!(r"^(\*|{TAG}(,{TAG})*)$") });
     let batches = vec![
-        ("Tags", described("`*`, or entity tags with their quotes.", tags)),
+        ("Tags", described("`*`, or a comma-separated list of quoted entity tags.", tags)),
         ("IdempotencyKey", json!({ "type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX })),
         ("GetMany", batch("keys", "Bytes", json!(["alice", "bob"]))),
         ("WriteMany", batch("writes", "Write", example)),
     ];
-    [union_of("Write", "The body of a put or an update with its key, or a delete.", writes), batches].concat()
+    [
+        union_of(
+            "Write",
+            "One write in a batch: a `key`, plus either `delete` or the body of a put or update.",
+            writes,
+        ),
+        batches,
+    ]
+    .concat()
 }

@@ -21,7 +21,7 @@ fn values() -> Named {
         "value": bytes(), "content_type": bytes(), "charset": bytes(), "content_encoding": bytes(),
         "meta": pairs(), "indexes": pairs(), "links": list(tuple(or_null(bytes()), 3)),
         "last_modified_us": of_type("integer"), "deleted": of_type("boolean"),
-        "json": { "description": "With `json=true`, a value that is JSON is here instead of in `value`." },
+        "json": { "description": "With `json=true`, JSON values are returned in this field instead of `value`." },
     });
     let mut sibling = some_of(sibling);
     sibling["if"] = json!({ "required": ["json"] });
@@ -38,13 +38,32 @@ fn values() -> Named {
         (
             "Bytes",
             described(
-                "A text, or base64 if the bytes are no UTF-8 or need too many escapes.",
+                "A string, or a base64 object if the bytes are not valid UTF-8 or would need too many escapes.",
                 any_of([of_type("string"), schema("Base64")]),
             ),
         ),
-        ("Integer", described("Answers have a text of digits beyond 2^53 - 1.", any_of([of_type("integer"), digits]))),
-        ("FieldName", described("NAME_KIND. A name that is no UTF-8 is `base64:` and its base64.", field_name)),
-        ("Context", described("What the client has seen. Send it back with removes and puts.", of_type("string"))),
+        (
+            "Integer",
+            described(
+                "An integer. Responses use a decimal string if the magnitude exceeds 2^53 - 1.",
+                any_of([of_type("integer"), digits]),
+            ),
+        ),
+        (
+            "FieldName",
+            described(
+                "A field name and type, as NAME_KIND. A name that is not valid UTF-8 is base64-encoded and prefixed \
+                 with `base64:`.",
+                field_name,
+            ),
+        ),
+        (
+            "Context",
+            described(
+                "An opaque token that identifies the writes seen by a read. Send it back with removes and puts.",
+                of_type("string"),
+            ),
+        ),
         ("Map", map),
         ("Value", any_of([schema("Integer"), list(bytes()), schema("Map")])),
         ("Sibling", sibling),
@@ -88,7 +107,7 @@ fn objects() -> Named {
     let changed = |item: &Json| extended(item, json!({ "deleted": of_type("boolean") }), &[]);
     let changes = items.iter().map(|(name, item)| (&*name.replace("Item", "Change").leak(), changed(item)));
     let changes = changes.chain([("KeyChange", changed(&all(json!({ "key": schema("Bytes") }))))]).collect();
-    let changes = union_of("Change", "A key that may have changed. With `values=true`, it has its object.", changes);
+    let changes = union_of("Change", "A key that may have changed. Includes the object if `values=true`.", changes);
     let objects = whole.into_iter().map(|(name, _, object)| (name, object)).collect();
     let types = [&DataType::ALL.map(DataType::name)[..], &[PLAIN]].concat();
     let states = vec![
@@ -99,7 +118,7 @@ fn objects() -> Named {
     ];
     [
         union_of("Object", "A whole object.", objects),
-        union_of("Item", "What a key of many has.", items),
+        union_of("Item", "The result for one key of a batch read or listing.", items),
         changes,
         states,
     ]
@@ -115,5 +134,5 @@ fn parts() -> Named {
         let ([.., name], value) = of_data_type(data_type);
         parts.push((name, typed(data_type.name(), "value", value)));
     }
-    union_of("FieldValue", "A field, or the whole data type.", parts)
+    union_of("FieldValue", "The value of one map field, or of the whole object.", parts)
 }

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use hyper::{Method, StatusCode};
 
+use crate::api::http::error::HttpError;
 use crate::api::http::request::Head;
 use crate::api::http::response::{self, Response};
 use crate::api::http::riak::ask::Ask;
@@ -31,7 +32,7 @@ impl Resource for Extract {
         }
         let extractor = extractor(ask.head)?;
         if value.len() > BYTES_MAX {
-            return Err(Refusal::AnswerTooLarge);
+            return Err(HttpError::BodyTooLarge { bytes_max: BYTES_MAX }.into());
         }
         ask.api.engine.afford(BYTES_MAX, ask.receipt).await?;
         let mut out = Output::new(BYTES_MAX);
@@ -40,7 +41,7 @@ impl Resource for Extract {
         match decode_aside(value.len(), || extractor.run(&value, BYTES_MAX, &mut take)) {
             Ok(()) => Ok(response::json(StatusCode::OK, [b"{", &out.bytes[..], b"}"].concat())),
             Err(ExtractError::Malformed(reason)) => Err(Refusal::malformed(reason + "\n")),
-            Err(ExtractError::Rejected(_)) => Err(Refusal::AnswerTooLarge),
+            Err(ExtractError::Rejected(_)) => Err(Refusal::ExtractTooLarge { bytes_max: BYTES_MAX }),
         }
     }
 }

@@ -79,7 +79,11 @@ impl Index {
                 // So the answer to a GET can be sent back.
                 "name" if value.as_str().is_some_and(|name| name == self.name) => {}
                 "name" => return Err(bad()),
-                _ => return Err(Refusal::malformed(format!("An index has a schema and an n_val, but no {name}\n"))),
+                _ => {
+                    return Err(Refusal::malformed(format!(
+                        "Unknown index property {name}: expected schema or n_val\n"
+                    )));
+                }
             }
         }
         let timeout = timeout.map(|ms| Duration::from_millis(ms.into()));
