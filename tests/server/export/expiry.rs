@@ -85,7 +85,7 @@ fn the_property_is_known_to_declarations_commands_and_http() {
     assert_eq!(get("/b/keys/k").0, 404);
     assert!(get("/b/keys?keys=true").1.contains(r#""keys":[]"#) && get("?buckets=true").1.contains(r#""buckets":[]"#));
 
-    let refused = server.ombak(&["props", "set", "b", &props("\"1h\"")]);
+    let refused = server.ombak(&["props", "set", "b", &props("-1")]);
     assert!(text(&refused.stderr).contains("must be a whole number of milliseconds"), "{refused:?}");
     server.printed(&["props", "set", "b", &props("5")]);
 }

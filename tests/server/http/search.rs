@@ -152,7 +152,7 @@ fn a_search_is_the_input_of_a_job() {
     assert_eq!(run(r#"{"index":"i","query":"*:*","filter":"-_yz_rk:bo"}"#), found);
     assert_eq!(run(r#"{"module":"yokozuna","function":"mapred_search","arg":["i","-_yz_rk:bo"]}"#), found);
     assert_eq!(run(r#"{"bucket":"i","query":"counter:x"}"#), r#"500 {"error":"Invalid Number: x"}"#);
-    assert!(run(r#"{"index":"i","query":"*:*","filter":7}"#).contains("each as text"));
+    assert!(run(r#"{"index":"i","query":"*:*","filter":7}"#).contains("must be strings"));
 
     let arguments = [Term::binary(b"i"), Term::binary(b"age_counter:17")];
     let function = ["modfun", "yokozuna", "mapred_search"].map(Term::atom);
