@@ -27,7 +27,7 @@ pub struct Cli {
     /// Configuration file [default: the file in OMBAK_CONFIG, otherwise ./ombak.toml if it exists]
     #[arg(long, value_name = "FILE", global = true, help_heading = "Global options")]
     pub config: Option<PathBuf>,
-    /// What to do
+    /// Command to run
     #[command(subcommand)]
     pub command: Command,
 }

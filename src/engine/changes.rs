@@ -246,8 +246,8 @@ impl ChangeFeed {
         let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
         if history != self.token.history {
             return Err(FeedError::Gone(
-                "the token is from another bucket or store, or predates a restore, a repair or a period when the \
-                 feed was disabled",
+                "the token is from another bucket or store, or was issued before a restore, a repair or a period \
+                 when the feed was disabled",
             ));
         }
         if self.engine.is_replaced() {

@@ -36,7 +36,7 @@ impl Group {
             None => format!("the group has no member {name}"),
             Some((_, member)) if snapshot.presence(member).is_some() => format!("{name} is running: stop it first"),
             Some((view, member)) if member.in_sync && view.in_sync().count() == 1 => {
-                format!("only {name} has every acknowledged write: start it, or see `ombak map group recover`")
+                format!("only {name} has every acknowledged write: start that member, or see `ombak map group recover`")
             }
             Some((view, _)) => {
                 let members = view.members.iter().filter(|member| member.name != name).cloned().collect();
@@ -59,8 +59,8 @@ impl Group {
             let can_lead = in_sync.iter().find(|member| snapshot.presence(member).is_some());
             if let Some(name) = can_lead.map(|member| &member.name) {
                 return Err(ChangeError::Refused(format!(
-                    "{name} is running and has every acknowledged write, so no recovery is needed. If too few members are in \
-                     sync, start others, or use `ombak map group remove`"
+                    "{name} is running and has every acknowledged write, so no recovery is needed. If too few \
+                     members are in sync, start more members, or use `ombak map group remove`"
                 )));
             }
             if snapshot.leader.is_some() {

@@ -55,7 +55,8 @@ impl Group {
                     member,
                     key,
                     theirs,
-                    "another member is configured with a different limit, which would apply after a failover"
+                    "another member is configured with a different limit. That limit will apply if that member \
+                     becomes the primary"
                 );
             }
         }

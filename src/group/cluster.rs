@@ -108,7 +108,7 @@ impl Group {
             let elsewhere = shard.filter(|_| is_elsewhere).and_then(|shard| shard.roster.primary.clone());
             let refusal = refusal.map(|refusal| match (refusal, shard) {
                 (Refusal::NotPrimary(None), Some(shard)) => {
-                    format!("the group {} of partition {} has no primary", shard.group, partition.number())
+                    format!("the group {}, which serves partition {}, has no primary", shard.group, partition.number())
                 }
                 (refusal, _) => refusal.to_string(),
             });

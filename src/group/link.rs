@@ -190,7 +190,8 @@ impl Cursor {
                 let page = maps.changes(partition, self.sent[at]).await?;
                 if !are_kept && maps.forgotten_to(partition) > self.sent[at] {
                     return Err(LinkError(
-                        "the replica is too far behind: tombstones that it needs have expired".to_owned(),
+                        "the replica is too far behind: some tombstones expired before the replica received them"
+                            .to_owned(),
                     ));
                 }
                 size_bytes += page.changes.iter().map(Change::size_bytes).sum::<usize>();

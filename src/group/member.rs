@@ -78,8 +78,9 @@ impl Group {
         // Once it has joined, the group's view tells it the right partitions.
         if !lacking.is_empty() && !membership.has_seen_view() {
             return Err(format!(
-                "this data directory lacks the partitions {lacking}, and nothing was changed: correct group_partitions, or \
-                 restore a dump that has the partitions {partitions} into an empty directory, with `--only-partitions {partitions}`"
+                "this data directory lacks the partitions {lacking}. Nothing was changed. Correct group_partitions, \
+                 or restore a dump into an empty directory with `--only-partitions {partitions}`. The dump must \
+                 contain the partitions {partitions}"
             ));
         }
         // Such a member stays outside, and can still be read.
@@ -170,8 +171,9 @@ fn check_partitions(maps: &Maps, own: &PartitionSet) -> Result<(), String> {
     match foreign.map(Partition::number).collect::<PartitionSet>() {
         foreign if foreign.is_empty() => Ok(()),
         foreign => Err(format!(
-            "this data directory has maps in the partitions {foreign}, and nothing was changed: correct \
-             group_partitions, or restore a dump that has the partitions {own} into an empty directory, with `--only-partitions {own}`"
+            "this data directory has maps in the partitions {foreign}, which the group does not serve. Nothing was \
+             changed. Correct group_partitions, or restore a dump into an empty directory with `--only-partitions \
+             {own}`. The dump must contain the partitions {own}"
         )),
     }
 }

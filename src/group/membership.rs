@@ -27,9 +27,9 @@ pub(super) struct Membership {
 #[derive(Debug, PartialEq, Eq, Error)]
 pub(super) enum Unfit {
     #[error(
-        "this data directory has maps that are not the group's, and nothing was changed: join with an empty directory, \
-         or create a new group from these maps. If the group was created by mistake, stop its members, empty their \
-         directories, and delete its keys under /ombak/groups/ in etcd"
+        "this data directory contains maps that do not belong to the group. Nothing was changed. Join with an empty \
+         directory, or create a new group from these maps. If the group was created by mistake, stop all members, \
+         empty their data directories, and delete the group's keys under /ombak/groups/ in etcd"
     )]
     OtherMaps,
     #[error("the group has {0} partitions: set map_partitions to {0}")]
@@ -40,12 +40,13 @@ pub(super) enum Unfit {
         Some(Share { cluster, partitions }) => format!(
             "the group is part of a cluster: set group_cluster = \"{cluster}\" and group_partitions = \"{partitions}\""
         ),
-        None => "the group owns all partitions, which cannot be changed: to split it, restore its backup into new groups with \
-                 `ombak restore --only-partitions`".to_owned(),
+        None => "the group owns all partitions, and a group's partitions cannot be changed. To split the group, \
+             restore a backup into new groups with `ombak restore --only-partitions`".to_owned(),
     })]
     OtherShare(Option<Share>),
     #[error(
-        "the member {member} runs with group_in_sync_min = {theirs}: use the same value, or stop all members to change it"
+        "the member {member} runs with group_in_sync_min = {theirs}, which differs from this server's value. Use the \
+         same value, or stop all members before you change the setting"
     )]
     OtherInSyncMin { member: String, theirs: usize },
     #[error("the cluster has {0} partitions: set map_partitions to {0}")]

@@ -140,7 +140,7 @@ impl Follower {
     pub(crate) async fn store(&self, stream: u64, entries: Option<(Partition, Entries)>) -> Result<Receipt, LinkError> {
         let latest = self.group.0.stream.lock().await;
         if *latest != stream {
-            return Err(failed("a later stream has replaced this one"));
+            return Err(failed("a newer replication stream has replaced this stream"));
         }
         if let Some((partition, entries)) = entries {
             self.maps().store(self.call.term, partition, entries).await.map_err(failed)?;

@@ -28,7 +28,8 @@ pub(crate) fn doubt_of_stopped(record: &[u8]) -> Option<String> {
     let Record { name, left_at, membership, .. } = serde_json::from_slice(record).ok()?;
     let lack = match membership.was_in_sync() {
         true => {
-            "is not running, so the backup lacks any write that the others have acknowledged since it was last in sync"
+            "is not running, so the backup lacks any write that the group acknowledged after this member was last in \
+             sync"
         }
         false => "was not in sync when it stopped, so the backup may lack any of the group's keys",
     };
@@ -42,8 +43,8 @@ async fn write(maps: &Maps, record: &Record) -> Result<(), StoreError> {
 #[derive(Debug, Error)]
 pub(super) enum LoadError {
     #[error(
-        "these maps belong to the group {0}, and nothing was changed: correct group_name, or restore a backup of them to \
-         create a new group"
+        "these maps belong to the group {0}, but group_name specifies a different group. Nothing was changed. \
+         Correct group_name, or restore a backup of the maps to create a new group"
     )]
     OtherGroup(String),
     #[error(transparent)]
@@ -78,7 +79,10 @@ pub(super) async fn save(maps: &Maps, name: &str, membership: Membership) -> Res
 pub(crate) async fn note_start_alone(maps: &Maps) -> Result<(), StoreError> {
     let lacking = maps.left_out().await?;
     if !lacking.is_empty() {
-        tracing::warn!(partitions = %lacking, "this data directory lacks partitions of the Atomix maps: their keys are not found");
+        tracing::warn!(
+            partitions = %lacking,
+            "this data directory lacks partitions of the Atomix maps: reads will not find the keys in those partitions"
+        );
     }
     let Some(record) = read(maps).await?.filter(|record| record.membership.has_seen_view()) else { return Ok(()) };
     let positions = maps.positions();
@@ -86,7 +90,8 @@ pub(crate) async fn note_start_alone(maps: &Maps) -> Result<(), StoreError> {
         let group = &record.name;
         tracing::warn!(
             group,
-            "these maps belong to a group that is not configured: after a write, they cannot join it again"
+            "these maps belong to a group that is not configured on this server. If you write to the maps, this data \
+             directory cannot rejoin the group"
         );
     }
     match (&record.left_at, maps.failure()) {

@@ -151,7 +151,9 @@ impl Group {
             self.0.maps.partitions().all().filter(is_unclaimed).map(Partition::number).collect();
         let failures = self.0.etcd_failures.lock().unwrap_or_else(PoisonError::into_inner);
         let problem = failures.get(&EtcdRequest::Cluster).map(ToString::to_string);
-        let problem = problem.or_else(|| topology.others.is_none().then(|| "etcd has not been read yet".to_owned()));
+        let problem = problem.or_else(|| {
+            topology.others.is_none().then(|| "this member has not yet read the group's state from etcd".to_owned())
+        });
         Some(ClusterStatus { name, groups, unclaimed: (!unclaimed.is_empty()).then(|| unclaimed.to_string()), problem })
     }
 }
@@ -164,7 +166,9 @@ fn problem_of_backup(machine: &Machine, has_lease: bool) -> Option<String> {
         }
         _ if !has_lease => "this member has no etcd lease".to_owned(),
         _ if !machine.is_registered() && machine.seen.present.contains_key(&machine.rules.name) => {
-            "another server has this group_member, or the lease from before a restart has not expired yet".to_owned()
+            "another server has this group_member name, or this server restarted and its previous lease has not \
+             expired yet"
+                .to_owned()
         }
         None => "the group has not been initialized yet".to_owned(),
         Some(_) if machine.seen.primary().is_none() => {

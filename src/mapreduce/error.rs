@@ -14,7 +14,7 @@ use crate::support::erlang::json::{ParseError, RenderError};
 #[derive(Debug, Error)]
 pub enum JobError {
     /// The job is neither JSON nor an external term.
-    #[error("jobs of type {0:?} are not known")]
+    #[error("the job's content type {0:?} is not supported")]
     UnknownContentType(Bytes),
     /// The JSON is malformed.
     #[error("the job is not JSON: {0}")]
@@ -23,7 +23,7 @@ pub enum JobError {
     #[error("the job is not a JSON object")]
     NotAnObject,
     /// The job has no inputs or no query.
-    #[error("the job has no inputs or no query")]
+    #[error("the job must have both inputs and a query")]
     MissingField,
     /// The external term is malformed.
     #[error(transparent)]
@@ -32,7 +32,7 @@ pub enum JobError {
     #[error("the job is not a property list")]
     NotAPropertyList,
     /// The timeout in a property list is not an integer, or is negative.
-    #[error("{0:?} is not a timeout")]
+    #[error("{0:?} is not a valid timeout")]
     NotATimeout(Term),
     /// The inputs are malformed.
     #[error("the inputs are malformed")]
@@ -73,7 +73,7 @@ pub enum JobError {
         max: usize,
     },
     /// The job takes too much memory between its phases.
-    #[error("the job needs more than {max} bytes between its phases")]
+    #[error("the job needs more than {max} bytes of memory for intermediate results")]
     TooMuchMemory {
         /// The limit, in bytes.
         max: usize,
@@ -90,10 +90,10 @@ pub enum InputsError {
     #[error("there are none")]
     None,
     /// This JSON value does not describe inputs.
-    #[error("{0:?} does not describe inputs")]
+    #[error("{0:?} is not a valid input specification")]
     Unrecognized(Term),
     /// This external term does not describe inputs.
-    #[error("{0:?} does not describe inputs")]
+    #[error("{0:?} is not a valid input specification")]
     UnrecognizedTerm(Term),
     /// A list of keys in an external term contains another term. This is the list from there on.
     #[error("{0:?} does not begin with a key")]
@@ -102,7 +102,7 @@ pub enum InputsError {
     #[error(transparent)]
     Index(#[from] IndexError),
     /// The index cannot have these values.
-    #[error("{index:?} cannot have the values {values:?}")]
+    #[error("{values:?} are not valid values for the index {index:?}")]
     IndexValues {
         /// The index.
         index: Bytes,
@@ -115,7 +115,7 @@ pub enum InputsError {
 #[derive(Debug, PartialEq, Error)]
 pub enum QueryError {
     /// The query is not a list.
-    #[error("it is not a list")]
+    #[error("the query must be a list of phases")]
     NotAList(Term),
     /// In an external term, this is neither a list of phases nor a phase.
     #[error("{0:?} is neither a phase nor a list of phases")]
@@ -124,7 +124,7 @@ pub enum QueryError {
     #[error("{0:?} is not a phase")]
     UnrecognizedPhase(Term),
     /// The value of `keep` is neither true nor false.
-    #[error("keep is not a boolean")]
+    #[error("the `keep` field must be true or false")]
     Keep(Term),
     /// The bucket or tag of a link phase is not a string.
     #[error("a link phase's bucket and tag must be strings")]
@@ -192,7 +192,7 @@ pub enum PhaseRefusal {
         module: Bytes,
     },
     /// The module has no such function for this kind of phase.
-    #[error("{module:?} has no function {function:?} here")]
+    #[error("the function {function:?} of module {module:?} is not available in Ombak")]
     NotExported {
         /// The module.
         module: Bytes,
@@ -214,7 +214,7 @@ pub enum SendingError {
     #[error("there is no bucket type {0:?}")]
     NoSuchType(Bytes),
     /// A key cannot be an input of the first phase.
-    #[error("a key cannot be an input of the first phase")]
+    #[error("one of the keys is not a valid input for the first phase")]
     Key(Fault),
     /// The listing or the index query has failed.
     #[error(transparent)]

@@ -20,7 +20,7 @@ pub enum FilterError {
     #[error("there is no filter {0:?}")]
     Unknown(Term),
     /// The step exists by name, but neither Riak nor Ombak has code for it.
-    #[error("the filter {0} does nothing")]
+    #[error("the filter {0} is not implemented")]
     Undefined(&'static str),
     /// The arguments of the step are wrong.
     #[error("the filter {0} does not take these arguments")]

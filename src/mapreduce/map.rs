@@ -96,7 +96,9 @@ impl Mapper {
                 continue;
             };
             if view.typed.is_some() {
-                return Err(self.failed(javascript::fault("data types cannot be mapped by JavaScript"), input));
+                return Err(
+                    self.failed(javascript::fault("a JavaScript map function cannot process CRDT values"), input)
+                );
             }
             let arguments = [javascript::object(&name, view), named.key_data, arg.clone()];
             reading.add(&arguments)?;

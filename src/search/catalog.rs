@@ -97,5 +97,9 @@ pub(crate) async fn put_schema(engine: &Engine, name: &[u8], xml: &[u8]) -> Resu
 }
 
 fn check_limit(count: usize, max: usize, what: &str) -> Result<(), SearchError> {
-    if count > max { Err(SearchError::Limit(format!("there may be at most {max} {what}"))) } else { Ok(()) }
+    if count > max {
+        Err(SearchError::Limit(format!("limit exceeded: there may be at most {max} {what}")))
+    } else {
+        Ok(())
+    }
 }

@@ -226,7 +226,7 @@ impl Indexer {
         if self.unusable.is_some() || !open.plan.fits(catalog, id) {
             let (mut progress, mut batch) = (open.progress.clone(), Batch::default());
             let next = open.plan.next(catalog, id, &mut progress);
-            let (plan, removed) = next.ok_or_else(|| unusable("one of its bucket types has changed"))?;
+            let (plan, removed) = next.ok_or_else(|| unusable("a bucket type that uses the index has changed"))?;
             removed.iter().for_each(|bucket| batch.remove_bucket(bucket));
             self.folder.remove_other_plans(progress.plan)?;
             progress.plan = self.folder.write_plan(&plan)?;

@@ -54,8 +54,8 @@ pub(super) enum LoginError {
     #[error("no security source with a supported authentication method matches {0}")]
     Source(IpAddr),
     #[error(
-        "the client sent no certificate with the user's name, or used HTTPS, which does not support certificate \
-         authentication"
+        "the client sent no certificate with the user's name, or connected over HTTPS. Certificate authentication is \
+         not available over HTTPS"
     )]
     Certificate,
     #[error("the user has no password")]

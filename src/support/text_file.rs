@@ -186,7 +186,7 @@ enum End {
     Piece,
 }
 
-const NO_TEXT: &str = "has a zero byte, so it is binary or in another encoding: save the file as UTF-8";
+const NO_TEXT: &str = "has a zero byte, so the file is binary or uses another encoding: save the file as UTF-8";
 
 fn invalid(line: u64, reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("line {line} {reason}"))

@@ -57,7 +57,7 @@ fn a_founder_keeps_its_maps_and_a_server_with_other_maps_is_refused() {
     cluster.start_etcd(&[]);
     cluster.form(2, |_, _| ());
     let command = cluster.command(2);
-    expect_no_member(&mut cluster, 2, command, "has maps that are not the group's");
+    expect_no_member(&mut cluster, 2, command, "contains maps that do not belong to the group");
     let mut other = alone(&cluster, 2);
     assert!(other.printed(&["map", "get", "m", "k"]).contains("other"));
     other.warnings();
@@ -86,7 +86,7 @@ fn a_founder_keeps_its_maps_and_a_server_with_other_maps_is_refused() {
     server.warnings();
     drop(server);
     let command = cluster.command(0);
-    expect_no_member(&mut cluster, 0, command, "has maps that are not the group's");
+    expect_no_member(&mut cluster, 0, command, "contains maps that do not belong to the group");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn a_copy_must_catch_up_a_repaired_member_is_refused_and_a_dump_founds_a_group()
     fs::remove_file(cluster.data(0).join("rows/current")).unwrap();
     assert!(cluster.printed(0, "repair").unwrap().contains("cannot rejoin its group"));
     let command = cluster.command(0);
-    expect_no_member(&mut cluster, 0, command, "has maps that are not the group's");
+    expect_no_member(&mut cluster, 0, command, "contains maps that do not belong to the group");
 
     cluster.kill(1);
     cluster.printed(2, &format!("restore --from {}", dump.display())).unwrap();

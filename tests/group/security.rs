@@ -90,7 +90,7 @@ fn with_security_a_primary_must_show_the_certificate_of_its_name() {
         certify(name, &mut command);
         cluster.run(member, command);
     };
-    for (founder, problem) in [("client", "is not the primary's group_member"), ("other", "")] {
+    for (founder, problem) in [("client", "does not match the primary's group_member"), ("other", "")] {
         start(&mut cluster, 0, founder);
         cluster.primary_among(&[0]);
         start(&mut cluster, 1, "b");

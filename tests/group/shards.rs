@@ -49,7 +49,7 @@ async fn any_member_tells_where_each_partition_is_and_commands_follow() {
     let refusal = put(&mut client, &high, "high", 0).await.unwrap_err();
     assert_eq!(refusal.message(), "not the primary");
     assert_eq!(refusal.metadata().get("ombak-primary").unwrap(), &upper.grpc(0).to_string()[..]);
-    assert_eq!(get(&mut client, &nobodys).await.unwrap_err().message(), "no group of the cluster has partition 8");
+    assert_eq!(get(&mut client, &nobodys).await.unwrap_err().message(), "no group in the cluster serves partition 8");
 
     let status = lower.wait_for(1, "all are in sync", |status| {
         status["cluster"]["groups"].as_array().unwrap().iter().all(|group| group["in_sync"] == json!(["a", "b"]))
@@ -90,14 +90,19 @@ async fn any_member_tells_where_each_partition_is_and_commands_follow() {
     expect_refusal(&lower, 0, &format!("map get m {high}"), "not found");
     // No listing passes for a whole one.
     for command in [&format!("map get m {nobodys}"), "map keys m", "map list"] {
-        expect_refusal(&lower, 1, command, "no group of the cluster has partition 8");
+        expect_refusal(&lower, 1, command, "no group in the cluster serves partition 8");
     }
 
     upper.signal(0, "TERM");
     assert!(upper.wait_for_end(0).success());
     while primaries().await != expected(&upper, 1) {}
     upper.signal(1, "TERM");
-    expect_refusal(&lower, 0, &format!("map get m {high}"), "the group upper of partition 5 has no primary");
+    expect_refusal(
+        &lower,
+        0,
+        &format!("map get m {high}"),
+        "the group upper, which serves partition 5, has no primary",
+    );
     assert_eq!(get(&mut client, &low).await.unwrap().unwrap().0, b"low");
 }
 

@@ -416,7 +416,7 @@ fn a_standby_that_a_later_copy_has_fed_is_ahead_also_of_copies_of_the_earlier_on
     succeeded(feed(&later, &standby));
     for name in ["a", "b", "c"] {
         earlier.printed(&["map", "put", "m", name, "v"]);
-        expect_refusal(feed(&earlier, &standby), "it is ahead");
+        expect_refusal(feed(&earlier, &standby), "the standby is ahead");
         earlier = copy_of(&earlier, name);
     }
 }

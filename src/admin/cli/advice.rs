@@ -17,7 +17,7 @@ const ADVICE: [(&[&str], &str); 13] = [
     (&["{unknown_field_type,"], "an index name must end in _bin or _int, as in age_int"),
     (&["{field_parsing_failed,"], "an _int index accepts only integers; use a _bin index for text"),
     (&["Security is enabled, please"], LOG_IN),
-    (&["Security not enabled"], "leave out --starttls and --user"),
+    (&["Security not enabled"], "omit --starttls and --user"),
     (&["Authentication failed"], "check --user and --password-file, and see `ombak security print-sources`"),
     (&["Permission denied: User"], "see `ombak security grant --help`"),
     (
@@ -27,7 +27,7 @@ const ADVICE: [(&[&str], &str); 13] = [
     ),
     (
         &["wrong version number", "packet length too long"],
-        "this port does not speak TLS: check the address, and the server's tls_certificate_file",
+        "this port does not accept TLS: check the address, and the server's tls_certificate_file",
     ),
     (&["{too_large,"], "the object would be larger than object_size_bytes_max"),
     (

@@ -12,8 +12,8 @@ pub enum CassandraCommand {
     Schema(SchemaArgs),
     /// List the actor slots and their leases, or retire a slot
     ///
-    /// Each server leases a numbered slot, which gives it the actor ID that identifies its writes. Slots are reused, so
-    /// a new one is created only when all existing slots are taken.
+    /// Each server leases a numbered slot. The slot provides the actor ID that identifies the server's writes. A new
+    /// slot is created only when all existing slots are taken.
     Slots(SlotsArgs),
     /// Find and repair objects and index entries left incomplete by failed writes
     ///
@@ -24,7 +24,8 @@ pub enum CassandraCommand {
 /// The arguments of `ombak cassandra slots`.
 #[derive(Debug, Args)]
 pub struct SlotsArgs {
-    /// Permanently retire this slot in the local datacenter. If a server holds the slot, it switches to another one
+    /// Permanently retire this slot in the local datacenter. If a server holds the slot, that server switches to
+    /// another slot
     #[arg(long, value_name = "SLOT", conflicts_with = "json")]
     pub retire: Option<u32>,
     /// Print JSON

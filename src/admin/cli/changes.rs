@@ -179,5 +179,5 @@ fn save(file: &Path, token: &str) -> io::Result<()> {
 }
 
 fn of_file(file: &Path, error: &io::Error) -> CliError {
-    CliError::failed(format!("the token file {}: {error}", file.display()))
+    CliError::failed(format!("cannot use the token file {}: {error}", file.display()))
 }

@@ -35,16 +35,16 @@ pub(super) struct ServerArgs {
 // The options of TLS and of a login, for any peer. A doc comment would become the help of commands.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(crate) struct SecurityArgs {
-    /// Connect with TLS. Any other TLS or login option implies this
+    /// Connect with TLS. Any other TLS or login option also enables TLS
     #[arg(long, help_heading = "Security")]
     tls: bool,
     /// CA certificates for verifying the server [default: tls_ca_file, otherwise the system's CAs]
     #[arg(long, value_name = "FILE", help_heading = "Security")]
     tls_ca: Option<PathBuf>,
-    /// Client certificate
+    /// File containing the client's TLS certificate
     #[arg(long, value_name = "FILE", requires = "tls_key", help_heading = "Security")]
     tls_cert: Option<PathBuf>,
-    /// Private key for the client certificate
+    /// File containing the private key for the client certificate
     #[arg(long, value_name = "FILE", requires = "tls_cert", help_heading = "Security")]
     tls_key: Option<PathBuf>,
     /// User name to log in with

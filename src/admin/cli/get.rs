@@ -69,7 +69,7 @@ pub(crate) async fn run(args: &GetArgs, config: &Config) -> Result<Outcome, CliE
 
 fn data_type_warning(content: &RpbContent) -> Option<String> {
     let is_data_type = content.content_type.as_ref().is_some_and(|name| name.starts_with(b"application/riak_"));
-    is_data_type.then(|| "this is an encoded data type: `ombak fetch` prints its value".to_owned())
+    is_data_type.then(|| "this value is an encoded data type: use `ombak fetch` to print the decoded value".to_owned())
 }
 
 fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Outcome, CliError> {

@@ -12,7 +12,8 @@ use crate::admin::control::{ClusterStatus, GroupStatus, Request};
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Print the term, the primary, the state of each member, and the groups of the cluster; the exit code is 1 if this member is not ready
+    /// Show the group's election term, primary and members, and list the groups in the cluster. The exit code is 1 if
+    /// this member is not ready
     Status {
         /// Print JSON
         #[arg(long)]
@@ -23,7 +24,8 @@ pub enum GroupCommand {
         /// Name of the member (its group_member setting)
         member: String,
     },
-    /// Recover the group from this member after losing all in-sync members; without --force, only report what would be lost
+    /// Recover the group from this member's data after all in-sync members are lost. Without --force, the command only
+    /// reports what would be lost
     Recover {
         /// Perform the recovery, discarding all writes that this member lacks
         #[arg(long)]

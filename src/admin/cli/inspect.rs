@@ -37,7 +37,7 @@ Examples:
 pub struct InspectArgs {
     #[command(flatten)]
     object: ObjectArgs,
-    /// What to print
+    /// Information to print about the object or the selected map field
     #[arg(value_enum, value_name = "QUESTION")]
     question: QuestionName,
     /// Set member to look for with `is-member`
@@ -46,7 +46,7 @@ pub struct InspectArgs {
     /// Map field to inspect. Repeat the option to select a field in a nested map
     #[arg(long = "field", value_name = "NAME_TYPE")]
     path: Vec<String>,
-    /// Start the `members` listing at this value, which does not have to be in the set
+    /// Start the `members` listing at this value. The value does not have to be in the set
     #[arg(long, value_name = "MEMBER")]
     from: Option<OsString>,
     /// Maximum number of members to print
@@ -98,7 +98,10 @@ fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {
         (!args.path.is_empty(), !is(QuestionName::State), "--field"),
     ] {
         if given && !fits {
-            return Err(CliError::Argument { argument, reason: "cannot be used with this question".to_owned() });
+            return Err(CliError::Argument {
+                argument,
+                reason: "cannot be used with this question: see `ombak inspect --help`".to_owned(),
+            });
         }
     }
     let question = match args.question {

@@ -29,7 +29,7 @@ struct ListArgs {
 
 #[derive(Debug, Args)]
 pub struct BucketsArgs {
-    /// Bucket type
+    /// Name of the bucket type
     #[arg(value_name = "TYPE", default_value = "default")]
     bucket_type: OsString,
     #[command(flatten)]

@@ -53,9 +53,9 @@ pub enum MapCommand {
     /// Remove a key and print its last value
     #[command(override_usage = "ombak map remove [OPTIONS] <MAP|--default-map> <KEY>")]
     Remove(RemoveArgs),
-    /// Print the name, the protocol and the number of keys of each map; this reads all maps
+    /// List the Atomix maps with their protocols and key counts. This command scans all maps
     List(ListArgs),
-    /// Print the keys of a map, unsorted; this reads all maps
+    /// List the keys of one map, in no particular order. This command scans all maps to find the keys
     #[command(override_usage = "ombak map keys [OPTIONS] <MAP|--default-map>")]
     Keys(KeysArgs),
     /// Replicate all Atomix maps to a standby
@@ -76,13 +76,13 @@ pub struct ListArgs {
 
 #[derive(Debug, Args)]
 struct MapArgs {
-    /// Map, as NAME or NAMESPACE/NAME
+    /// Name of the Atomix map, written as NAME or NAMESPACE/NAME
     #[arg(required_unless_present = "default_map")]
     map: Option<String>,
-    /// Protocol of the map, as NAME or NAMESPACE/NAME
+    /// Atomix protocol that the map belongs to, written as NAME or NAMESPACE/NAME
     #[arg(long, default_value = "default")]
     protocol: String,
-    /// Instead of MAP, use the map that serves gRPC requests without a header
+    /// Use the default map instead of a named MAP. The default map serves gRPC requests that have no header
     #[arg(long, conflicts_with = "protocol")]
     default_map: bool,
 }
@@ -100,7 +100,7 @@ impl MapArgs {
         let operands: Vec<_> = first.into_iter().chain(parsed.into_iter().flatten()).collect();
         operands.try_into().map_err(|_| CliError::Argument {
             argument: "--default-map",
-            reason: "wrong number of arguments: omit MAP, and give all the others".to_owned(),
+            reason: "wrong number of arguments: omit MAP, but pass all other arguments".to_owned(),
         })
     }
 }
@@ -117,7 +117,7 @@ pub struct KeysArgs {
 pub struct KeyArgs {
     #[command(flatten)]
     map: MapArgs,
-    /// Key
+    /// Key of the map entry
     #[arg(value_name = "KEY", required_unless_present = "default_map")]
     key: Option<String>,
     #[command(flatten)]
@@ -128,10 +128,10 @@ pub struct KeyArgs {
 pub struct PutArgs {
     #[command(flatten)]
     key: KeyArgs,
-    /// Value; - reads it from standard input
+    /// Value to store, or - to read standard input
     #[arg(value_name = "VALUE", required_unless_present = "default_map")]
     value: Option<OsString>,
-    /// Change the key only if it has this version
+    /// Change the entry only if its current version equals this number
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     version: u64,
 }
@@ -140,7 +140,7 @@ pub struct PutArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     key: KeyArgs,
-    /// Change the key only if it has this version
+    /// Change the entry only if its current version equals this number
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     version: u64,
 }
@@ -156,10 +156,10 @@ Examples:
   ombak map backup --to standby.example:5678 --once
   ombak map backup --to https://standby.example:5678 --tls-ca ca.pem --user feeder --password-file feeder.password")]
 pub struct BackupArgs {
-    /// gRPC address of the standby: HOST:PORT, or a URL with http or https; https implies --tls
+    /// gRPC address of the standby, as HOST:PORT or as an http or https URL. An https URL enables --tls
     #[arg(long, value_name = "HOST:PORT")]
     to: String,
-    /// Exit when the standby has caught up; fail if it stays unreachable for 3 seconds
+    /// Exit when the standby has caught up. The command fails if the standby is unreachable for 3 seconds
     #[arg(long)]
     once: bool,
     /// Compare all keys instead of resuming from the last position

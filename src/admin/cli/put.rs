@@ -64,7 +64,8 @@ pub(crate) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliE
     // The user may lack the permission to ask, and the put is made.
     if may_have_data_type && client.props(&of_type).await.is_ok_and(|props| props.datatype.is_some()) {
         warn(
-            "this bucket type has a data type, so `ombak fetch` does not show this value: did you mean `ombak update`?",
+            "`ombak fetch` will not show this plain value, because this bucket type has a data type: did you mean \
+             `ombak update`?",
         );
     }
     if !args.return_body {

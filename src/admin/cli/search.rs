@@ -227,7 +227,7 @@ impl Api<'_> {
             }
             if let Some(known) = known.filter(|known| known["schema"] != index) {
                 return Err(Break::Refused(format!(
-                    "the index exists with the schema {}: delete it first",
+                    "the index exists with the schema {}: to change the schema, delete the index first",
                     known["schema"]
                 )));
             }
@@ -244,7 +244,7 @@ impl Api<'_> {
                 Err(Break::Refused(reason)) => {
                     let name = &bucket.name;
                     return Err(Break::Refused(format!(
-                        "the index exists, but {name} and the buckets after it are not attached: {reason}"
+                        "the index exists, but {name} and the buckets listed after it are not attached: {reason}"
                     )));
                 }
                 other => other?,

@@ -69,7 +69,7 @@ pub enum SecurityCommand {
     AlterGroup {
         /// Name of the group
         name: String,
-        /// Options
+        /// Group options to change, written as KEY=VALUE, such as groups=A,B
         #[arg(value_name = "KEY=VALUE", required = true)]
         options: Vec<String>,
     },
@@ -83,7 +83,7 @@ pub enum SecurityCommand {
         /// Comma-separated user names, or `all`
         #[arg(value_name = "all|USERS")]
         users: String,
-        /// Network, such as 10.0.0.0/8
+        /// Client network in CIDR notation, such as 10.0.0.0/8
         #[arg(value_name = "CIDR")]
         network: String,
         /// Authentication method: trust, password or certificate
@@ -97,7 +97,7 @@ pub enum SecurityCommand {
         /// Comma-separated user names, or `all`
         #[arg(value_name = "all|USERS")]
         users: String,
-        /// Network, exactly as in add-source
+        /// Network of the rule to delete, written exactly as it was given to add-source
         #[arg(value_name = "CIDR")]
         network: String,
     },
@@ -170,7 +170,7 @@ impl PasswordArgs {
         };
         if password.is_empty() {
             let argument = if self.ask_password { "--ask-password" } else { "--password-file" };
-            let reason = "the password is empty, so the user's name would be enough to log in".to_owned();
+            let reason = "the password is empty, so anyone who knows the user name could log in".to_owned();
             return Err(CliError::Argument { argument, reason });
         }
         // This text is wiped from memory with the words of the command.

@@ -27,7 +27,7 @@ pub struct ServeArgs {
     /// `--node-name`; its help is no doc comment because rustdoc would read a link in it.
     #[arg(long, value_name = "NAME", help = "Node name reported to clients [default: riak@127.0.0.1]")]
     pub node_name: Option<String>,
-    /// Log level or filter directives [default: info, but warn for the storage engine]
+    /// Log level, or a list of per-module log filters [default: info, but warn for the storage engine]
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
 }
@@ -37,7 +37,8 @@ pub struct ServeArgs {
 pub(crate) struct ServeCommand {
     #[command(flatten)]
     pub(crate) args: ServeArgs,
-    /// Additional address for clients that send the published MapOp layout (adds = 1, removes = 2, updates = 3)
+    /// Additional listen address for clients that encode map updates in the preview MapOp layout (adds = 1, removes =
+    /// 2, updates = 3)
     #[arg(long = "pbc-preview", value_name = "ADDR|off")]
     pub(crate) pbc_preview_listen: Option<String>,
 }

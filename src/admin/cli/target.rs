@@ -74,7 +74,10 @@ impl ObjectArgs {
 
 fn name_part(argument: &'static str, part: &[u8]) -> Result<Bytes, CliError> {
     if part.is_empty() {
-        return Err(CliError::Argument { argument, reason: "has an empty part".to_owned() });
+        return Err(CliError::Argument {
+            argument,
+            reason: "has an empty part: bucket types, buckets and keys must not be empty".to_owned(),
+        });
     }
     Ok(Bytes::copy_from_slice(part))
 }
@@ -139,7 +142,12 @@ mod tests {
         assert_eq!(object("maps/users", "k"), Ok(("maps".into(), "users".into(), "k".into())));
         assert_eq!(object("maps/a/b", "k"), Ok(("maps".into(), "a/b".into(), "k".into())));
         for (bucket, key) in [("", "k"), ("/b", "k"), ("maps/", "k"), ("maps/b", "")] {
-            assert!(object(bucket, key).unwrap_err().ends_with("has an empty part"), "{bucket} {key}");
+            assert!(
+                object(bucket, key)
+                    .unwrap_err()
+                    .ends_with("has an empty part: bucket types, buckets and keys must not be empty"),
+                "{bucket} {key}"
+            );
         }
     }
 

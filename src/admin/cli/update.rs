@@ -40,22 +40,22 @@ Examples:
 pub struct UpdateArgs {
     #[command(flatten)]
     target: Target,
-    /// Operation as JSON
+    /// Update to apply, written as JSON, or - to read standard input
     #[arg(allow_negative_numbers = true)]
     operation: OsString,
-    /// Context printed by `fetch`; removes then affect only the data that this fetch saw
+    /// Causal context printed by `ombak fetch`. With a context, the update removes only data that the fetch returned
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     context: Option<Bytes>,
-    /// Data type of the operation; without it, the server is asked first
+    /// Data type to update. If this option is omitted, the command asks the server for the data type
     #[arg(long = "as", value_name = "DATATYPE", value_parser = data_type_names())]
     datatype: Option<DataType>,
     /// Unique key that makes this update safe to retry. Ignored by Riak, and by Ombak before 0.3.0
     #[arg(long, value_name = "TEXT")]
     idempotency_key: Option<String>,
-    /// Replicas that must confirm: a number, one, quorum or all
+    /// Number of replicas that must acknowledge the update: a number, one, quorum or all
     #[arg(long, value_name = "QUORUM", value_parser = parse_quorum)]
     w: Option<u32>,
-    /// Print the value as it is after the update, with its context
+    /// Print the updated value and its causal context
     #[arg(long)]
     return_body: bool,
 }

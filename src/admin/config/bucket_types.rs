@@ -90,7 +90,7 @@ fn of_entry((name, value): (String, toml::Value)) -> Result<(String, Json), Stri
         // This is the form that `bucket-type create` takes.
         toml::Value::Table(table) if table.len() == 1 && table.contains_key("props") => json!(table["props"]),
         toml::Value::Table(props) => json!(props),
-        _ => return Err(format!("{name:?} needs a data type or a table of properties")),
+        _ => return Err(format!("bucket type {name:?} needs a data type or a table of properties")),
     };
     for switch in SWITCHES {
         if let Some(text) = props[switch].as_str() {

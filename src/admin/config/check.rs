@@ -12,7 +12,8 @@ pub(super) const OBJECT_BYTES_MAX: u64 = FRAME_BYTES_MAX / 2;
 pub(super) fn check_extra(extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
     let preview = &extra.pbc_preview_listen;
     if preview != OFF && !is_host_and_port(preview) {
-        let reason = format!("`{preview}` is neither \"off\" nor HOST:PORT, for example 127.0.0.1:8088");
+        let reason =
+            format!("`{preview}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:8088");
         return Err(("pbc_preview_listen", reason));
     }
     if preview != OFF && !extra.serves_riak() {
@@ -121,7 +122,8 @@ pub(super) fn check(config: &Config) -> Result<(), (&'static str, String)> {
         address.is_some_and(|address| !address.is_empty() && !address.contains(char::is_whitespace))
     };
     if !config.otlp_endpoint.is_empty() && !is_url(&config.otlp_endpoint) {
-        let reason = format!("`{}` is not a valid URL, such as http://127.0.0.1:4317", config.otlp_endpoint);
+        let reason =
+            format!("`{}` is not a valid URL: use a value such as http://127.0.0.1:4317", config.otlp_endpoint);
         return Err(("otlp_endpoint", reason));
     }
     in_range("otlp_sample_one_in", config.otlp_sample_one_in.into(), 1, u32::MAX.into())?;
@@ -148,7 +150,7 @@ fn check_bucket_defaults(config: &Config) -> Result<(), (&'static str, String)> 
     ] {
         let is_hook = |hook: &&str| hook.split(':').count() <= 2 && hook.split(':').all(|part| !part.is_empty());
         if let Some(hook) = hooks.split_whitespace().find(|hook| !is_hook(hook)) {
-            return Err((key, format!("`{hook}` is neither MODULE:FUNCTION nor the name of a function")));
+            return Err((key, format!("`{hook}` is not a valid hook: use MODULE:FUNCTION or a function name")));
         }
     }
     Ok(())
@@ -156,13 +158,18 @@ fn check_bucket_defaults(config: &Config) -> Result<(), (&'static str, String)> 
 
 fn check_http(config: &Config) -> Result<(), (&'static str, String)> {
     if config.http_listen != OFF && !is_host_and_port(&config.http_listen) {
-        let reason = format!("`{}` is neither \"off\" nor HOST:PORT, for example 127.0.0.1:8098", config.http_listen);
+        let reason = format!(
+            "`{}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:8098",
+            config.http_listen
+        );
         return Err(("http_listen", reason));
     }
     if config.https_listen != OFF {
         if !is_host_and_port(&config.https_listen) {
-            let reason =
-                format!("`{}` is neither \"off\" nor HOST:PORT, for example 127.0.0.1:8099", config.https_listen);
+            let reason = format!(
+                "`{}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:8099",
+                config.https_listen
+            );
             return Err(("https_listen", reason));
         }
         if config.tls_certificate_file.as_os_str().is_empty() {
@@ -170,8 +177,10 @@ fn check_http(config: &Config) -> Result<(), (&'static str, String)> {
         }
     }
     if config.metrics_listen != OFF && !is_host_and_port(&config.metrics_listen) {
-        let reason =
-            format!("`{}` is neither \"off\" nor HOST:PORT, for example 127.0.0.1:9180", config.metrics_listen);
+        let reason = format!(
+            "`{}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:9180",
+            config.metrics_listen
+        );
         return Err(("metrics_listen", reason));
     }
     let is_origin = |origin: &str| {
@@ -200,7 +209,10 @@ fn check_security(config: &Config) -> Result<(), (&'static str, String)> {
         return Err(("http_listen", reason.to_owned()));
     }
     if !config.tls_crl_files.is_empty() && config.tls_ca_file.as_os_str().is_empty() {
-        return Err(("tls_crl_files", "needs tls_ca_file, with the CAs that issued the revocation lists".to_owned()));
+        return Err((
+            "tls_crl_files",
+            "needs tls_ca_file, which must contain the CAs that issued the revocation lists".to_owned(),
+        ));
     }
     in_range("handshakes_max", config.handshakes_max as u64, 1, 1_000_000)?;
     in_range("authentication_timeout_ms", config.authentication_timeout_ms.into(), 1, 3_600_000)?;
@@ -273,7 +285,10 @@ fn check_without_embedded(config: &Config) -> Result<(), (&'static str, String)>
 
 fn check_grpc(config: &Config) -> Result<(), (&'static str, String)> {
     if config.grpc_listen != OFF && !is_host_and_port(&config.grpc_listen) {
-        let reason = format!("`{}` is neither \"off\" nor HOST:PORT, for example 127.0.0.1:5678", config.grpc_listen);
+        let reason = format!(
+            "`{}` is not a valid address: use \"off\" or HOST:PORT, for example 127.0.0.1:5678",
+            config.grpc_listen
+        );
         return Err(("grpc_listen", reason));
     }
     if !config.grpc_advertised.is_empty() && !is_host_and_port(&config.grpc_advertised) {

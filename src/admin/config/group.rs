@@ -32,7 +32,9 @@ pub(crate) fn parse_partitions(text: &str, count: u32) -> Result<Vec<u32>, Strin
     for range in text.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         match (number(first)?, number(last)?) {
-            (first, last) if first > last => return Err(format!("the range {first}-{last} runs backwards")),
+            (first, last) if first > last => {
+                return Err(format!("the range {first}-{last} runs backwards: put the lower number first"));
+            }
             (first, last) => numbers.extend(first..=last),
         }
     }
@@ -53,7 +55,7 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
         if extra.group_cluster.is_empty() {
             return refuse(
                 partitions.0,
-                "needs group_cluster, set to the same name in all groups that share the partitions",
+                "needs group_cluster. Set group_cluster to the same name in all groups that share the partitions",
             );
         }
     }
@@ -73,7 +75,7 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
     if let Some(url) = extra.group_etcd_endpoints.iter().find(|url| !is_url(url)) {
         return Err((
             "group_etcd_endpoints",
-            format!("`{url}` is not a URL with a port, such as http://10.0.0.1:2379"),
+            format!("`{url}` is not a URL with a port: use a value such as http://10.0.0.1:2379"),
         ));
     }
     let is_named = |path: &Path| !path.as_os_str().is_empty();
@@ -81,11 +83,15 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
     let is_wildcard = config.grpc_listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
     let faults = [
         (config.store != StoreKind::Embedded, "store", "a member of a group needs the embedded store"),
-        (config.grpc_listen == OFF, "grpc_listen", "a member of a group needs an address for gRPC"),
+        (
+            config.grpc_listen == OFF,
+            "grpc_listen",
+            "a member of a group needs an address for gRPC, so this key cannot be \"off\"",
+        ),
         (
             is_wildcard && config.grpc_advertised.is_empty(),
             "grpc_listen",
-            "needs grpc_advertised, the address at which other members reach this one",
+            "needs grpc_advertised. Set grpc_advertised to the address that other members use to reach this server",
         ),
         (
             config.durability != Durability::Fsync,

@@ -66,7 +66,8 @@ config_keys! {
     cassandra_write_deadline_ms: u64 = 5000,
         "Time limit for a write to Cassandra. A write that takes longer is never acknowledged. Must be the same on all servers.";
     cassandra_clock_skew_ms_max: u64 = 250,
-        "Maximum clock difference between any two servers. A server rejects writes if its clock is too far from the cluster's clocks. Must be the same on all servers.";
+        "Maximum allowed clock difference between any two servers. A server rejects writes if its clock is too far \
+         from the cluster's clocks. Must be the same on all servers.";
     cassandra_lease_ms: u64 = 15_000,
         "Duration of the lease that a server must hold in order to write. If a server crashes, another server can reuse its actor ID after this time. Must be the same on all servers.";
     cassandra_servers_max: u32 = 256,
@@ -79,7 +80,10 @@ config_keys! {
     cassandra_quorum_floor: bool = true,
         "Whether reads and writes of plain objects always use a majority of replicas, even if the request asks for fewer. If disabled, acknowledged writes can be lost.";
     cassandra_conditional: ConditionScope = ConditionScope::Server,
-        "Scope in which conditional puts are atomic: one \"server\" or the whole \"cluster\". \"cluster\" costs two lightweight transactions per conditional put. Must be the same on all servers. If unset, the keyspace's stored setting applies: \"cluster\" for new keyspaces, and \"server\" for those created before 0.3.0.";
+        "Whether conditional puts are atomic within one \"server\" or across the whole \"cluster\". The value \
+         \"cluster\" costs two lightweight transactions per conditional put. Must be the same on all servers. If \
+         unset, the keyspace's stored setting applies: \"cluster\" for new keyspaces, and \"server\" for those \
+         created before 0.3.0.";
     #[serde(deserialize_with = "deserialize_addresses")]
     pbc_listen: Vec<String> = vec!["127.0.0.1:8087".to_owned()],
         "List of addresses (HOST:PORT) for Riak's Protocol Buffers API. Port 0 selects a free port.";
@@ -88,9 +92,11 @@ config_keys! {
     https_listen: String = "off".to_owned(),
         "Listen address (HOST:PORT) for HTTPS, or \"off\". Requires tls_certificate_file. When security is enabled, HTTP clients must use this address to log in.";
     metrics_listen: String = "off".to_owned(),
-        "Address (HOST:PORT) of a separate HTTP listener for health checks and metrics, or \"off\". Both are also available on the other HTTP listeners.";
+        "Address (HOST:PORT) of a separate HTTP listener for health checks and metrics, or \"off\". Health checks \
+         and metrics are also available on the other HTTP listeners.";
     metrics_token_file: PathBuf = PathBuf::new(),
-        "File containing a bearer token of at least 16 characters. If set, clients must send the token in the Authorization header to read metrics. When security is enabled, they can log in as a user instead.";
+        "File containing a bearer token of at least 16 characters. If set, clients must send the token in the \
+         Authorization header to read metrics. When security is enabled, clients can log in as a user instead.";
     #[serde(deserialize_with = "deserialize_addresses")]
     http_allowed_origins: Vec<String> = Vec::new(),
         "List of origins whose web pages may read and write data over HTTP (CORS), such as `https://example.org`. \"*\" gives access to any website opened in a browser that can reach this server.";
@@ -119,7 +125,9 @@ config_keys! {
     tls_key_file: PathBuf = PathBuf::new(),
         "PEM file with the private key for tls_certificate_file.";
     tls_ca_file: PathBuf = PathBuf::new(),
-        "File or directory with the CA certificates for verifying client certificates. They are also used to complete the server's certificate chain, and by commands (including `ombak map backup`) to verify servers.";
+        "File or directory with the CA certificates for verifying client certificates. The server also uses these \
+         CAs to complete its own certificate chain. Commands, including `ombak map backup`, use them to verify \
+         servers.";
     #[serde(deserialize_with = "deserialize_addresses")]
     tls_crl_files: Vec<String> = Vec::new(),
         "List of PEM files with certificate revocation lists (CRLs). If set, a client certificate is accepted only if there is a current CRL from its CA.";
@@ -146,7 +154,9 @@ config_keys! {
     delete_mode: DeleteMode = DeleteMode::After { delay_ms: 3000 },
         "How long to keep the tombstone of a deleted object: a duration, \"immediate\" or \"keep\".";
     tombstones_waiting_bytes_max: usize = 32 * 1024 * 1024,
-        "Memory limit for the queue of tombstones awaiting removal. If the queue overflows, the embedded store finds the remaining tombstones by scanning. With Cassandra, they are queued when their keys are next read.";
+        "Memory limit for the queue of tombstones awaiting removal. If the queue overflows, the embedded store finds \
+         the remaining tombstones by scanning. With Cassandra, each remaining tombstone is queued when its key is \
+         next read.";
     map_op_layout: MapOpLayout = MapOpLayout::Auto,
         "Accepted wire layout for MapOp messages. \"auto\" accepts both layouts and detects which one a client uses. \"released\" or \"preview\" accepts only that layout.";
     ring_size: u32 = 64,
@@ -204,7 +214,10 @@ config_keys! {
     requests_in_flight_max: usize = 65_536,
         "Maximum number of requests in progress across all connections, including those waiting for the disk.";
     buffered_bytes_max: usize = 256 * 1024 * 1024,
-        "Total memory for buffering requests, responses, exports and imports larger than 64 KiB. Operations wait until memory is available, and an operation larger than the limit runs alone. The default value is capped at one eighth of the memory not reserved for the store. Other values are not adjusted.";
+        "Total memory for buffering requests, responses, exports and imports larger than 64 KiB. Operations wait \
+         until memory is available, and an operation larger than the limit runs alone. The default value is capped \
+         at one eighth of the memory not reserved for the store. This cap does not apply if you set a different \
+         value.";
     idle_timeout_ms: u32 = 0,
         "Time after which an idle connection is closed. 0 keeps idle connections open, which connection pools expect.";
     keepalive_ms: u32 = 15_000,
@@ -222,7 +235,9 @@ config_keys! {
     field_name_size_bytes_max: usize = 65_536,
         "Maximum length of a map field name.";
     update_names_bytes_max: usize = 64 * 1024 * 1024,
-        "Maximum total size of the field paths in one map update. Each updated member or field has a path, made up of the names of its enclosing fields. A plain object's index entries are limited to half this size, where each entry counts the length of the bucket type, bucket, key and index name.";
+        "Maximum total size of the field paths in one map update. Each updated member or field has a path, made up \
+         of the names of its enclosing fields. A plain object's index entries are limited to half this size. The \
+         size of an index entry is the combined length of the bucket type, bucket, key and index name.";
     context_actors_max: usize = 4096,
         "Maximum number of actors in a request's causal context. An object has one actor for each data directory that has written to it.";
     object_size_bytes_max: usize = 50 * 1024 * 1024,
@@ -242,7 +257,8 @@ config_keys! {
     mapreduce_inputs_max: usize = 10_000_000,
         "Maximum number of inputs to a MapReduce job, including inputs produced by key listings.";
     mapreduce_memory_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory limit for the intermediate results of a MapReduce job. Large concurrent jobs share this memory. They also share a second pool of the same size for inputs and arguments.";
+        "Memory limit for the intermediate results of a MapReduce job. Large concurrent jobs share this memory. \
+         These jobs also share a second pool of the same size for inputs and arguments.";
     mapreduce_terms_max: usize = 2_000_000,
         "Maximum number of values in a MapReduce job definition, or in one batch of results from a JavaScript function.";
     mapreduce_depth_max: usize = 64,
@@ -266,7 +282,9 @@ config_keys! {
     map_name_size_bytes_max: usize = 4096,
         "Maximum length of each name or namespace in an Atomix request header.";
     map_tombstone_retention_ms: u64 = 86_400_000,
-        "How long to keep the tombstone of a deleted Atomix key. Only time when the server is running counts. If a tombstone is purged before a standby receives it, the standby is resynchronised by comparing all keys.";
+        "How long to keep the tombstone of a deleted Atomix key. Time during which the server is stopped is not \
+         counted. If a tombstone is purged before a standby receives it, the standby is resynchronised by comparing \
+         all keys.";
     grpc_message_size_bytes_max: usize = 4 * 1024 * 1024,
         "Maximum size of an incoming gRPC message. Must be large enough for the largest allowed value, key and header.";
     grpc_connections_max: usize = 1000,
@@ -304,7 +322,8 @@ config_keys! {
     otlp_endpoint: String = String::new(),
         "URL of an OpenTelemetry collector that receives request traces over OTLP/gRPC, such as `http://127.0.0.1:4317`. If empty, traces are not exported. For https URLs, the collector is verified with tls_ca_file if set, otherwise with the system's CAs.";
     otlp_sample_one_in: u32 = 1,
-        "Trace one in this many requests. Requests that carry a trace context follow the client's sampling decision instead.";
+        "Sampling rate for traces: a value of N traces one in every N requests. Requests that carry a trace context \
+         follow the client's sampling decision instead.";
     worker_threads: usize = 0,
         "Number of threads that serve requests. 0 means one per CPU.";
 }
@@ -330,32 +349,39 @@ config_keys! {
     list_keys_enabled: bool = true,
         "Whether to allow non-streaming key listings (keys=true in Riak's HTTP API).";
     expire_after_ms_default: u64 = 0,
-        "Default time after its last write at which an object expires. It applies to all buckets, of any type, that do not set the expire_after_ms property. 0 disables expiry.";
+        "Default lifetime of an object, measured from the object's last write. This default applies to all buckets, \
+         of any type, that do not set the expire_after_ms property. 0 disables expiry.";
     idempotency_retention_ms: u64 = 3_600_000,
         "How long to remember a write's idempotency key, up to two days. A retry within this time is not applied again.";
     idempotency_keys_max: usize = 20_000_000,
         "Maximum number of idempotency keys stored per server. At the limit, writes with new idempotency keys are rejected.";
     watchers_max: usize = 8000,
-        "Maximum total number of concurrent watches, change feed streams and long polls. Additional requests are rejected. With HTTP/1.1, each also counts towards connections_max.";
+        "Maximum total number of concurrent watches, change feed streams and long polls. Additional requests are \
+         rejected. With HTTP/1.1, each of these requests also counts towards connections_max.";
     watch_interval_ms: u32 = 1000,
         "How often to poll a watched object. Polling detects expiry and, with Cassandra, writes by other servers. The minimum is 50.";
     search: bool = true,
         "Whether to enable Riak Search. If false, search requests are rejected as in Riak 3, and this server stops updating its search indexes.";
     search_wait_ms: u32 = 15_000,
-        "How long a search query can wait before it fails, both for an index that is still being built and in the query queue.";
+        "Maximum time that a search query waits for an index to be built, or for a turn in the query queue. The \
+         query fails after this time.";
     search_retention_ms: u64 = 3_600_000,
         "How long to keep the log of changed keys that is used to update search indexes, from one second to one year. An index that falls further behind is rebuilt. With Cassandra, the lowest value on any server applies.";
     #[serde(deserialize_with = "deserialize_addresses")]
     group_etcd_endpoints: Vec<String> = Vec::new(),
-        "List of etcd URLs, such as `http://10.0.0.1:2379`. Set this, group_name and group_member to join a replication group for Atomix maps.";
+        "List of etcd URLs, such as `http://10.0.0.1:2379`. To join a replication group for Atomix maps, set this \
+         key together with group_name and group_member.";
     group_name: String = String::new(),
         "Name of the replication group, which must be the same on all members. Use up to 64 letters, digits, dots, hyphens and underscores.";
     group_member: String = String::new(),
-        "Name of this group member, in the same format as group_name. When security is enabled, it must match the common name in tls_certificate_file.";
+        "Name of this group member, in the same format as group_name. When security is enabled, the name must match \
+         the common name in tls_certificate_file.";
     group_cluster: String = String::new(),
-        "Name of the cluster that this group belongs to, in the same format as group_name. Groups that share a cluster name and etcd serve one set of Atomix maps together.";
+        "Name of the cluster that this group belongs to, in the same format as group_name. Groups that use the same \
+         cluster name and the same etcd servers serve one set of Atomix maps together.";
     group_partitions: String = String::new(),
-        "Partitions that this group serves within its cluster, such as \"1-4\" or \"1,3,5-6\". If empty, it serves all partitions. This cannot be changed after the group is created.";
+        "Partitions that this group serves within its cluster, such as \"1-4\" or \"1,3,5-6\". If empty, the group \
+         serves all partitions. The list cannot be changed after the group is created.";
     group_local_objects: bool = false,
         "Whether a group member also serves Riak requests. Riak objects are stored only on this member and are not replicated.";
     group_in_sync_min: usize = 0,
@@ -363,7 +389,7 @@ config_keys! {
     group_lease_ms: u32 = 3000,
         "Duration of a member's etcd lease. Must be a whole number of seconds, and at least 2 seconds. Failover after a crash takes about this long.";
     group_lag_ms_max: u32 = 2000,
-        "How long writes wait for a slow or unresponsive replica before it is marked as out of sync.";
+        "How long writes wait for a slow or unresponsive replica before the replica is marked as out of sync.";
     group_etcd_username: String = String::new(),
         "User name for etcd.";
     group_etcd_password_file: PathBuf = PathBuf::new(),

@@ -54,7 +54,9 @@ pub(super) fn normalize(key: &str, value: Value, default: &Value, sources: &Sour
         Value::Num(..) if has("bytes") => parse_size(text)?.into(),
         Value::Num(_, Num::U32(_)) if has("ms") => {
             let ms = parse_duration_in(text, "ms")?;
-            u32::try_from(ms).map_err(|_| format!("{ms} ms is more than {} ms, about 49 days", u32::MAX))?.into()
+            u32::try_from(ms)
+                .map_err(|_| format!("{ms} ms is more than the maximum of {} ms, about 49 days", u32::MAX))?
+                .into()
         }
         Value::Num(..) if has("ms") => parse_duration_in(text, "ms")?.into(),
         Value::Num(..) => text.replace('_', "").parse::<u64>().map_or(value, Value::from),

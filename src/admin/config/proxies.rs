@@ -33,7 +33,7 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
     if !extra.proxy_protocol.is_empty() && extra.trusted_proxies.is_empty() {
         return Err((
             "proxy_protocol",
-            "needs trusted_proxies, the addresses that may send PROXY protocol headers".to_owned(),
+            "needs trusted_proxies, which must list the addresses that may send PROXY protocol headers".to_owned(),
         ));
     }
     Ok(())

@@ -8,7 +8,7 @@ use clap::builder::{BoolishValueParser, TypedValueParser};
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     refuse_bare_fraction(text)?;
     let size = parse_size::Config::new().with_binary().parse_size(text.trim().trim_start_matches('+'));
-    size.map_err(|_| format!("{text:?} is not a valid size, such as 4096, \"64KB\" or \"1.5GB\""))
+    size.map_err(|_| format!("{text:?} is not a valid size: use a value such as 4096, \"64KB\" or \"1.5GB\""))
 }
 
 /// Parses a duration, such as `500ms`, `30s` or `1h 30m`. A number without a unit counts in `unit`, such as `s`.
@@ -19,7 +19,7 @@ pub(crate) fn parse_duration(text: &str, unit: &str) -> Result<Duration, String>
         lower += unit;
     }
     humantime::parse_duration(&lower)
-        .map_err(|_| format!("{text:?} is not a valid duration, such as \"500ms\", \"30s\" or \"1h 30m\""))
+        .map_err(|_| format!("{text:?} is not a valid duration: use a value such as \"500ms\", \"30s\" or \"1h 30m\""))
 }
 
 /// Parses a duration into a number of `unit`. Nothing is rounded, since 0 often means forever.

@@ -145,7 +145,10 @@ impl TryFrom<String> for Durability {
         match &text[..] {
             "fsync" => Ok(Self::Fsync),
             other => other.strip_prefix("relaxed:").and_then(relaxed).ok_or_else(|| {
-                format!("`{other}` is neither \"fsync\" nor \"relaxed:MS\" with a duration above 0, such as 100 or 1s")
+                format!(
+                    "`{other}` is not a valid durability mode: use \"fsync\" or \"relaxed:MS\", where MS is a \
+                     duration above 0, such as 100 or 1s"
+                )
             }),
         }
     }

@@ -37,8 +37,8 @@ pub struct RiakArgs {
     /// Protocol Buffers address of a Riak node
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     from: String,
-    /// Bucket type to copy (can be repeated). Types cannot be discovered automatically [default: the `default` type, or
-    /// all types in the --keys-from file]
+    /// Bucket type to copy (can be repeated). Riak does not list its bucket types to clients, so you must name each
+    /// type [default: the `default` type, or all types in the --keys-from file]
     #[arg(long = "type", value_name = "NAME")]
     types: Vec<OsString>,
     /// Import only the keys in this file instead of listing keys in Riak. Write one TYPE/BUCKET/KEY per line. Use - for
@@ -70,8 +70,8 @@ pub struct RiakArgs {
     /// Maximum number of objects to read per second
     #[arg(long, value_name = "COUNT", help_heading = "Load")]
     rate: Option<NonZeroU32>,
-    /// Number of times to list each bucket, from 1 to 32. The results are merged, because a single listing queries only
-    /// one replica and can miss keys
+    /// Number of times to list each bucket, from 1 to 32. A single listing queries only one replica and can miss keys,
+    /// so the import merges several listings
     #[arg(long, value_name = "COUNT", default_value_t = LISTINGS_DEFAULT, help_heading = "Load", conflicts_with = "keys_from")]
     #[arg(value_parser = RangedU64ValueParser::<u8>::new().range(1..=LISTINGS_MAX.into()))]
     listings: u8,

@@ -31,7 +31,7 @@ impl Output {
         }
         own_files::refuse(data_dir, path).map_err(io::Error::other)?;
         if path.is_symlink() && !path.try_exists()? {
-            return Err(io::Error::other("it is a symbolic link to a file that does not exist"));
+            return Err(io::Error::other("the path is a symbolic link to a file that does not exist"));
         }
         // A symbolic link stays, and leads to the new file.
         let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;

@@ -93,7 +93,7 @@ enum Command {
     /// Manage and query search indexes
     #[command(subcommand)]
     Search(search::SearchCommand),
-    /// Read, change and replicate Atomix maps: for Riak's maps, use `fetch` and `update`
+    /// Read, change and replicate Atomix maps. For Riak's maps, use `fetch` and `update`
     #[command(subcommand)]
     Map(map::MapCommand),
 
@@ -112,7 +112,7 @@ enum Command {
     ///
     /// The server can be running or stopped. A dump contains objects with their causal metadata, bucket types and
     /// properties, users and grants, and Atomix maps. With the embedded store, the dump is a point-in-time snapshot.
-    /// With Cassandra, it is not.
+    /// With Cassandra, the dump is not a snapshot.
     Backup(BackupArgs),
     /// Restore a dump or an archive into an empty store, or verify a dump
     ///

@@ -52,7 +52,8 @@ impl DeclaredTypes {
         config: &Config,
         made: &SetOnce<Option<String>>,
     ) -> Infallible {
-        const FAILED: &str = "the bucket types of the configuration cannot be created, and the next start fails";
+        const FAILED: &str = "cannot create the bucket types declared in the configuration. The next startup will \
+             fail unless this error is fixed";
         fence.opened().await;
         let failure = self
             .create(buckets, config)

@@ -60,7 +60,8 @@ impl ConnectionLimits {
                 target: "ombak::server::descriptors",
                 connections_max = limits.riak,
                 grpc_connections_max = limits.grpc,
-                "{too_few}: fewer connections are served concurrently than configured, and additional connections wait"
+                "{too_few}. As a result, fewer connections are served at a time than the configuration allows. \
+                 Additional connections wait. Raise `ulimit -n` to serve more"
             );
         }
         Ok(limits)

@@ -97,9 +97,7 @@ pub(super) fn announcement(settings: &Settings) -> Option<String> {
     let extra = &settings.extra;
     let objects = match extra.group_local_objects {
         true => "Riak's objects stay on this member, and are not replicated",
-        false => {
-            "Riak's requests are not served without group_local_objects, since a group replicates only Atomix maps"
-        }
+        false => "Riak's requests are not served without group_local_objects. A group replicates only Atomix maps",
     };
     let share = match (&extra.group_cluster[..], &extra.group_partitions[..]) {
         ("", _) => String::new(),

@@ -189,7 +189,7 @@ pub(super) fn check_data_dir(path: &Path) {
         let path = path.display();
         tracing::warn!(
             target: "ombak::server::guard",
-            "other users can access the data directory: run `chmod o-rwx {path}` to restrict it"
+            "other users can access the data directory: run `chmod o-rwx {path}` to restrict access"
         );
     }
 }

@@ -120,7 +120,9 @@ pub(super) fn permit_member(extensions: &Extensions, name: &str) -> Result<(), S
             extensions.get::<Peer>().inspect(|peer| peer.login.let_in());
             Ok(())
         }
-        _ => Err(Status::permission_denied("the common name in the certificate is not the primary's group_member")),
+        _ => Err(Status::permission_denied(
+            "the common name in the certificate does not match the primary's group_member",
+        )),
     }
 }
 

@@ -159,7 +159,9 @@ impl Backup {
         permit(&self.sender, Permission::ATOMIX_BACKUP, &target.map)?;
         let entries_max = self.options.entries_per_request_max;
         if entries.len() > entries_max {
-            return Err(Status::resource_exhausted(format!("a request is limited to {entries_max} entries")));
+            return Err(Status::resource_exhausted(format!(
+                "too many entries: a request is limited to {entries_max} entries"
+            )));
         }
         // The map must exist even if there are no entries. Every map has a partition 1.
         let found = self.maps.find(target.partition.unwrap_or(1), &target.map);

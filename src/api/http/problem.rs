@@ -130,7 +130,9 @@ impl Problem {
                 let failures: Vec<_> = error.0.iter().take(FAILURES_SHOWN_MAX).map(index_reason).collect();
                 return worded(Code::INVALID, &failures.join("; "));
             }
-            EngineError::ValueTooLarge => return worded(Code::TOO_LARGE, &format_args!("{error}: read it in parts")),
+            EngineError::ValueTooLarge => {
+                return worded(Code::TOO_LARGE, &format_args!("{error}: read the object in parts"));
+            }
             EngineError::NoSuchType => Code::NO_SUCH_TYPE,
             EngineError::UpdateLimit(_)
             | EngineError::KeyTooLarge { .. }
@@ -269,7 +271,9 @@ impl From<PartError> for Problem {
             PartError::Foreign => Self::new(Code::INVALID, error),
             PartError::NotShown(_) => Self::new(
                 Code::OUT_OF_SCOPE,
-                format_args!("{error}: read it with /members or /value, and send the context from that response"),
+                format_args!(
+                    "{error}: read the object with /members or /value, and send the context from that response"
+                ),
             ),
         }
     }

@@ -116,7 +116,9 @@ fn document_in(sibling: Raw<'_>) -> Result<Option<Raw<'_>>, Mismatch> {
         None => value.text().starts_with('"'),
     };
     match (value.filter(|value| !value.is_null()), json) {
-        (Some(_), Some(json)) if !json.is_null() => Err("has both `value` and `json`".into()),
+        (Some(_), Some(json)) if !json.is_null() => {
+            Err("has both `value` and `json`, but only one of them is allowed".into())
+        }
         (Some(value), _) => Ok(Some(value).filter(|value| !is_bytes(value))),
         (None, json) => Ok(json),
     }
@@ -154,7 +156,7 @@ pub(crate) fn time(term: &Term) -> Result<Duration, Mismatch> {
     let time = u64::try_from(shape::integer(term)?).ok().map(Duration::from_micros);
     // Riak's protocol has 32 bits for the seconds.
     let time = time.filter(|time| u32::try_from(time.as_secs()).is_ok());
-    Ok(time.ok_or("must be microseconds since 1970, before the year 2106")?)
+    Ok(time.ok_or("must be a Unix timestamp in microseconds, before the year 2106")?)
 }
 
 fn pair(term: &Term) -> Result<(Bytes, Bytes), Mismatch> {

@@ -20,7 +20,7 @@ pub(crate) enum Fault {
     TooMany(usize),
     #[error("the context is not base64")]
     Context,
-    #[error("must be an object of fields")]
+    #[error("must be a JSON object whose keys are field names")]
     Updates,
     #[error("`{0}` does not end in _counter, _set, _register, _flag or _map")]
     FieldName(String),

@@ -99,7 +99,7 @@ impl Parser {
     fn changes(&self, data_type: DataType, whole: &Term, part: &Term, changes: &mut Vec<(bool, Bytes)>) -> Result<()> {
         let (kind, has_removes) = (data_type.name(), data_type == DataType::Set);
         let refuse = |reason: String| invalid(kind, whole, reason);
-        let (form, verbs) = if has_removes { (r#", "remove": [...]"#, " and `remove`") } else { ("", "") };
+        let (form, verbs) = if has_removes { (r#", "remove": [...]"#, " or `remove`") } else { ("", "") };
         let object = Object::of(part).ok_or_else(|| refuse(format!(r#"a {kind} takes {{"add": [...]{form}}}"#)))?;
         for (verb, value) in object.members() {
             let is_added = match (verb, self.is_extended()) {
@@ -109,7 +109,9 @@ impl Parser {
                     each(verb, value, |nested| self.changes(data_type, whole, nested, changes))?;
                     continue;
                 }
-                _ => return Err(refuse(format!("a {kind} has no `{}`, only `add`{verbs}", print::text(verb)))),
+                _ => {
+                    return Err(refuse(format!("a {kind} has no `{}` operation: use `add`{verbs}", print::text(verb))));
+                }
             };
             if !self.is_extended() && verb.ends_with(b"_all") != matches!(value, Term::List(_)) {
                 return Err(refuse(
@@ -145,7 +147,7 @@ impl Parser {
                     Ok(())
                 })?,
                 _ => {
-                    let reason = format!("a map has no `{}`, only `update` and `remove`", print::text(verb));
+                    let reason = format!("a map has no `{}` operation: use `update` or `remove`", print::text(verb));
                     return Err(invalid("map", &Term::binary(verb), reason));
                 }
             }
@@ -191,7 +193,7 @@ impl Parser {
                 .decode(text)
                 .map(Bytes::from)
                 .map_err(|error| format!("`{}` is not base64: {error}", print::text(text))),
-            _ => Err(r#"must be a text or {"base64": "..."}"#.to_owned()),
+            _ => Err(r#"must be a string or {"base64": "..."}"#.to_owned()),
         }
     }
 }
@@ -275,10 +277,10 @@ mod tests {
             assert_eq!(parsed(text, DataType::Set), Operation::Set(set.clone()));
         }
         for (text, part) in [
-            (r#"{"put": []}"#, "operation: a set has no `put`, only `add` and `remove`"),
-            (r#"{"add": ["a", null]}"#, r#"operation at add.1: must be a text or {"base64": "..."}"#),
+            (r#"{"put": []}"#, "operation: a set has no `put` operation: use `add` or `remove`"),
+            (r#"{"add": ["a", null]}"#, r#"operation at add.1: must be a string or {"base64": "..."}"#),
             (r#"{"add": {"base64": "?"}}"#, "is not base64"),
-            (r#"{"add": {"base64": "", "x": 1}}"#, "must be a text"),
+            (r#"{"add": {"base64": "", "x": 1}}"#, "must be a string"),
             ("5", "a set takes"),
             ("{", "operation: is not JSON: "),
             (r#"{1: "a"}"#, "operation: is not JSON: "),
@@ -311,8 +313,8 @@ mod tests {
     fn what_is_no_map_operation_names_the_place() {
         for (text, line) in [
             ("5", "operation: a map takes {\"update\": {...}, \"remove\": [...]}"),
-            (r#"{"n_counter": 1}"#, "operation: a map has no `n_counter`, only `update` and `remove`"),
-            (r#"{"update": ["n_counter"]}"#, "operation at update: must be an object of fields"),
+            (r#"{"n_counter": 1}"#, "operation: a map has no `n_counter` operation: use `update` or `remove`"),
+            (r#"{"update": ["n_counter"]}"#, "operation at update: must be a JSON object whose keys are field names"),
             (
                 r#"{"update": {"name": "x"}}"#,
                 "operation at update.name: `name` does not end in _counter, _set, _register, _flag or _map",
@@ -325,11 +327,11 @@ mod tests {
             (r#"{"update": {"f_flag": 1}}"#, "operation at update.f_flag: a flag takes true or false"),
             (
                 r#"{"update": {"m_map": {"update": {"r_register": null}}}}"#,
-                "operation at update.m_map.update.r_register: must be a text or {\"base64\": \"...\"}",
+                "operation at update.m_map.update.r_register: must be a string or {\"base64\": \"...\"}",
             ),
             (
                 r#"{"update": {"r_register": {"assign": "a", "more": 1}}}"#,
-                "operation at update.r_register: must be a text or {\"base64\": \"...\"}",
+                "operation at update.r_register: must be a string or {\"base64\": \"...\"}",
             ),
         ] {
             assert_eq!(refused(text, DataType::Map), line);

@@ -57,7 +57,7 @@ pub(crate) fn cut(arrived: &[u8]) -> String {
 #[derive(Debug, Error)]
 pub enum FrameError {
     /// The frame has length 0, so it has no code. Riak closes the connection without an answer.
-    #[error("a frame of length 0 has no code")]
+    #[error("a frame of length 0 is invalid: a frame must contain a message code")]
     ZeroLength,
     /// The frame is longer than allowed. The rest of it was not read.
     #[error("a frame of {length_bytes} bytes is longer than the limit of {max_bytes} bytes")]

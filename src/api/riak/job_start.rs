@@ -46,8 +46,11 @@ pub(crate) async fn start_job(
 }
 
 async fn keys(search: &Search, input: &SearchInput) -> Result<Keys, SearchError> {
-    let malformed =
-        || QueryError("a search needs an index and a query; these and the optional filter must be strings".into());
+    let malformed = || {
+        QueryError(
+            "a search needs an index and a query. The index, the query and the optional filter must be strings".into(),
+        )
+    };
     let (query, filter) = input.query_and_filter.as_ref().ok_or_else(malformed)?;
     search.keys(&input.index, &request::parameters([("q", query), ("fq", filter)])?, &mut Receipt::default()).await
 }

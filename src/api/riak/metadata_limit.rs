@@ -7,7 +7,10 @@ pub(crate) fn metadata_limit(error: LimitError) -> String {
     match error {
         LimitError::Elements { max } => format!("an object is limited to {max} links, metadata and index entries"),
         LimitError::Names { max } => {
-            format!("the bucket, key and index names, summed over all index entries, are limited to {max} bytes")
+            format!(
+                "the object's index entries are too large: their bucket, key and index names are limited to \
+                 {max} bytes in total"
+            )
         }
         LimitError::Member { .. } | LimitError::FieldName { .. } => error.to_string(),
     }

@@ -171,7 +171,7 @@ impl<R: Read> BlockReader<R> {
     fn read(&mut self, count: usize) -> Result<Bytes, DumpError> {
         let bytes = self.read_up_to(count)?;
         if bytes.len() < count {
-            let reason = "it is cut off there, before the end of its manifest".to_owned();
+            let reason = "the file is cut off before the end of the manifest".to_owned();
             return Err(DumpError::Unreadable { offset: self.read_bytes, reason });
         }
         Ok(bytes.into())

@@ -24,7 +24,7 @@ pub(crate) enum Refusal {
     /// It has the address of the primary, if there is one. Clients know this text (`atomix.md#failures`).
     #[error("not the primary")]
     NotPrimary(Option<String>),
-    #[error("no group of the cluster has partition {0}")]
+    #[error("no group in the cluster serves partition {0}")]
     Unclaimed(u32),
     #[error("the primary is handing over to another member")]
     HandingOver,

@@ -47,7 +47,7 @@ pub enum LimitError {
         max: usize,
     },
     /// The names of outer fields have too many bytes.
-    #[error("the full paths of all members and fields in an update are limited to {max} bytes in total")]
+    #[error("the update is too large: the full paths of its members and fields are limited to {max} bytes in total")]
     Names {
         /// The limit.
         max: usize,

@@ -255,7 +255,7 @@ impl<'a> Parser<'a> {
         if self.rest().starts_with(b"*")
             && self.rest().get(1).is_some_and(|&byte| byte == b':' || byte.is_ascii_uppercase())
         {
-            return self.refuse("verbs are not supported");
+            return self.refuse("backtracking control verbs are not supported");
         } else if !self.eat(b"?") {
             self.captures += 1;
         } else if self.eat(b">") {

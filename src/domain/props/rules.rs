@@ -180,12 +180,14 @@ fn refused_value(property: &Property, kind: Kind) -> Option<PropertyError> {
             Reason::Atom("not_integer")
         }
         Property::Other(name, value) if name == EXPIRE_AFTER_MS && value.parse::<u64>().is_err() => {
-            Reason::Text(format!("{name} must be a whole number of milliseconds, or 0 for never"))
+            Reason::Text(format!("{name} must be a whole number of milliseconds, or 0 to disable expiry"))
         }
         Property::Other(name, value)
             if name == CHANGES_RETENTION_MS && !value.parse().is_ok_and(|ms: u64| ms <= CHANGES_RETENTION_MS_MAX) =>
         {
-            Reason::Text(format!("{name} must be a whole number of milliseconds, up to a year, or 0 for no feed"))
+            Reason::Text(format!(
+                "{name} must be a whole number of milliseconds, up to a year, or 0 to disable the change feed"
+            ))
         }
         Property::R(quorum) | Property::W(quorum) | Property::Rw(quorum)
             if *quorum == Quorum::DEFAULT || quorum.0 == 0 =>

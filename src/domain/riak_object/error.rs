@@ -6,7 +6,7 @@ use crate::support::erlang::external::DecodeError;
 
 /// The reason of [`StateError::TooLarge`] in a small process.
 pub(crate) const NO_MEMORY: &str =
-    "it needs more than half of the server's memory after subtracting store_memory_bytes_max";
+    "the value needs more than half of the server's memory, not counting the memory reserved by store_memory_bytes_max";
 
 /// Why a state cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -22,7 +22,7 @@ pub enum StateError {
 
 impl From<DecodeError> for StateError {
     fn from(_: DecodeError) -> Self {
-        Self::Malformed("it is not a complete Erlang term")
+        Self::Malformed("the value is not a complete Erlang term")
     }
 }
 
@@ -35,20 +35,23 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn inflated_bytes() -> Self {
-        Self { left: 64 * 1024 * 1024, exceeded: "it decompresses to more than 64 MiB" }
+        Self { left: 64 * 1024 * 1024, exceeded: "the value decompresses to more than 64 MiB" }
     }
 
     /// Members, fields and entries of clocks. There is memory for so many.
     pub(super) fn items(fitting: usize) -> Self {
         match fitting {
             ..2_000_000 => Self { left: fitting, exceeded: NO_MEMORY },
-            _ => Self { left: 2_000_000, exceeded: "it has more than 2 million members, fields and clock entries" },
+            _ => Self {
+                left: 2_000_000,
+                exceeded: "the value has more than 2 million members, fields and clock entries",
+            },
         }
     }
 
     /// A merge can take far longer, and give far more, than its states have bytes.
     pub(super) fn steps() -> Self {
-        Self { left: 32_000_000, exceeded: "merging its states would take too long" }
+        Self { left: 32_000_000, exceeded: "merging the object's CRDT states would take too long" }
     }
 
     pub(super) fn spend(&mut self, amount: usize) -> Result<(), StateError> {

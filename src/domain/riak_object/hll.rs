@@ -13,7 +13,7 @@ impl Ranks {
         terms.tuple(3)?;
         terms.word("hyper")?;
         let Some(precision) = u8::try_from(terms.number::<u128>()?).ok().filter(|it| PRECISIONS.contains(it)) else {
-            return malformed("its precision is not between 4 and 16");
+            return malformed("the HyperLogLog precision is not between 4 and 16");
         };
         terms.tuple(2)?;
         terms.word("hyper_binary")?;
@@ -24,12 +24,12 @@ impl Ranks {
             b"buffer" => 3,
             b"dense" => {
                 let Some(dense) = Registers::from_packed(precision, Form::Dense, terms.binary()?) else {
-                    return malformed("its registers do not match its precision");
+                    return malformed("the HyperLogLog registers do not match the precision");
                 };
                 dense.for_each(|index, rank| ranks[index] = rank);
                 2
             }
-            _ => return malformed("its registers have an unknown encoding"),
+            _ => return malformed("the HyperLogLog registers have an unknown encoding"),
         };
         terms.list(|terms| {
             terms.tuple(2)?;
@@ -37,7 +37,7 @@ impl Ranks {
             let register = usize::try_from(index).ok().and_then(|index| ranks.get_mut(index));
             match (register, u8::try_from(rank)) {
                 (Some(register), Ok(rank)) if rank <= STORED_RANK_MAX => *register = rank.max(*register),
-                _ => return malformed("its registers do not match its precision"),
+                _ => return malformed("the HyperLogLog registers do not match the precision"),
             }
             Ok(())
         })?;

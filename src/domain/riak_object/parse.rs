@@ -38,7 +38,7 @@ impl Parser {
             FieldKind::Flag => State::Flag(self.flag(terms)?),
             FieldKind::Set => State::Set(self.set(terms)?),
             FieldKind::Map if depth < DEPTH_MAX => State::Map(self.map(terms, depth + 1)?),
-            FieldKind::Map => return Err(StateError::TooLarge("its maps are nested more than 48 deep")),
+            FieldKind::Map => return Err(StateError::TooLarge("maps are nested more than 48 levels deep")),
         })
     }
 
@@ -46,7 +46,11 @@ impl Parser {
         let (name, mut actors) = (terms.binary()?, self.actors.borrow_mut());
         let next = ActorId(actors.len() as u64 + 1);
         let id = *actors.entry(name).or_insert(next);
-        if actors.len() > ACTORS_MAX { Err(StateError::TooLarge("it has more than 4094 actors")) } else { Ok(id) }
+        if actors.len() > ACTORS_MAX {
+            Err(StateError::TooLarge("the value has more than 4094 actors"))
+        } else {
+            Ok(id)
+        }
     }
 
     fn dot(&self, terms: &mut Terms) -> Result<Dot, StateError> {

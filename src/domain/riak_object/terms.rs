@@ -26,7 +26,7 @@ pub(super) fn inflated(term: Bytes, bytes: &mut Budget) -> Result<Bytes, StateEr
     plain.put_u8(VERSION);
     match decoder.by_ref().take(length as u64 + 1).read_to_end(&mut plain) {
         Ok(read) if read == length && decoder.into_inner().is_empty() => Ok(plain.into()),
-        _ => malformed("its compressed term is corrupt"),
+        _ => malformed("the compressed Erlang term is corrupt"),
     }
 }
 
@@ -71,7 +71,7 @@ impl<'a> Terms<'a> {
     }
 
     pub(super) fn word(&mut self, word: &str) -> Result<(), StateError> {
-        if self.atom()? == word { Ok(()) } else { malformed("it has an unknown record") }
+        if self.atom()? == word { Ok(()) } else { malformed("the value contains an unknown Erlang record") }
     }
 
     /// An integer that is not negative.
@@ -124,7 +124,7 @@ impl<'a> Terms<'a> {
             self.number::<u64>()?;
         }
         for _ in 0..self.any_tuple()? {
-            self.list(|_| malformed("the empty segment of a dict is not empty"))?;
+            self.list(|_| malformed("an Erlang dict has entries in a segment that must be empty"))?;
         }
         let mut found = 0;
         for _segment in 0..self.any_tuple()? {

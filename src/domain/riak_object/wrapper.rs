@@ -98,7 +98,7 @@ impl Decoder {
     fn parse(&mut self, mut own: Bytes) -> Result<Root, StateError> {
         let version = match own.try_get_u16().map(u16::to_be_bytes) {
             Ok([tag, version @ (1 | 2)]) if tag == self.tag => version,
-            _ => return malformed("it has an unknown tag or version"),
+            _ => return malformed("the value has an unknown tag or version"),
         };
         if self.data_type == DataType::Counter && version == 1 {
             return self.old_counter(own);

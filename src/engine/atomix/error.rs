@@ -49,7 +49,8 @@ pub enum MapError {
     NumbersExhausted,
     /// The data directory has maps with another number of partitions.
     #[error(
-        "the maps of this data directory have {found} partitions and not {configured}; set map_partitions to {found}"
+        "the Atomix maps in this data directory have {found} partitions, but the configuration specifies \
+         {configured}; set map_partitions to {found}"
     )]
     OtherPartitions {
         /// The number in the directory.

@@ -126,7 +126,7 @@ impl Worker {
     fn receive(&mut self, ends: impl Fn() -> bool) -> io::Result<Vec<u8>> {
         let mut line = Vec::new();
         retry(|| self.socket.read_until(b'\n', &mut line), ends)?;
-        if line.ends_with(b"\n") { Ok(line) } else { Err(io::Error::other("its process has ended")) }
+        if line.ends_with(b"\n") { Ok(line) } else { Err(io::Error::other("the worker process has ended")) }
     }
 }
 

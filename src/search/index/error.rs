@@ -16,7 +16,7 @@ pub(crate) enum IndexError {
         "the query needs more than {0} bytes of memory: ask for fewer rows, fields or values, or use fewer patterns"
     )]
     TooLarge(usize),
-    #[error("the query takes too long")]
+    #[error("the query exceeded its time limit")]
     TooSlow,
     /// Only a new build helps.
     #[error("the index is damaged: {0}")]

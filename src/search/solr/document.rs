@@ -73,7 +73,7 @@ impl Builder {
     pub(super) fn add(&mut self, schema: &Schema, name: &[u8], value: &[u8]) -> Result<(), Rejection> {
         check_name(name)?;
         let (Ok(name), Ok(value)) = (str::from_utf8(name), str::from_utf8(value)) else {
-            return Err(Rejection::of_field(name, "it is not UTF-8"));
+            return Err(Rejection::of_field(name, "the field's name or value is not UTF-8"));
         };
         let mut is_copied = false;
         for (name, value) in schema.copies(name, value) {
@@ -99,7 +99,12 @@ impl Builder {
         let rank = self.fields.len();
         let values = match self.fields.get_mut(name) {
             Some(values) if field.is_multi_valued => values,
-            Some(_) => return Err(Rejection::of_field(name, "it has several values, and is not multiValued")),
+            Some(_) => {
+                return Err(Rejection::of_field(
+                    name,
+                    "the field has several values, but the schema does not declare it multiValued",
+                ));
+            }
             None => {
                 self.memory.take(FIELD_MEMORY_BYTES + STORED_COPIES * name.len())?;
                 let (is_text, is_sortable) = (field.text().is_some(), field.is_sortable());
@@ -155,7 +160,7 @@ impl Values {
                 return Err(Rejection::of_field(name, format_args!("a term is longer than {TERM_BYTES_MAX} bytes")));
             }
             if first_position + position > POSITION_MAX {
-                return Err(Rejection::of_field(name, "it has too many values"));
+                return Err(Rejection::of_field(name, "the field has too many values"));
             }
             memory.take(TERM_MEMORY_BYTES + (name.len() + 2 * term.len()) * if self.is_sortable { 2 } else { 1 })?;
             packed::push(&mut self.terms, first_position + position, term);
@@ -172,7 +177,7 @@ impl Values {
 
 fn check_name(name: &[u8]) -> Result<(), Rejection> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(Rejection::of_field(name, format_args!("its name is longer than {NAME_BYTES_MAX} bytes")));
+        return Err(Rejection::of_field(name, format_args!("the field name is longer than {NAME_BYTES_MAX} bytes")));
     }
     Ok(())
 }

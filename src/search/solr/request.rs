@@ -194,7 +194,7 @@ impl FieldList {
                 )));
             }
             if list.patterns.len() == LISTED_FIELDS_MAX || (name.contains('*') && name.len() > GLOB_BYTES_MAX) {
-                return Err(QueryError("fl is too long".into()));
+                return Err(QueryError("the field list in fl is too long".into()));
             }
             if name == "score" {
                 list.has_score = true;

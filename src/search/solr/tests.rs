@@ -114,7 +114,10 @@ fn values_are_flattened_marked_as_malformed_or_rejected() {
         (r#"{"c_x": "éab"}"#, "x_s:éa@0"),
         (r#"{"\n_i": 2147483648}"#, r"field '\n_i': the value is not of the type int"),
         (r#"{"a_p": "91,0"}"#, "field 'a_p': the value is not 'lat,lon'"),
-        (r#"{"_yz_rk": "other"}"#, "field '_yz_rk': it has several values, and is not multiValued"),
+        (
+            r#"{"_yz_rk": "other"}"#,
+            "field '_yz_rk': the field has several values, but the schema does not declare it multiValued",
+        ),
         (&format!("<a_s>{}</a_s>", "x".repeat(32_767)), "field 'a_s': a term is longer than 32766 bytes"),
         (&format!("<a_t>{}</a_t>", "x ".repeat(20_000)), &Rejection::too_large().to_string()),
     ] {

@@ -45,13 +45,15 @@ pub(super) fn read<E: From<Malformed>>(xml: &[u8], mut take: impl FnMut(Event<'_
         if matches!(event, Raw::Start(_) | Raw::End(_) | Raw::Eof) {
             match text.trim_ascii() {
                 "" => {}
-                _ if depth == 0 => return Err(malformed("text outside of the root element").into()),
+                _ if depth == 0 => return Err(malformed("the document has text outside of the root element").into()),
                 _ => take(Event::Text(&text))?,
             }
             text.clear();
         }
         match event {
-            Raw::Start(_) if depth == 0 && has_root => return Err(malformed("a second root element").into()),
+            Raw::Start(_) if depth == 0 && has_root => {
+                return Err(malformed("the document has a second root element").into());
+            }
             Raw::Start(_) if depth == DEPTH_MAX => return Err(malformed("elements are nested too deeply").into()),
             Raw::Start(tag) => {
                 (depth, has_root) = (depth + 1, true);

@@ -102,7 +102,7 @@ impl Drop for Claim {
                 sleep(lingers).await;
             }
             if let Err(error) = claims.database.give_up(&claimed, holder).await {
-                tracing::debug!(%error, "cannot release the claim on an object; it will expire in the database");
+                tracing::debug!(%error, "cannot release the claim on an object; the claim will expire in the database");
             }
         });
     }

@@ -231,7 +231,12 @@ impl Leases {
                 return Ok(());
             }
         }
-        Err(DatabaseError::Refused { reason: format!("all {} slots are taken", self.options.slots_max) })
+        Err(DatabaseError::Refused {
+            reason: format!(
+                "all {} slots are taken: stop another server, or raise cassandra_servers_max",
+                self.options.slots_max
+            ),
+        })
     }
 
     /// Whether a server that does not know change feeds has a lease.

@@ -152,7 +152,7 @@ async fn check_nodes(session: &Session, datacenter: &str, schema: &Schema<'_>) -
     let (replicas, advice) = match replication(session, keyspace, datacenter).await {
         Ok(found) => (
             found.get(datacenter).and_then(|replicas| replicas.parse().ok()),
-            "alter or drop the keyspace, since cassandra_replication applies only to a new one",
+            "alter or drop the keyspace, since cassandra_replication applies only to a new keyspace",
         ),
         Err(SetupError::Keyspace { .. }) => (
             schema::replicas_in(schema.replication)
@@ -281,10 +281,10 @@ async fn replication(
         return Err(unfit("its durable_writes is false, so a node would lose writes when it restarts"));
     }
     if !replication.remove("class").is_some_and(|class| class.ends_with("NetworkTopologyStrategy")) {
-        return Err(unfit("it does not use the NetworkTopologyStrategy"));
+        return Err(unfit("the keyspace must use NetworkTopologyStrategy"));
     }
     if !replication.contains_key(datacenter) {
-        return Err(unfit("it has no replicas in cassandra_datacenter"));
+        return Err(unfit("the keyspace has no replicas in cassandra_datacenter"));
     }
     Ok(replication)
 }

@@ -214,7 +214,8 @@ pub(super) fn is_half_restored(dir: &Path) -> bool {
 /// # Errors
 /// When that is so.
 pub(super) fn refuse_half_restored(dir: &Path) -> Result<(), OpenError> {
-    let reason = "a restore is in work or was cut off: run `ombak restore` again, or empty the directory".to_owned();
+    let reason =
+        "a restore is in progress or was cut off: run `ombak restore` again, or empty the directory".to_owned();
     if is_half_restored(dir) { Err(OpenError::Failed { dir: dir.to_owned(), reason }) } else { Ok(()) }
 }
 

@@ -298,7 +298,8 @@ impl LogStart {
         let log = Log::create(log_options, self.behind).map_err(log_error)?;
         metadata::name_log(tree, name, &self.new_rows)?;
         // As long as fjall's directory exists, a start assumes that the tables do not have the name of the log.
-        migrate::remove_engine(&options.dir).map_err(|error| StoreError::failed(format!("the old format: {error}")))?;
+        migrate::remove_engine(&options.dir)
+            .map_err(|error| StoreError::failed(format!("cannot remove the files of the old format: {error}")))?;
         if self.has_new_actor {
             identity::adopt(&options.dir);
         } else {

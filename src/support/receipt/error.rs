@@ -61,7 +61,7 @@ pub enum StoreError {
     #[error("bucket types or properties were changed concurrently")]
     Overtaken,
     /// The right to issue times has ended. Nothing was done. The caller can retry.
-    #[error("this server may not write at the moment")]
+    #[error("this server cannot accept writes at the moment")]
     NotGranted,
     /// Too many writes wait for the disk. Nothing was done. The caller can retry.
     #[error("more than {size_bytes_max} bytes are waiting to be written to disk")]

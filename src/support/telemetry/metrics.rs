@@ -82,10 +82,10 @@ metrics! { pub static {
     DURABILITY_WAIT: Histogram, "ombak_durability_wait_seconds", [], "seconds that a response waited for its data to become durable; only responses that waited are counted";
 
     // Objects
-    OBJECT_SIBLINGS: Histogram, "ombak_object_siblings", ["operation"], "siblings per plain object read or written";
-    OBJECT_SIZE: Histogram, "ombak_object_size_bytes", ["operation"], "bytes per plain object read or written, including all siblings";
-    LARGE_OBJECTS: Counter, "ombak_large_objects_total", [], "writes after which an object exceeded `siblings_warn` or `object_size_bytes_warn`";
-    TOMBSTONES_WAITING: Gauge, "ombak_tombstones_waiting", [], "tombstones of deleted objects awaiting removal";
+    OBJECT_SIBLINGS: Histogram, "ombak_object_siblings", ["operation"], "siblings in each plain object that is read or written";
+    OBJECT_SIZE: Histogram, "ombak_object_size_bytes", ["operation"], "bytes in each plain object that is read or written, including all siblings";
+    LARGE_OBJECTS: Counter, "ombak_large_objects_total", [], "writes that left an object above `siblings_warn` or `object_size_bytes_warn`";
+    TOMBSTONES_WAITING: Gauge, "ombak_tombstones_waiting", [], "tombstones (markers for deleted objects) that are waiting to be removed";
     OBJECTS_EXPIRED: Counter, "ombak_objects_expired_total", [], "expired objects removed by this server";
 
     // Connections
@@ -158,17 +158,17 @@ metrics! { pub static {
 
     // Maps and standbys
     MAP_PARTITIONS: Gauge, "ombak_map_partitions", [], "Atomix map partitions";
-    MAP_CHANGES: Counter, "ombak_map_changes_total", [], "Atomix map changes since the data directory was created";
+    MAP_CHANGES: Counter, "ombak_map_changes_total", [], "changes made to Atomix maps since the data directory was created";
     MAP_STREAMS: Gauge, "ombak_map_streams", [], "open gRPC streams for backups, partition state and cluster state";
     STANDBY_CONNECTED: Gauge, "ombak_standby_connected", ["standby"], "1 if the standby is connected and receiving changes, otherwise 0";
-    STANDBY_BEHIND: Gauge, "ombak_standby_changes_behind", ["standby"], "Atomix map changes not yet acknowledged by the standby";
+    STANDBY_BEHIND: Gauge, "ombak_standby_changes_behind", ["standby"], "changes to Atomix maps that the standby has not yet acknowledged";
     STANDBY_ACKNOWLEDGED: Counter, "ombak_standby_acknowledged_total", ["standby"], "map entries acknowledged by the standby since `ombak map backup` started";
     GROUP_ROLE: Gauge, "ombak_group_role", ["role"], "1 for this member's current role, 0 for the other roles";
     GROUP_TERM: Gauge, "ombak_group_term", [], "the group's current term, which increases with each failover";
     GROUP_HAS_PRIMARY: Gauge, "ombak_group_has_primary", [], "1 if the group had a primary in the last response from etcd, otherwise 0";
     GROUP_IN_SYNC_MIN: Gauge, "ombak_group_in_sync_min", [], "minimum number of in-sync members required to serve requests";
     GROUP_MEMBER_IN_SYNC: Gauge, "ombak_group_member_in_sync", ["member"], "1 if the member is running and in sync, otherwise 0";
-    GROUP_MEMBER_BEHIND: Gauge, "ombak_group_member_changes_behind", ["member"], "Atomix map changes on this primary not yet acknowledged by the member";
+    GROUP_MEMBER_BEHIND: Gauge, "ombak_group_member_changes_behind", ["member"], "changes to Atomix maps that this primary has made and the member has not yet acknowledged";
 
     // Process
     BUILD_INFO: Gauge, "ombak_build_info", ["version"], "always 1; the label contains the server version";
@@ -183,7 +183,7 @@ metrics! { pub static {
 }
 // New ones go here.
 pub(crate) static {
-    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "ambiguous map updates without a context that were treated as removes; in the preview `MapOp` layout, they would be adds";
+    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "ambiguous map updates that were treated as removals; these updates had no context, and would be additions in the preview `MapOp` layout";
     IDEMPOTENCY_KEYS: Gauge, "ombak_idempotency_keys", [], "idempotency keys that count towards `idempotency_keys_max`";
     ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds since the oldest write that cannot yet be restored from the archive";
     ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the newest write that can be restored from the archive";

@@ -34,7 +34,7 @@ pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
         tracing::info!(
             target: "ombak::telemetry::refused",
             peer = peer.to_string(), reason, suppressed,
-            "a frame makes no sense"
+            "a client sent a malformed frame"
         );
     }
 }
@@ -47,8 +47,9 @@ pub(crate) fn guess(peer: Option<SocketAddr>) {
             target: "ombak::telemetry::refused",
             peer = peer.to_string(),
             suppressed,
-            "the layout of a MapOp was guessed, and its fields were treated as `removes`. If you meant `adds`, \
-             connect to pbc_preview_listen. Otherwise, send a context or set map_op_layout = \"released\""
+            "the layout of a MapOp was guessed, because the message was ambiguous. The fields were treated as \
+             `removes`. If you meant `adds`, connect to pbc_preview_listen. Otherwise, send a context or set \
+             map_op_layout = \"released\""
         );
     }
 }

@@ -118,8 +118,8 @@ impl<'a> TlsFile<'a> {
             _ => Err(unfit!(
                 self.path,
                 "revocation list",
-                "the PEM data must be complete, in UTF-8 with LF or CRLF line endings, and without indentation or \
-                 empty lines"
+                "the PEM data must be complete and encoded in UTF-8, with LF or CRLF line endings. Remove any \
+                 indentation and empty lines"
             )),
         }
     }

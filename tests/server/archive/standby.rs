@@ -298,7 +298,7 @@ fn a_promotion_warns_of_declared_types_that_cannot_be_made() {
     let mut primary = site.primary("primary", &[]);
     primary.create_type("plain", "{}");
     let mut standby = site.standby("standby", &[("OMBAK_BUCKET_TYPES", "plain=set")]);
-    assert!(succeeded(standby.ombak(&["promote"])).contains("the next start fails"));
+    assert!(succeeded(standby.ombak(&["promote"])).contains("The next startup will fail"));
     primary.warnings();
     standby.warnings();
 }

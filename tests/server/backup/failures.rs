@@ -65,7 +65,7 @@ fn a_restore_that_was_cut_off_is_never_served_and_can_be_repeated() {
     killed.kill().unwrap();
     killed.wait().unwrap();
     expect_unusable();
-    expect_refusal(restore(embedded(&data), most, &[]), &format!("at byte {}: it is cut off", most.len()));
+    expect_refusal(restore(embedded(&data), most, &[]), &format!("at byte {}: the file is cut off", most.len()));
     expect_unusable();
     succeeded(restore(embedded(&data), fixture(), &[]));
     assert_eq!(members(&Server::start_on(&data, &[]), "small").0, ["a", "c"]);

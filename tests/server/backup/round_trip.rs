@@ -137,7 +137,7 @@ async fn a_standby_that_is_ahead_is_refused_and_no_version_comes_twice() {
         let ahead = everything(standby.grpc.unwrap()).await;
 
         let (_dir, server) = restored(&dump);
-        expect_refusal(feed(&server, &standby), "it is ahead of this server");
+        expect_refusal(feed(&server, &standby), "the standby is ahead of this server");
         succeeded(feed(&standby, &server));
         succeeded(feed(&server, &standby));
         assert_eq!(everything(server.grpc.unwrap()).await, ahead);

@@ -49,7 +49,7 @@ fn probes_fail_when_the_server_does() {
     let host = format!("--host {}", server.address);
     assert_eq!(printed(&server, &format!("ping {host} --data-dir /none")), "pong\n");
     assert_eq!(printed(&server, &format!("wait-for-service {host} --data-dir /none")), "riak_kv is up\n");
-    fails(&server, &format!("ping {host} --tls"), "does not speak TLS");
+    fails(&server, &format!("ping {host} --tls"), "does not accept TLS");
     assert_eq!(printed(&server, "wait-for-service yokozuna"), "yokozuna is up\n");
     assert_eq!(run(&server, "wait-for-service riak_repl", b"").status.code(), Some(2));
     printed(&server, "test");

@@ -27,7 +27,7 @@ fn a_bad_line_is_named_and_changes_nothing_while_those_before_it_are_imported() 
         (r#"{"bucket":"b"}"#.to_owned(), "has no `key`"),
         (line("default", r#""key":"other""#), "`key` appears more than once"),
         (line("default", r#""\u001b[2J":1"#), "is unknown"),
-        (line("default", r#""value":"v""#), "goes into \"siblings\""),
+        (line("default", r#""value":"v""#), "plain value, use \"siblings\""),
         (line("default", r#""siblings":[]"#), "has neither"),
         (line("default", r#""siblings":[{"value":"a"},{"value":"b"}]"#), "set allow_mult"),
         (line("sets", r#""siblings":[{"value":"a"},{"value":"b"},{"value":"c"}]"#), "3 siblings"),

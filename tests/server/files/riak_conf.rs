@@ -124,7 +124,11 @@ fn no_meaning_changes_without_a_warning() {
     let https =
         "listener.https.a = 127.0.0.1:1\nssl.certfile = c.pem\nssl.keyfile = k.pem\nlistener.protobuf.a = 127.0.0.1:2";
     for (riak_conf, setting, warning) in [
-        ("buckets.default.precommit = checks:json", r#"precommit = "checks:json""#, "writes to the type default fail"),
+        (
+            "buckets.default.precommit = checks:json",
+            r#"precommit = "checks:json""#,
+            "writes to the default bucket type fail",
+        ),
         ("buckets.default.postcommit = feed:send", r#"postcommit = "feed:send""#, "are skipped"),
         (https, r#"http_listen = "off""#, ""),
         ("listener.http.a = 127.0.0.1:1", r#"http_listen = "127.0.0.1:1""#, "no listener.protobuf"),

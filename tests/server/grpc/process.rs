@@ -77,7 +77,11 @@ async fn another_number_of_partitions_is_refused() {
     }
     let output = serve(&data).env("OMBAK_MAP_PARTITIONS", "4").output().unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && errors.contains("have 8 partitions and not 4; set map_partitions"), "{errors}");
+    assert!(
+        !output.status.success()
+            && errors.contains("have 8 partitions, but the configuration specifies 4; set map_partitions"),
+        "{errors}"
+    );
 }
 
 #[tokio::test]
@@ -272,7 +276,7 @@ async fn a_standby_behind_tls_and_a_login_is_fed() {
     for (feed, reason) in [
         (vec!["--to", &to, "--tls-ca", &ca], "security is enabled, please authenticate"),
         (vec!["--to", &to, "--tls-ca", &ca, "--user", "feeder"], "authentication failed"),
-        (vec!["--to", &plain, "--user", "feeder"], "need a standby whose address begins with https"),
+        (vec!["--to", &plain, "--user", "feeder"], "use a standby address that begins with https"),
     ] {
         let output = primary.ombak(&[&["map", "backup", "--once"][..], &feed].concat());
         let errors = String::from_utf8(output.stderr).unwrap();

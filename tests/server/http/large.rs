@@ -80,7 +80,7 @@ fn a_long_name_with_many_index_entries_is_refused() {
     for [bucket, key, index] in [[&long, "k", "a"], ["b", &long, "a"], ["b", "k", &long]] {
         let entries = format!("X-Riak-Index-{index}_bin: {terms}");
         let answer = ask(&server, &format!("PUT /buckets/{bucket}/keys/{key}"), &[TEXT, &entries], "v");
-        expect(413, "summed over all index entries, are limited to 33554432 bytes", &answer);
+        expect(413, "key and index names are limited to 33554432 bytes in total", &answer);
     }
 }
 

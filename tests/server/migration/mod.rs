@@ -49,10 +49,10 @@ fn what_cannot_be_copied_is_listed_and_the_rest_is_copied() {
     let damaged = "a damaged CRDT value is imported as a plain value";
     let expected = [
         "counters: the bucket type and its objects are skipped: already_active: this predefined type has objects",
-        "sets/b/bomb: the data type is too large to import: it decompresses to more than 64 MiB",
+        "sets/b/bomb: the data type is too large to import: the value decompresses to more than 64 MiB",
         "sets/b/closes: ",
-        &format!("sets/b/cut%1B[2J: {damaged}: it is not a complete Erlang term"),
-        &format!("sets/b/lying%20bomb: {damaged}: its compressed term is corrupt"),
+        &format!("sets/b/cut%1B[2J: {damaged}: the value is not a complete Erlang term"),
+        &format!("sets/b/lying%20bomb: {damaged}: the compressed Erlang term is corrupt"),
         "sets/b/no%20vclock: the source does not return the object because its vclock is empty",
         r"sets/b/refused: the source returned `\u001b[2J\nno`",
         "sets/b/siblings: the object would have 101 siblings: see siblings_max",
@@ -163,7 +163,7 @@ fn verify_finds_twenty_changed_hyperloglogs() {
     let elements: Vec<_> = (0..20).map(|element| format!("new {element}")).collect();
     let elements: Vec<_> = elements.iter().map(String::as_str).collect();
     (10..30).for_each(|at| drop(server.connect().ask(&update("hlls", &at.to_string(), hll(&elements)))));
-    let planted: Vec<_> = (10..30).map(|at| format!("hlls/b/{at}: its CRDT value differs")).collect();
+    let planted: Vec<_> = (10..30).map(|at| format!("hlls/b/{at}: the object's CRDT value differs")).collect();
     assert_eq!(imported(&server, source.address, "--type hlls --verify", INCOMPLETE).0, planted);
 }
 

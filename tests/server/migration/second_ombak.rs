@@ -150,13 +150,13 @@ fn verify_finds_twenty_planted_differences_of_each_kind() {
         planted.extend([
             format!("default/b/missing{at}: missing on this server"),
             format!("default/b/extra{at}: the object exists only on this server"),
-            format!("default/b/value{at}: its value differs"),
-            format!("default/b/metadata{at}: its metadata differs"),
-            format!("default/b/index{at}: its index entries differ"),
-            format!("mult/b/mult{at}: its sibling count differs"),
+            format!("default/b/value{at}: the object's value differs"),
+            format!("default/b/metadata{at}: the object's metadata differs"),
+            format!("default/b/index{at}: the object's index entries differ"),
+            format!("mult/b/mult{at}: the object's sibling count differs"),
             format!("default/props{at}: its properties differ: r"),
         ]);
-        planted.extend(KINDS[4..].iter().map(|kind| format!("{kind}/b/{kind}{at}: its CRDT value differs")));
+        planted.extend(KINDS[4..].iter().map(|kind| format!("{kind}/b/{kind}{at}: the object's CRDT value differs")));
     }
     planted.sort();
     let before = exported(&target, &[]);

@@ -100,7 +100,8 @@ fn names_count_for_each_index_entry_of_all_siblings() {
         let entry = |term: u32| at(&[4, 10], [at(&[1], "a_bin"), at(&[2], term.to_string())].concat());
         error(connection, PUT, &[at(&[1], "b"), at(&[2], key.clone()), (0..entries).flat_map(entry).collect()])
     };
-    let refused = "the bucket, key and index names, summed over all index entries, are limited to 1000 bytes";
+    let refused = "the object's index entries are too large: their bucket, key and index names are limited to \
+                   1000 bytes in total";
     let server = start("2000");
     let connection = &mut server.connect();
     assert_eq!(put(connection, 11).as_deref(), Some(refused));
@@ -178,7 +179,10 @@ fn patterns_and_results_of_a_job_have_a_bounded_memory() {
     for (key, data, arg) in [("escaped", "0", "0"), ("k", &list, "0"), ("k", "0", &list)] {
         let map = r#""language":"erlang","module":"riak_kv_mapreduce","function":"map_object_value""#;
         let job = format!(r#"{{"inputs":[["b","{key}",{data}]],"query":[{{"map":{{{map},"arg":{arg}}}}}]}}"#);
-        assert_eq!(job_error(connection, job).unwrap(), "the job needs more than 1048576 bytes between its phases");
+        assert_eq!(
+            job_error(connection, job).unwrap(),
+            "the job needs more than 1048576 bytes of memory for intermediate results"
+        );
     }
 }
 
@@ -270,7 +274,7 @@ fn eight_puts_at_once_with_the_most_names_are_stored() {
         format!("{:?}", error(&mut server.connect(), PUT, &indexed(key, 500)))
     });
     for entries in [520, 7900] {
-        eight_frames_at_once("summed over all index entries", PUT, &indexed([0; 4200], entries));
+        eight_frames_at_once("index entries are too large", PUT, &indexed([0; 4200], entries));
     }
 }
 
@@ -283,7 +287,7 @@ fn eight_requests_at_once_beyond_the_limits_are_refused() {
     eight_frames_at_once(members, UPDATE, &[at(&[5, 3], at(&[2, 1, 1], "field").repeat(3_000_000))]);
     eight_frames_at_once("250000 elements", 21, &[at(&[2], at(&[4, 2], "h").repeat(2_000_000))]);
 
-    let (key, names) = ("k".repeat(60_000), "summed over all index entries");
+    let (key, names) = ("k".repeat(60_000), "index entries are too large");
     eight_frames_at_once(names, PUT, &indexed(key.clone(), 10_000));
     let terms = (0..10_000).map(|term| term.to_string()).collect::<Vec<_>>().join(", ");
     let (line, header) = (format!("PUT /buckets/b/keys/{key}"), format!("X-Riak-Index-a_bin: {terms}\r\n"));

@@ -72,7 +72,7 @@ pub struct BenchArgs {
     /// Minimum number of requests to complete, even if that takes longer than --seconds
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) requests_min: u64,
-    /// Warm-up time in milliseconds, excluded from the results. --series can extend it by up to a second
+    /// Warm-up time in milliseconds, excluded from the results. --series can extend the warm-up by up to a second
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = |text: &str| within(parse_duration_in(text, "ms")?, 0, 3_600_000))]
     pub(super) warm_up_ms: u32,
     /// Use each key exactly once and then exit, with no warm-up

@@ -167,7 +167,10 @@ fn raise_file_limit(connections: u32) -> Result<(), CliError> {
     let wanted = u64::from(connections) + FILES_BESIDE_CONNECTIONS;
     match rlimit::increase_nofile_limit(wanted) {
         Ok(limit) if limit < wanted => {
-            let reason = format!("{connections} connections need {wanted} open files, and the system allows {limit}");
+            let reason = format!(
+                "{connections} connections need {wanted} open files, but the system allows only \
+                 {limit}: raise `ulimit -n`, or use fewer connections"
+            );
             Err(CliError::Argument { argument: "--connections", reason })
         }
         // If the limit is unknown, it may still be high enough.

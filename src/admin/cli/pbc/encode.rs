@@ -14,7 +14,10 @@ pub(crate) fn encode(args: &MessageArgs) -> Result<Outcome, CliError> {
             warn(AMBIGUOUS);
         }
         if io::stdout().is_terminal() {
-            return Err(CliError::failed("frames are binary: redirect the output to a file or a pipe".to_owned()));
+            return Err(CliError::failed(
+                "cannot write to a terminal, because frames are binary: redirect the output to a file or a pipe"
+                    .to_owned(),
+            ));
         }
         if !write(&frame_of(&message)?)? {
             break;

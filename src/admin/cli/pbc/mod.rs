@@ -21,11 +21,12 @@ pub(crate) use self::call::call;
 pub(crate) use self::decode::decode;
 pub(crate) use self::encode::encode;
 
-const AMBIGUOUS: &str = "this update has only `adds`, which a server may read as `removes`: send it to the address of `serve --pbc-preview`";
+const AMBIGUOUS: &str = "this update has only `adds`, which a server may read as `removes`: send the update to the \
+     address of `serve --pbc-preview`";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PbcCommand {
-    /// Write the frame of a message to standard output
+    /// Encode a message and write the binary frame to standard output
     #[command(after_help = "\
 If NAME is `-`, each line of standard input contains a message name followed by its fields.
 If TEXT is `-`, the whole of standard input contains the fields of one message.
@@ -33,12 +34,12 @@ If TEXT is `-`, the whole of standard input contains the fields of one message.
 Examples:
   ombak pbc encode RpbPingReq | nc -N 127.0.0.1 8087 | ombak pbc decode")]
     Encode(MessageArgs),
-    /// Print the messages in a stream of frames
+    /// Decode a stream of binary frames and print each message as text
     #[command(after_help = "\
 The stream may contain requests and responses.
 A truncated or corrupt frame is reported with its offset, and the exit code is 1.")]
     Decode {
-        /// File with the frames [default: standard input]
+        /// File of binary frames to decode [default: standard input]
         file: Option<PathBuf>,
         #[command(flatten)]
         layout: LayoutArgs,
@@ -86,7 +87,8 @@ pub(crate) struct CallArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct LayoutArgs {
-    /// Use the published MapOp layout, which has `adds`. When decoding, a detected layout takes precedence
+    /// Use the preview layout of the MapOp message, which has an `adds` field. When decoding, this option applies only
+    /// if the layout cannot be detected
     #[arg(long)]
     preview: bool,
 }

@@ -75,7 +75,9 @@ pub(crate) fn convert_riak_conf(text: &str) -> Result<Converted, String> {
 /// Ombak's key for a setting, and its value as a text.
 fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -> Result<(&'static str, String), Left> {
     if key == INCLUDE {
-        return Err(Left::ToDo("other files are not read: append them to this one".to_owned()));
+        return Err(Left::ToDo(
+            "other files are not read by the converter: append the included files to this riak.conf".to_owned(),
+        ));
     }
     let backend = file.get("storage_backend").map_or(Ok("bitcask".to_owned()), |name| file.expanded(name));
     let backend = backend.map(|name| name.to_lowercase());
@@ -88,14 +90,17 @@ fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -
     };
     let value = file.expanded(value)?;
     if let Some(odd) = value.chars().find(|c| !(c.is_ascii_graphic() || c.is_alphanumeric() || " \t".contains(*c))) {
-        return Err(Left::ToDo(format!("its value has the character {}", odd.escape_unicode())));
+        return Err(Left::ToDo(format!(
+            "the value contains the character {}, which is not supported",
+            odd.escape_unicode()
+        )));
     }
     let of_backend = BACKENDS.iter().find(|(start, _)| key.starts_with(start));
     if let (Ok(name), true) = (&backend, key == "storage_backend" || of_backend.is_some())
         && !BACKENDS.iter().map(|(_, name)| name).chain(&OTHER_BACKENDS).any(|known| known == name)
     {
         return Err(Left::ToDo(format!(
-            "Riak has no storage_backend {name:?}, so it is not clear which settings count"
+            "Riak has no storage_backend {name:?}, so the converter cannot tell which backend settings apply"
         )));
     }
     if let Some((_, owner)) = of_backend
@@ -105,7 +110,7 @@ fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -
         return Err(Left::Needless(format!("storage_backend is not {owner}")));
     }
     let word = value.to_lowercase();
-    let by_default = || Left::Needless(format!("the default of {ours} does the same"));
+    let by_default = || Left::Needless(format!("the default value of {ours} has the same effect"));
     let text = match rule {
         Rule::Same => value,
         Rule::Always(text) => text.to_owned(),
@@ -134,9 +139,9 @@ fn converted(file: &RiakConf, key: &str, value: &str, notes: &mut Vec<String>) -
         Rule::Age => age(&word)?,
         Rule::Expiration => {
             parse_switch(&value)?;
-            return Err(Left::Needless("it only switches leveldb.expiration.retention_time on".to_owned()));
+            return Err(Left::Needless("this setting only enables leveldb.expiration.retention_time".to_owned()));
         }
-        Rule::Keep(reason) => return Err(Left::Needless(format!("by the default of {ours}, {reason}"))),
+        Rule::Keep(reason) => return Err(Left::Needless(format!("with the default value of {ours}, {reason}"))),
         Rule::Unless(usual, _) if parse_switch(&value) == parse_switch(usual) => return Err(by_default()),
         Rule::Unless(_, advice) => return Err(Left::ToDo(advice.to_owned())),
     };
@@ -174,7 +179,11 @@ impl<'a> Conversion<'a> {
             (None, _) => drop(self.values.insert(ours.to_owned(), value)),
             (Some(toml::Value::Array(list)), _) if !list.contains(&value) => list.push(value),
             (Some(earlier), _) if earlier.is_array() || *earlier == value => {}
-            (Some(_), _) => return Err(Left::ToDo(format!("{ours} takes one value, and has an earlier one"))),
+            (Some(_), _) => {
+                return Err(Left::ToDo(format!(
+                    "{ours} takes one value, and an earlier setting already provides that value"
+                )));
+            }
         }
         self.sources.entry(ours).or_default().push(key);
         Ok(())
@@ -194,7 +203,7 @@ impl<'a> Conversion<'a> {
 
     fn note_hooks(&mut self) {
         let effects = [
-            ("precommit", "so writes to the type default fail until you remove them"),
+            ("precommit", "so writes to the default bucket type fail until you remove the hooks"),
             ("postcommit", "and are skipped"),
         ];
         for (kind, effect) in effects {
@@ -262,12 +271,15 @@ impl<'a> Conversion<'a> {
         let mut warnings: Vec<_> = self.to_do().iter().map(|line| format!("not converted: {line}")).collect();
         warnings.extend_from_slice(&self.notes);
         if let Some(age) = self.values.get("expire_after_ms_default") {
-            warnings.push(format!("objects of all buckets expire {age} after their last write, also imported ones"));
+            warnings.push(format!(
+                "objects in all buckets, including imported objects, expire {age} after their last write"
+            ));
         }
         match self.without_counterpart().len() {
             0 => {}
-            1 => warnings.push("1 setting has no counterpart: the last comment names it".to_owned()),
-            count => warnings.push(format!("{count} settings have no counterpart: the last comments name them")),
+            1 => warnings.push("1 setting has no counterpart: see the comment at the end of the output".to_owned()),
+            count => warnings
+                .push(format!("{count} settings have no counterpart: see the comments at the end of the output")),
         }
         warnings
     }

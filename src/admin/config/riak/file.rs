@@ -46,12 +46,13 @@ impl<'a> RiakConf<'a> {
         let mut value = value.to_owned();
         for _ in 0..REFERENCES_MAX {
             let Some((before, rest)) = value.split_once("$(") else { return Ok(value) };
-            let (key, after) = rest.split_once(')').ok_or("it has `$(` without `)`")?;
-            let inner =
-                self.get(key.trim()).ok_or_else(|| format!("it refers to {key:?}, which the file does not set"))?;
+            let (key, after) = rest.split_once(')').ok_or("the value has `$(` without a closing `)`")?;
+            let inner = self
+                .get(key.trim())
+                .ok_or_else(|| format!("the value refers to {key:?}, which the file does not set"))?;
             value = [before, inner, after].concat();
         }
-        Err("its references stand in a circle, or are too many".to_owned())
+        Err("the value's references to other settings are circular or too numerous".to_owned())
     }
 }
 

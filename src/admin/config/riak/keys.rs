@@ -29,8 +29,8 @@ pub(in crate::admin::config) enum Rule {
     Unless(&'static str, &'static str),
 }
 
-const SYNCED: Rule = Rule::Keep("each write is synced before it is answered");
-const ATOMIC: Rule = Rule::Keep("the condition of a put is decided together with its write");
+const SYNCED: Rule = Rule::Keep("each write is synced to disk before it is acknowledged");
+const ATOMIC: Rule = Rule::Keep("a conditional put checks its condition and writes atomically");
 
 /// Riak's key, Ombak's, and the rule. `NAME` stands for any last part. A test compares this with `riak-conf.md`.
 pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
@@ -44,7 +44,7 @@ pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("ssl.certfile", "tls_certificate_file", Rule::Same),
     ("ssl.keyfile", "tls_key_file", Rule::Same),
     ("ssl.cacertfile", "tls_ca_file", Rule::Same),
-    ("check_crl", "tls_crl_files", Rule::Unless("off", "name the revocation lists in tls_crl_files")),
+    ("check_crl", "tls_crl_files", Rule::Unless("off", "list the certificate revocation list files in tls_crl_files")),
     ("log.console.level", "log", Rule::Level),
     ("logger.level", "log", Rule::Level),
     ("object.size.maximum", "object_size_bytes_max", Rule::ObjectSize),
@@ -59,7 +59,7 @@ pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("delete_mode", "delete_mode", Rule::Same),
     ("secondary_index_timeout", "index_timeout_ms", Rule::Same),
     ("search", "search", Rule::Same),
-    ("strong_consistency", "cassandra_conditional", Rule::Keep("strongly consistent types are served")),
+    ("strong_consistency", "cassandra_conditional", Rule::Keep("strongly consistent bucket types are supported")),
     ("conditional_put_mode", "cassandra_conditional", ATOMIC),
     ("token_request_mode", "cassandra_conditional", ATOMIC),
     ("max_concurrent_requests", "requests_in_flight_max", Rule::Same),
@@ -67,7 +67,11 @@ pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("leveldb.sync_on_write", "durability", SYNCED),
     ("bitcask.sync.strategy", "durability", SYNCED),
     ("erlang.schedulers.total", "worker_threads", Rule::Same),
-    ("secure_referer_check", "http_allowed_origins", Rule::Unless("on", "name the origins in http_allowed_origins")),
+    (
+        "secure_referer_check",
+        "http_allowed_origins",
+        Rule::Unless("on", "list the allowed origins in http_allowed_origins"),
+    ),
     ("cluster.job.riak_kv.list_buckets", "list_buckets_enabled", Rule::Job),
     ("cluster.job.riak_kv.stream_list_buckets", "stream_list_buckets_enabled", Rule::Job),
     ("cluster.job.riak_kv.list_keys", "list_keys_enabled", Rule::Job),

@@ -191,7 +191,7 @@ pub(super) fn is_map_change(line: &[u8]) -> bool {
 pub(super) fn decode<T: for<'de> Deserialize<'de>>(line: &[u8]) -> Result<T, String> {
     let VersionOnly { version } = serde_json::from_slice(line).map_err(|e| e.to_string())?;
     if version != VERSION {
-        return Err(format!("control protocol version {version} is not {VERSION}"));
+        return Err(format!("control protocol version {version} is not supported: expected version {VERSION}"));
     }
     let envelope: Envelope<T> = serde_json::from_slice(line).map_err(|e| e.to_string())?;
     Ok(envelope.body)

@@ -10,7 +10,7 @@ pub(super) fn options(options: &[(String, String)]) -> Option<String> {
             "password" => {
                 return value
                     .is_empty()
-                    .then(|| "the password is empty: the user's name is enough to log in".to_owned());
+                    .then(|| "the password is empty: anyone who knows the user name can log in".to_owned());
             }
             name if resembles_password(name) => "password",
             name if name != "groups" && strsim::damerau_levenshtein(&name.to_lowercase(), "groups") <= 2 => "groups",

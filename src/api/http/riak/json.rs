@@ -6,7 +6,7 @@ use crate::api::json::text::{push_ascii, push_list};
 
 /// Some bytes are not UTF-8, so Riak's JSON has no form for them.
 #[derive(Debug, thiserror::Error)]
-#[error("a name or a value is not UTF-8, so this API cannot show it: read it under /v1, or with Protocol Buffers")]
+#[error("this API cannot return a name or value that is not UTF-8: use the /v1 API or Protocol Buffers instead")]
 pub(in crate::api::http) struct NotText;
 
 impl From<std::str::Utf8Error> for NotText {

@@ -109,7 +109,7 @@ fn list<'a, T>(
     let over_limit = || {
         Problem::new(
             Code::OVER_LIMIT,
-            format_args!("a batch is limited to {LIMIT_MAX} {name} and {BODY_BYTES_MAX} bytes"),
+            format_args!("the batch is too large: a batch is limited to {LIMIT_MAX} {name} and {BODY_BYTES_MAX} bytes"),
         )
     };
     if body.len() > BODY_BYTES_MAX {

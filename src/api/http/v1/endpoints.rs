@@ -118,7 +118,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Prefix, After, Limit],
         body: None,
         answer: Some("Types"),
-        summary: "List the active bucket types in which the user may list buckets",
+        summary: "List active bucket types; includes only types whose buckets the user has permission to list",
     },
     Endpoint {
         action: Action::Buckets,

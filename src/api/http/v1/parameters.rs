@@ -112,9 +112,11 @@ impl Parameter {
             Self::Documents => {
                 (switch, "Return plain values that contain JSON in the `json` field instead of `value`.")
             }
-            Self::IgnoreAbsent => {
-                (switch, "Do not fail when a request without a context removes a field or member that does not exist.")
-            }
+            Self::IgnoreAbsent => (
+                switch,
+                "Ignore attempts to remove a field or member that does not exist. By default, such a \
+                     request fails unless it has a context.",
+            ),
             Self::Term => (text, "Match exactly this term. Required unless `from` and `to` are given."),
             Self::From => (text, "The first term of a range."),
             Self::To => (text, "The last term of a range."),

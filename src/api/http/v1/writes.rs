@@ -37,7 +37,10 @@ pub(super) enum Write {
 impl Write {
     pub(super) fn put(shared: &Shared, name: &ObjectName) -> Result<Self, Problem> {
         if let Some(data_type) = shared.engine.declared_data_type(name)? {
-            let detail = format!("this bucket type has the data type {}: send an update with POST", data_type.name());
+            let detail = format!(
+                "cannot store a plain value, because this bucket type has the data type {}: send an update with POST",
+                data_type.name()
+            );
             return Err(Problem::new(Code::WRONG_TYPE, detail));
         }
         check_name(name).map(|()| Self::Put)
@@ -47,7 +50,10 @@ impl Write {
         let bucket = shared.engine.data_type_bucket(&name.bucket)?;
         // A bucket of the default type takes counters if it keeps siblings.
         let Ok(data_type) = bucket.check_siblings().and(bucket.data_type()) else {
-            return Err(Problem::new(Code::WRONG_TYPE, "this bucket has no data type: send a value with PUT"));
+            return Err(Problem::new(
+                Code::WRONG_TYPE,
+                "cannot apply an update, because this bucket has no data type: send a value with PUT",
+            ));
         };
         check_name(name).map(|()| Self::Update(bucket, data_type))
     }

@@ -64,7 +64,7 @@ pub(super) enum Refusal {
     #[error(transparent)]
     NoAccess(#[from] NoAccess),
     /// A MapReduce job follows links while security is on.
-    #[error("links are not followed while security is on")]
+    #[error("link walking is not allowed while security is enabled")]
     Links,
     /// A name is empty that must not be.
     #[error("the name of the {0:?} is empty")]
@@ -84,7 +84,7 @@ pub(super) enum Refusal {
     #[error(transparent)]
     Type(#[from] TypeError),
     /// The counters of the default type need a bucket that keeps siblings.
-    #[error("counters need a bucket that keeps siblings")]
+    #[error("counters require a bucket with allow_mult=true")]
     CounterWithoutSiblings,
     /// The request needs a data type, but the default type has only counters.
     #[error("the default bucket type supports no data types other than counters")]
@@ -93,10 +93,10 @@ pub(super) enum Refusal {
     #[error(transparent)]
     IdempotencyKey(#[from] KeyError),
     /// A write to a strongly consistent bucket lacks the current vclock.
-    #[error("the vclock is not the current one")]
+    #[error("the vclock in the request does not match the object's current vclock")]
     Stale,
     /// An update names a bucket type without a data type.
-    #[error("the bucket type to be updated has no data type")]
+    #[error("cannot apply the update, because the bucket type has no data type")]
     UpdateWithoutDataType,
     /// An index query is invalid.
     #[error(transparent)]
@@ -164,17 +164,17 @@ impl SearchTask {
 /// A missing or unknown part of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(super) enum Defect {
-    #[error("a put without content")]
+    #[error("a put request must include content")]
     PutWithoutContent,
-    #[error("a counter update without bucket or key")]
+    #[error("a counter update without bucket or key is invalid: specify both")]
     CounterWithoutName,
-    #[error("an update without bucket")]
+    #[error("an update must specify a bucket")]
     UpdateWithoutBucket,
-    #[error("an update of the default type without key")]
+    #[error("an update in the default bucket type must specify a key")]
     UpdateWithoutKey,
     #[error("an update without operation")]
     UpdateWithoutOperation,
-    #[error("an index query of an unknown kind")]
+    #[error("the index query type is unknown")]
     UnknownQuery,
     #[error(transparent)]
     Props(props_message::Defect),
@@ -202,15 +202,15 @@ pub(super) enum AskedBy {
 /// The reason why an index query is invalid.
 #[derive(Debug, Error)]
 pub(super) enum QueryFault {
-    #[error("an exact-match query without a value")]
+    #[error("an exact-match query must specify a value")]
     NoValue,
-    #[error("a range without a bound")]
+    #[error("a range query must specify both bounds")]
     NoBound { from: Option<Bytes>, to: Option<Bytes> },
     #[error("{error}")]
     Pattern { pattern: Bytes, error: PatternError },
-    #[error("a regular expression in an integer index query")]
+    #[error("a regular expression cannot be used in an integer index query")]
     PatternOfIntegers,
-    #[error("a continuation of another query")]
+    #[error("the continuation belongs to a different query")]
     Continuation(Bytes),
     #[error("the result exceeds the response size limit: use streaming or pagination")]
     TooLarge,

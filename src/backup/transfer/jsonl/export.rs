@@ -22,8 +22,8 @@ pub(crate) enum ExportError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(
-        "{0} has a counter beyond 64 bits, which cannot be exported: bring the counter back into range, delete it, \
-         or use `ombak backup`"
+        "{0} has a counter beyond 64 bits, which cannot be exported. Bring the counter back into range, delete the \
+         counter, or use `ombak backup`"
     )]
     Inexact(String),
     #[error(transparent)]

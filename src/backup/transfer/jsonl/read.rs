@@ -74,14 +74,19 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
             Some(operation(data_type, value).map_err(|mismatch| mismatch.within(b"value"))?)
         }
         (Some(_), None) => return Err("has a `type`, but no `value`".into()),
-        (None, Some(_)) => return Err(r#"has no `type`; a plain value goes into "siblings": [{"value": ...}]"#.into()),
+        (None, Some(_)) => {
+            return Err(r#"has no `type`; to import a plain value, use "siblings": [{"value": ...}]"#.into());
+        }
         (None, None) if siblings.iter().all(|sibling| sibling.deleted) => {
-            return Err("has neither a value in `siblings`, nor a `type` with a `value`".into());
+            return Err(
+                "has neither a plain value nor a CRDT value: provide either `siblings`, or both `type` and `value`"
+                    .into(),
+            );
         }
         (None, None) => None,
     };
     if registers.is_some() != (data_type == Some(DataType::Hll)) {
-        return Err("must have `registers` if and only if its type is hll".into());
+        return Err("must have `registers` if its type is hll, and must not have `registers` otherwise".into());
     }
     if updated.is_some() && data_type.is_none() {
         return Err(

@@ -24,7 +24,7 @@ pub(super) async fn visit(job: &Job, link: &mut Link, is_first: bool) -> Result<
         let subject = format!("search index {}", printable::line(&index.name));
         let settled = match link.search_schema(&index.schema).await? {
             Ok(xml) => settle(job, &index, &xml).await.map_err(|error| format!("the index is not copied: {error}")),
-            Err(reason) => Err(format!("its schema cannot be read: {reason}")),
+            Err(reason) => Err(format!("the index's schema cannot be read: {reason}")),
         };
         match settled {
             Ok(Some(difference)) if job.plan.mode == Mode::Verify => job.problem(&subject, difference).await,

@@ -31,7 +31,7 @@ impl Settings {
     pub(super) fn new(message: RpbBucketProps) -> Result<Self, String> {
         let encoded = message.encode_to_vec().into();
         let mut change =
-            props_message::from_message(message).map_err(|defect| format!("its properties have {defect}"))?;
+            props_message::from_message(message).map_err(|defect| format!("the properties contain {defect}"))?;
         // The message lacks this property, and Riak allows no other value here.
         if change.properties.contains(&Property::LastWriteWins(true)) {
             change.properties.push(Property::DvvEnabled(false));

@@ -51,7 +51,7 @@ impl Survey<'_> {
             let mut take = |part: Vec<Bytes>| part.into_iter().try_for_each(|it| buckets.push(&named(it), &[]));
             for _ in 0..listings {
                 if let Err(reason) = self.link.list(Listing::Buckets(name.clone()), &mut take).await? {
-                    job.problem(&type_text(name), &format!("its buckets cannot be listed: {reason}")).await;
+                    job.problem(&type_text(name), &format!("this type's buckets cannot be listed: {reason}")).await;
                     break;
                 }
             }
@@ -75,7 +75,7 @@ impl Survey<'_> {
         let count = |listed: usize| _ = job.listed.fetch_add(listed as u64, Ordering::Relaxed);
         for listing in 0..job.plan.listings() {
             if let Err(reason) = self.link.list_keys((bucket, listing), keys, &count).await? {
-                job.problem(&bucket_text(bucket), &format!("its keys cannot be listed: {reason}")).await;
+                job.problem(&bucket_text(bucket), &format!("this bucket's keys cannot be listed: {reason}")).await;
                 break;
             }
         }
@@ -166,7 +166,7 @@ impl Survey<'_> {
         let (job, subject) = (self.job, bucket_text(name));
         let settings = self.link.bucket_props(name).await?.and_then(Settings::new);
         let settled = async {
-            let settings = settings.map_err(|reason| format!("its properties cannot be read: {reason}"))?;
+            let settings = settings.map_err(|reason| format!("the properties cannot be read: {reason}"))?;
             let told = of_type.settings.as_ref().map(|of_type| of_type.unserved(&self.indexes)).unwrap_or_default();
             self.tell_unserved(
                 &subject,
@@ -176,7 +176,7 @@ impl Survey<'_> {
             match (job.writes_to(), &job.target.engine) {
                 (Some(engine), _) => {
                     let copied = settings.copy_bucket(engine, name, of_type.settings.as_ref()).await;
-                    copied.map_err(|reason| format!("its properties are not copied: {reason}"))
+                    copied.map_err(|reason| format!("the properties are not copied: {reason}"))
                 }
                 (None, Some(engine)) => settings.compare(engine.buckets().props(name).as_deref()),
                 (None, None) => Ok(()),

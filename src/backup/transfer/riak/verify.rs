@@ -36,7 +36,7 @@ pub(super) async fn difference(
 
 fn compare(there: (Option<Value>, Vec<Content>), here: (Option<Value>, Vec<Content>)) -> Option<&'static str> {
     if there.0 != here.0 {
-        return Some("its CRDT value differs");
+        return Some("the object's CRDT value differs");
     }
     let [there, here] = [there.1, here.1].map(|mut contents| {
         // Beside a value, a tombstone comes and goes with `delete_mode`.
@@ -47,12 +47,12 @@ fn compare(there: (Option<Value>, Vec<Content>), here: (Option<Value>, Vec<Conte
     });
     let pairs = || there.iter().zip(&here);
     if there.len() != here.len() {
-        Some("its sibling count differs")
+        Some("the object's sibling count differs")
     } else if pairs().any(|(a, b)| a.value != b.value) {
-        Some("its value differs")
+        Some("the object's value differs")
     } else if pairs().any(|(a, b)| a.indexes != b.indexes) {
-        Some("its index entries differ")
+        Some("the object's index entries differ")
     } else {
-        (there != here).then_some("its metadata differs")
+        (there != here).then_some("the object's metadata differs")
     }
 }

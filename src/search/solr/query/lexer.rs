@@ -145,7 +145,7 @@ impl<'a> Lexer<'a> {
         self.rest = self.rest.strip_prefix("TO ").unwrap_or(self.rest);
         let upper = self.bound()?;
         if !self.rest.starts_with([']', '}']) {
-            return Err(self.error_here("] or } must follow the two bounds of the range"));
+            return Err(self.error_here("a range must end with ] or } after its two bounds"));
         }
         let bound = |text: Option<_>, includes| {
             text.map_or(Bound::Unbounded, if includes { Bound::Included } else { Bound::Excluded })

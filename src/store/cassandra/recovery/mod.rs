@@ -128,7 +128,7 @@ impl Heartbeat {
         };
         tracing::info!("sweeping key lists and indexes to clean up after unfinished writes");
         let removed = self.writer.sweep(Time(since), resolve).await?;
-        tracing::info!(removed, "the sweep has ended");
+        tracing::info!(removed, "the recovery sweep has ended");
         let delete =
             old.iter().map(|&(key, column)| Change::Delete { rows: Slice::of(key.clone()), time: column.time });
         self.change(delete.collect()).await
@@ -180,7 +180,7 @@ impl Recovery for Heartbeat {
             while self.pause().await {
                 let Ok(rows) = self.rows().await else { continue };
                 if let Err(error) = self.recover(&rows, resolve).await {
-                    tracing::warn!(%error, again_in = ?RETRY_PAUSE, "the sweep has failed");
+                    tracing::warn!(%error, again_in = ?RETRY_PAUSE, "the recovery sweep has failed");
                     sleep(RETRY_PAUSE).await;
                 }
             }

@@ -127,8 +127,8 @@ fn rebuild(
     let salvage = Salvage::new(old)?;
     if !old.is_listed {
         report.found(
-            "the list of tables is lost, so all table files are used: deleted data may reappear, and missing tables \
-             cannot be detected",
+            "the list of tables is lost, so the repair uses every table file that it finds. Deleted data may \
+             reappear, and missing tables cannot be detected",
         );
     }
     salvage.gaps().flat_map(subjects_in).for_each(|subjects| report.found(&format!("may be lost: {subjects}")));
@@ -193,9 +193,9 @@ fn rebuild(
         let locked = row_value::encode_record(&security, &(options.lock_out)(record.as_deref()));
         mend(security.row, Some(locked))?;
         report.found(
-            "users and permissions may be lost or outdated, so security is enabled with no sources and nobody can \
-             log in. Review the users and permissions, then run `ombak security add-source` or `ombak security \
-             disable`",
+            "users and permissions may be lost or outdated. As a precaution, security is enabled with no sources, so \
+             nobody can log in. Review the users and permissions, then run `ombak security add-source` or `ombak \
+             security disable`",
         );
     }
     flush(&tree, &mut active, position, true)?;

@@ -256,7 +256,7 @@ impl Tables {
         if let Err(error) = &written
             && !self.is_list_on_disk()
         {
-            return Err(StoreError::failed(format!("the list of tables: {error}")));
+            return Err(StoreError::failed(format!("cannot write the list of tables: {error}")));
         }
         let mut unfinished = lock();
         let version = self.tree.current_version();

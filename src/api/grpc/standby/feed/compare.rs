@@ -53,7 +53,8 @@ impl Comparison<'_, '_> {
             let mut removals = Vec::new();
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
                 if self.maps.is_outranked_by(partition, digest).await {
-                    let reason = "it contains newer versions that this server cannot overwrite: use an empty standby";
+                    let reason =
+                        "the standby contains newer versions that this server cannot overwrite: use an empty standby";
                     return Err(Status::failed_precondition(reason).into());
                 }
                 match self.maps.entry(partition, &key).await? {
@@ -135,9 +136,9 @@ pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby) -> Result<()
                     None => !removed && !maps.has_seen(partition, digest).await,
                 };
                 if is_ahead {
-                    let reason = "it is ahead of this server, which was restored or copied: empty the standby, or \
-                                  first replicate from the standby to this server, which may discard writes \
-                                  made here since the restore";
+                    let reason = "the standby is ahead of this server, because this server was restored or copied. \
+                         Either empty the standby, or first replicate from the standby to this server. Replicating \
+                         may discard writes made on this server since the restore";
                     return Err(Status::failed_precondition(reason).into());
                 }
             }

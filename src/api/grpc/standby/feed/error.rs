@@ -20,7 +20,7 @@ pub enum FeedError {
     #[error("the standby's address begins with https, but TLS is not configured")]
     NoTls,
     /// The options have certificates or a login, but the standby does not use TLS.
-    #[error("certificates and logins need a standby whose address begins with https")]
+    #[error("certificates and logins require TLS: use a standby address that begins with https")]
     NotBehindTls,
     /// The standby has refused a request.
     #[error("the standby refused replication: {} ({:?})", status.message(), status.code())]

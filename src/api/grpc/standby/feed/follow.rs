@@ -80,7 +80,7 @@ impl Follower {
         let changes = self.maps.changes(partition, self.sent, REQUEST).await?;
         if self.maps.forgotten_to(partition) > self.sent.max(self.forgotten_to) {
             return Err(Lost::ForNow(
-                "the replica is too far behind: tombstones that it needs have expired".to_owned(),
+                "the replica is too far behind: some tombstones expired before the replica received them".to_owned(),
             ));
         }
         if changes.is_empty() {

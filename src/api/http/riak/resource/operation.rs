@@ -17,7 +17,7 @@ pub(super) fn parse(
     let parser = Parser { dialect: Dialect::Riak, terms_max: TERMS_MAX, map_depth_max };
     parser.parse(data_type, text).map_err(|error| match error.fault {
         Fault::Syntax(reason) => format!("Couldn't decode JSON: {reason}\n"),
-        fault @ Fault::TooMany(_) => format!("Couldn't decode JSON: it {fault}\n"),
+        fault @ Fault::TooMany(_) => format!("Couldn't decode JSON: the body {fault}\n"),
         Fault::Context => "Couldn't decode JSON: the context is not valid base64\n".to_owned(),
         Fault::Updates => "Couldn't decode JSON: the update is not an object\n".to_owned(),
         Fault::FieldName(name) => format!("Invalid map field name '{name}'\n"),

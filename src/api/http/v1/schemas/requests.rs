@@ -35,8 +35,12 @@ fn map() -> Json {
 fn put() -> Json {
     let bytes = || schema("Bytes");
     let pairs = || or_null(list(tuple(any_of([bytes(), of_type("integer")]), 2)));
-    let ignored =
-        || described("Ignored. Accepted so that a sibling from a read can be written back unchanged.", json!({}));
+    let ignored = || {
+        described(
+            "This field is ignored. It is accepted so that a client can read a sibling and write it back unchanged.",
+            json!({}),
+        )
+    };
     // `Base64` would take a document that has such a member among others.
     let value = any_of([schema("Document"), schema("Scalar"), list(json!({})), of_type("null")]);
     json!({

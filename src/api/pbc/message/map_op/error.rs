@@ -20,7 +20,7 @@ pub enum MapOpError {
         found: MapOpLayout,
     },
     /// The operations are nested too deep.
-    #[error("map operations nested more than {depth_max} deep")]
+    #[error("map operations are nested more than {depth_max} levels deep")]
     TooDeep {
         /// The largest depth that is allowed.
         depth_max: usize,
@@ -34,16 +34,16 @@ pub enum MapOpDefect {
     #[error(transparent)]
     Undecodable(#[from] prost::DecodeError),
     /// Some parts have the released layout, and others the preview layout.
-    #[error("it mixes the released and preview layouts")]
+    #[error("the operation mixes the released and preview layouts")]
     MixedLayouts,
     /// An update names no field.
-    #[error("an update without a field")]
+    #[error("an update must specify a field")]
     FieldMissing,
     /// A field has no name.
-    #[error("a field without a name")]
+    #[error("a field must have a name")]
     NameMissing,
     /// A field has no type.
-    #[error("a field without a type")]
+    #[error("a field must have a type")]
     TypeMissing,
     /// A field has a type that does not exist.
     #[error("unknown field type {number}")]

@@ -19,7 +19,9 @@ impl AnyMessage {
     /// With the position of the mistake, and the nearest name if one is unknown.
     pub(crate) fn parse(name: &str, text: &str, layout: MapOpLayout) -> Result<Self, TextError> {
         let unknown = || match pool(layout).get_message_by_name(name) {
-            Some(_) => TextError(format!("{name} has no code: it is only a part of other messages")),
+            Some(_) => TextError(format!(
+                "{name} has no code and cannot be sent alone, because it is only a part of other messages"
+            )),
             None if name.parse::<u64>().is_ok() => TextError(format!("no message has the code {name}")),
             None => unknown_message(name, Code::ALL.iter().map(|code| code.name().to_owned())),
         };

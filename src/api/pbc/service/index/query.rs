@@ -155,7 +155,7 @@ mod tests {
         assert!(read(regex(request("$bucket"))).is_ok_and(|mut query| query.take_pattern().is_none()));
         assert!(read(regex(request("$key"))).is_ok_and(|mut query| query.take_pattern().is_some()));
         let strange = RpbIndexReq { qtype: Some(7), ..request("a_bin") };
-        assert!(refused(strange).ends_with("an index query of an unknown kind"));
+        assert!(refused(strange).ends_with("the index query type is unknown"));
     }
 
     #[test]
