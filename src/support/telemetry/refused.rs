@@ -34,7 +34,7 @@ pub(crate) fn frame(peer: Option<SocketAddr>, reason: &str) {
         tracing::info!(
             target: "ombak::telemetry::refused",
             peer = peer.to_string(), reason, suppressed,
-            "a client sent a malformed frame"
+            "a frame makes no sense"
         );
     }
 }
