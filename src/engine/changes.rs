@@ -162,7 +162,8 @@ impl ChangeFeed {
             }
             let count = if read == 0 { limit } else { ENTRIES_TOGETHER };
             let entries = self.engine.change_log()?.read(&self.bucket, page.next.position, count).await?;
-            let entries = entries.ok_or(FeedError::Gone("later entries have already been removed from the feed"))?;
+            let entries = entries
+                .ok_or(FeedError::Gone("entries newer than the token have already been removed from the feed"))?;
             for (position, key) in entries.keys {
                 let is_lost = fault::is_planted("feed_skips_entries") && position % 5 == 0;
                 if !is_lost && key.starts_with(&self.prefix) && known.insert(key.clone()) {
@@ -246,8 +247,8 @@ impl ChangeFeed {
         let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
         if history != self.token.history {
             return Err(FeedError::Gone(
-                "the token is from another bucket or store, or was issued before a restore, a repair or a period \
-                 when the feed was disabled",
+                "the token is from another bucket or store, or was invalidated when the store was restored or \
+                 repaired or the feed was disabled",
             ));
         }
         if self.engine.is_replaced() {

@@ -87,8 +87,8 @@ impl Inner {
 
     async fn resolve_late_race(self: Arc<Self>, name: ObjectName) -> Result<(), EngineError> {
         if let (Err(error), Some(recovery)) = (self.resolve_race(&name).await, self.store.abilities().recovery) {
-            tracing::debug!(%error, "cannot remove the index entries of a concurrently overwritten value; the next \
-                                     sweep will retry");
+            tracing::debug!(%error, "a concurrent write replaced a value, and the old value's index entries cannot be \
+                removed; the next sweep will retry");
             recovery.note_abandoned();
         }
         Ok(())

@@ -36,7 +36,10 @@ impl Group {
             None => format!("the group has no member {name}"),
             Some((_, member)) if snapshot.presence(member).is_some() => format!("{name} is running: stop it first"),
             Some((view, member)) if member.in_sync && view.in_sync().count() == 1 => {
-                format!("only {name} has every acknowledged write: start that member, or see `ombak map group recover`")
+                format!(
+                    "only {name} has every acknowledged write, so it cannot be removed: start that member, or see \
+                     `ombak map group recover`"
+                )
             }
             Some((view, _)) => {
                 let members = view.members.iter().filter(|member| member.name != name).cloned().collect();
@@ -80,9 +83,10 @@ impl Group {
             };
             let (name, (term, seq)) = (&machine.rules.name, machine.membership.in_sync_epoch);
             let loss = format!(
-                "{lacks}.\n{name} has {keys} keys, removed ones included, and was last in sync in term {term}, view {seq} (0 and 0 mean never).\n\
-                 A recovery here discards every write that {name} lacks, including on members that rejoin later.\n\
-                 {name} will be the only member until others rejoin.\n"
+                "{lacks}.\n{name} has {keys} keys, removed ones included, and was last in sync in term {term}, view \
+                 {seq} (both numbers are 0 if it was never in sync).\nA recovery here discards every write that \
+                 {name} lacks. Other members will also discard those writes when they rejoin.\n{name} will be the \
+                 only member until others rejoin.\n"
             );
             (machine.recovery(UNIX_EPOCH.elapsed().unwrap_or_default()), loss)
         };

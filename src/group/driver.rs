@@ -247,7 +247,10 @@ impl Group {
         if let Some((lease, _)) = lease
             && let Err(error) = self.0.etcd.revoke(lease).await
         {
-            tracing::warn!(error = error.to_string(), "the group must wait for this member's lease to expire");
+            tracing::warn!(
+                error = error.to_string(),
+                "cannot revoke this member's etcd lease, so the group must wait for the lease to expire"
+            );
         }
     }
 

@@ -35,7 +35,7 @@ pub(crate) enum Rejection {
     StaleTerm,
     #[error("this member does not recognize the caller as its primary")]
     UnknownPrimary,
-    #[error("the request reached the wrong member: another member has this address")]
+    #[error("the request reached the wrong member: this address now belongs to a different member")]
     OtherMember,
 }
 

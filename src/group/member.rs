@@ -78,9 +78,9 @@ impl Group {
         // Once it has joined, the group's view tells it the right partitions.
         if !lacking.is_empty() && !membership.has_seen_view() {
             return Err(format!(
-                "this data directory lacks the partitions {lacking}. Nothing was changed. Correct group_partitions, \
-                 or restore a dump into an empty directory with `--only-partitions {partitions}`. The dump must \
-                 contain the partitions {partitions}"
+                "this data directory lacks the partitions {lacking}, which the group is configured to serve. Nothing \
+                 was changed. Correct group_partitions, or restore a dump into an empty directory with \
+                 `--only-partitions {partitions}`. The dump must contain the partitions {partitions}"
             ));
         }
         // Such a member stays outside, and can still be read.

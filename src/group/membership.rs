@@ -38,10 +38,12 @@ pub(super) enum Unfit {
     Full,
     #[error("{}", match .0 {
         Some(Share { cluster, partitions }) => format!(
-            "the group is part of a cluster: set group_cluster = \"{cluster}\" and group_partitions = \"{partitions}\""
+            "the group is part of a cluster, but this server's settings do not match the group's: set group_cluster = \
+             \"{cluster}\" and group_partitions = \"{partitions}\""
         ),
-        None => "the group owns all partitions, and a group's partitions cannot be changed. To split the group, \
-             restore a backup into new groups with `ombak restore --only-partitions`".to_owned(),
+        None => "the group owns all partitions and is not part of a cluster, but this server sets group_cluster. A \
+             group's partitions cannot be changed. To split the group, restore a backup into new groups with `ombak \
+             restore --only-partitions`".to_owned(),
     })]
     OtherShare(Option<Share>),
     #[error(
@@ -51,7 +53,10 @@ pub(super) enum Unfit {
     OtherInSyncMin { member: String, theirs: usize },
     #[error("the cluster has {0} partitions: set map_partitions to {0}")]
     ClusterPartitions(u32),
-    #[error("the group has claimed the partitions {partitions} (the key {key} in etcd): set group_partitions to match")]
+    #[error(
+        "the group has claimed the partitions {partitions} (the key {key} in etcd), but this server is configured \
+         with different partitions: set group_partitions to match"
+    )]
     OtherClaim { partitions: PartitionSet, key: String },
     #[error(
         "the group {group} already owns the partitions {both}: correct group_partitions. If that group is \

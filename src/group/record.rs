@@ -28,10 +28,10 @@ pub(crate) fn doubt_of_stopped(record: &[u8]) -> Option<String> {
     let Record { name, left_at, membership, .. } = serde_json::from_slice(record).ok()?;
     let lack = match membership.was_in_sync() {
         true => {
-            "is not running, so the backup lacks any write that the group acknowledged after this member was last in \
-             sync"
+            "is not running. If the group has acknowledged any writes since this member was last in sync, the backup \
+             does not contain those writes"
         }
-        false => "was not in sync when it stopped, so the backup may lack any of the group's keys",
+        false => "was not in sync when it stopped, so some or all of the group's keys may be missing from the backup",
     };
     left_at.is_none().then(|| format!("this member of the group {name} {lack}"))
 }
@@ -43,8 +43,9 @@ async fn write(maps: &Maps, record: &Record) -> Result<(), StoreError> {
 #[derive(Debug, Error)]
 pub(super) enum LoadError {
     #[error(
-        "these maps belong to the group {0}, but group_name specifies a different group. Nothing was changed. \
-         Correct group_name, or restore a backup of the maps to create a new group"
+        "this data directory contains Atomix maps; these maps belong to the group {0}, but group_name specifies a \
+         different group. Nothing was changed. Correct group_name, or restore a backup of the maps to create a new \
+         group"
     )]
     OtherGroup(String),
     #[error(transparent)]
@@ -90,8 +91,8 @@ pub(crate) async fn note_start_alone(maps: &Maps) -> Result<(), StoreError> {
         let group = &record.name;
         tracing::warn!(
             group,
-            "these maps belong to a group that is not configured on this server. If you write to the maps, this data \
-             directory cannot rejoin the group"
+            "the stored Atomix maps belong to a group that is not configured on this server. If you write to the \
+             maps, this data directory cannot rejoin the group"
         );
     }
     match (&record.left_at, maps.failure()) {

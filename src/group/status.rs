@@ -166,8 +166,8 @@ fn problem_of_backup(machine: &Machine, has_lease: bool) -> Option<String> {
         }
         _ if !has_lease => "this member has no etcd lease".to_owned(),
         _ if !machine.is_registered() && machine.seen.present.contains_key(&machine.rules.name) => {
-            "another server has this group_member name, or this server restarted and its previous lease has not \
-             expired yet"
+            "this server cannot register in etcd: either another server has this group_member name, or this server \
+             restarted and its previous lease has not expired yet"
                 .to_owned()
         }
         None => "the group has not been initialized yet".to_owned(),

@@ -177,7 +177,8 @@ impl Target {
         if self.may_have_floors && !self.loader.are_live(name, cells).await.map_err(failed)? {
             let object = shown_object(name);
             return Err(DumpError::Refused(format!(
-                "{object} was deleted in this store, and its tombstone hides the restored data: use a new keyspace"
+                "{object} was deleted in this store before the restore, and the tombstone from that delete hides the \
+                 restored object: restore into a new keyspace"
             )));
         }
         Ok(())

@@ -98,8 +98,8 @@ struct Shared {
 
 /// The pause after a failure to read what others have changed.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
-const OLD_WRITERS: &str =
-    "the change feed would miss writes from a server that is running an earlier release: upgrade all servers first";
+const OLD_WRITERS: &str = "this property cannot be set while a server is running an earlier release, because the \
+    change feed would miss that server's writes: upgrade all servers first";
 
 impl Shared {
     fn known(&self) -> RwLockReadGuard<'_, Known> {

@@ -102,7 +102,8 @@ impl Drop for Claim {
                 sleep(lingers).await;
             }
             if let Err(error) = claims.database.give_up(&claimed, holder).await {
-                tracing::debug!(%error, "cannot release the claim on an object; the claim will expire in the database");
+                tracing::debug!(%error, "cannot release this server's claim (lock) on an object; the claim will expire \
+                    automatically");
             }
         });
     }

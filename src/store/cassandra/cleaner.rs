@@ -57,7 +57,7 @@ async fn run(reader: Weak<Reader>, names: Weak<Names>, mut due: mpsc::Receiver<(
         let cleaning = together.drain(..).map(async |(_, name)| names.clean(&name, effort).await);
         for cleaned in join_all(cleaning).await {
             if let Err(error) = cleaned {
-                tracing::debug!(%error, "cannot remove a stale key list entry");
+                tracing::debug!(%error, "cannot remove a stale entry from a bucket's list of keys");
             }
         }
         drop((reader, names));

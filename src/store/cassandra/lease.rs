@@ -233,7 +233,8 @@ impl Leases {
         }
         Err(DatabaseError::Refused {
             reason: format!(
-                "all {} slots are taken: stop another server, or raise cassandra_servers_max",
+                "all {} slots are taken, and each running server needs one: stop another server, or raise \
+                 cassandra_servers_max",
                 self.options.slots_max
             ),
         })

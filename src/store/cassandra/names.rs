@@ -186,7 +186,7 @@ impl Names {
         let mutation = Mutation { partition: self.partition(&name), changes: self.cleared(listed, &columns) };
         if let Err(error) = self.reader.requests.write(&mutation, effort).await {
             // The next listing tries again.
-            tracing::debug!(%error, "cannot remove a stale key list entry");
+            tracing::debug!(%error, "cannot remove a stale entry from a bucket's list of keys");
         }
         Ok(exists && listed.is_named)
     }

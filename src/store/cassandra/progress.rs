@@ -83,8 +83,8 @@ impl Progress {
     pub(super) async fn publish(&self, requests: &Requests, leases: &Leases, time: Duration) {
         let publishing = async { requests.write(&self.publication(leases)?, requests.quorum_within(time)).await };
         if let Err(error) = publishing.await {
-            tracing::debug!(%error, "cannot publish write progress; reads on other servers may wait until the write \
-                                     deadline");
+            tracing::debug!(%error, "cannot tell the other servers which writes have finished; those servers may delay \
+                reads until the write deadline has passed");
         }
         sleep(PUBLISHING_PAUSE).await;
     }

@@ -100,7 +100,8 @@ pub(super) async fn agree_on(
             name,
             from = found,
             to = here,
-            "updated the keyspace setting to this server's value, because no other server is running"
+            "a setting in the keyspace differed from this server's configuration. No other server is running, so the \
+             keyspace was updated to match"
         );
     }
     Ok(claims)

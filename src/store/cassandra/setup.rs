@@ -152,7 +152,7 @@ async fn check_nodes(session: &Session, datacenter: &str, schema: &Schema<'_>) -
     let (replicas, advice) = match replication(session, keyspace, datacenter).await {
         Ok(found) => (
             found.get(datacenter).and_then(|replicas| replicas.parse().ok()),
-            "alter or drop the keyspace, since cassandra_replication applies only to a new keyspace",
+            "alter or drop the keyspace. Changing cassandra_replication does not affect an existing keyspace",
         ),
         Err(SetupError::Keyspace { .. }) => (
             schema::replicas_in(schema.replication)
@@ -375,7 +375,8 @@ async fn check_times(session: &Session, keyspace: &str) -> Result<(), SetupError
     let found = rows::<(i64,)>(session, &question, place).await?;
     ask(session, idempotent(&delete), (now, place.0, place.1)).await?;
     if found != [(now,)] {
-        let reason = format!("a row that was written at {now} has the timestamp {found:?}");
+        let reason =
+            format!("a test row was written with the timestamp {now}, but was read back with the timestamp {found:?}");
         return Err(SetupError::Times { reason });
     }
     Ok(())

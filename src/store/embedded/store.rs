@@ -52,8 +52,8 @@ pub(super) const GRANTED_US: u64 = 10_000_000;
 /// answers, since that would make them wait for readers.
 pub(super) const LARGE_REPLACEMENTS_MAX: usize = 2;
 const LARGE_REPLACED_BYTES: usize = 1024 * 1024;
-const HELD: &str = "the disk is full again, and a backup or export has been holding memory since the disk was last \
-     full: finish or cancel that backup or export first";
+const HELD: &str = "the disk is full again. A backup or export that was running the last time the disk filled up is \
+    still holding memory: let that backup or export finish, or cancel it";
 
 /// The store.
 pub struct EmbeddedStore {

@@ -216,11 +216,13 @@ fn refusal(error: &EngineError, bucket: &BucketName) -> String {
             format!("there is no active bucket type `{bucket_type}`: see `ombak bucket-type create --help`")
         }
         EngineError::MustAllowMult => format!(
-            "this object requires the bucket `{bucket_type}/{bucket}` to keep siblings: set allow_mult to true and \
-             last_write_wins to false"
+            "this object cannot be imported because the bucket `{bucket_type}/{bucket}` does not keep siblings: set \
+             allow_mult to true and last_write_wins to false"
         ),
         EngineError::Index(_) => {
-            "the name of an index must end in _bin, or in _int if its value is an integer".to_owned()
+            "the name of an index must end in _bin or _int, and can only end in _int if the indexed value is an \
+             integer"
+                .to_owned()
         }
         EngineError::NoDataType => format!("the bucket type `{bucket_type}` has no data type"),
         EngineError::DataTypeMismatch { operation, bucket } => {

@@ -102,9 +102,9 @@ async fn passes(job: &Arc<Job>, types: &[Bytes], keys: Option<&Sorted>) -> Resul
     if keys.is_none() {
         let text = format!(
             "Listing a bucket makes Riak scan all of its keys, which slows a busy cluster. Use --keys-from to avoid \
-             this. Each listing reads only one replica of each key, and this import combines {}. A key that is \
-             missing from a replica can still be skipped: make sure that all nodes are up and that transfers and \
-             repairs have finished, or raise --listings",
+             this. Each listing reads only one replica of each key, and this import combines the results of {} \
+             listing(s). A key can still be skipped if a replica lacks that key. To reduce the risk, make sure that \
+             all nodes are up and that transfers and repairs have finished, or raise --listings",
             job.plan.listings()
         );
         job.tell(Event::Warning(text)).await;

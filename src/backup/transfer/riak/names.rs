@@ -61,7 +61,7 @@ pub(crate) fn parse_line(line: &str) -> Result<Option<ObjectName>, &'static str>
     }
     let is_escape = |after: &str| after.get(..2).is_some_and(|digits| digits.bytes().all(|it| it.is_ascii_hexdigit()));
     if !line.split('%').skip(1).all(is_escape) {
-        return Err("has a % without two hexadecimal digits: write a % in a name as %25");
+        return Err("has a % without two hexadecimal digits after it: write a literal % as %25");
     }
     let parts = line.splitn(3, '/').filter(|part| !part.is_empty());
     let parts: Vec<Bytes> = parts.map(|part| percent_decode_str(part).collect()).collect();

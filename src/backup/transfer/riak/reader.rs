@@ -37,7 +37,7 @@ const PLAIN_WEIGHT: usize = 4;
 const COLLECTION_WEIGHT: usize = 128;
 
 const WIDE_COUNTER: &str = "the object has a counter beyond 64 bits. The exact value is preserved, but reads fail \
-                            until an update brings it back into range";
+    until an update brings the counter back into range";
 
 /// Reads all keys. The receipt resolves when all that was written is on disk.
 pub(super) async fn read_all(job: &Arc<Job>, link: &Link, types: Types, keys: &Sorted) -> Result<Receipt, Stop> {

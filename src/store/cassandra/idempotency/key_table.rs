@@ -190,7 +190,7 @@ impl KeyTable {
                     tracing::debug!(
                         target: "ombak::store::cassandra::key_table",
                         %error,
-                        "cannot clean up the idempotency key row of a write attempt"
+                        "cannot clean up the row that stores the idempotency key for an attempted write"
                     );
                 }
             });

@@ -156,8 +156,8 @@ impl Heartbeat {
             && self.has_begun.load(Ordering::Acquire)
             && let Err(error) = ending.await
         {
-            tracing::debug!(%error, "cannot record a clean shutdown; another server will run an unnecessary recovery \
-                                     sweep");
+            tracing::debug!(%error, "cannot record a clean shutdown; another server will assume that this server \
+                crashed, and will scan for unfinished writes");
         }
     }
 }

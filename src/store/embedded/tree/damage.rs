@@ -24,8 +24,8 @@ impl DamagedTables {
         let mut tables = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let what = *tables.entry(table.id()).or_insert_with(|| {
             let file = table.path.display();
-            tracing::error!(%file, "a table is damaged: requests that need the damaged part fail until you run \
-                                    `ombak repair`");
+            tracing::error!(%file, "a table is damaged: until you run `ombak repair`, any request that reads the \
+                damaged part will fail");
             // The error needs a static text. There is one for each damaged file.
             format!("a block of {} cannot be read; see `ombak repair --help`", file_name(table)).leak()
         });
