@@ -96,7 +96,7 @@ pub enum InputsError {
     #[error("{0:?} is not a valid input specification")]
     UnrecognizedTerm(Term),
     /// A list of keys in an external term contains another term. This is the list from there on.
-    #[error("{0:?} does not begin with a key")]
+    #[error("the input list contains an element that is not a key, starting at {0:?}")]
     NotKeys(Term),
     /// The index query is invalid.
     #[error(transparent)]

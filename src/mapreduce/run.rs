@@ -124,7 +124,13 @@ async fn load_scripts(
         match code {
             Some((_, content)) => *script = Script::Code(content.value),
             None => {
-                return Err(failed(javascript::fault("the function's object does not exist"), name).into());
+                return Err(failed(
+                    javascript::fault(
+                        "cannot load the stored JavaScript function: no object exists at the given bucket and key",
+                    ),
+                    name,
+                )
+                .into());
             }
         }
     }
@@ -596,7 +602,10 @@ mod tests {
         let thrown = failure(r#""b""#, javascript("map", source)).await;
         assert_eq!(thrown, (0, r#"<<"no">>"#.into(), Some(r#"{<<"b">>,<<"k00050">>}"#.into())));
         let missing = failure(r#""b""#, javascript("reduce", r#""bucket":"b","key":"nope""#)).await;
-        assert_eq!(missing.1, r#"<<"the function's object does not exist">>"#);
+        assert_eq!(
+            missing.1,
+            r#"<<"cannot load the stored JavaScript function: no object exists at the given bucket and key">>"#
+        );
         let single = failure(r#""b""#, javascript("map", r#""source":"v => 1""#)).await;
         assert_eq!(single.1, "non_list_result");
         let refused = start(

@@ -30,7 +30,7 @@ pub(crate) enum SearchError {
     /// No index can have it.
     #[error("{0}")]
     UnusableSchema(String),
-    #[error("buckets are attached to this index")]
+    #[error("the search index cannot be deleted while buckets are attached to it")]
     Attached(Vec<BucketName>),
     /// The creation goes on.
     #[error("the index did not become ready within {} ms", .0.as_millis())]

@@ -70,7 +70,7 @@ impl Folder {
 pub(super) fn lock(dir: &Path) -> Result<Option<File>, &'static str> {
     let Some(data_dir) = dir.parent().and_then(|data_dir| File::open(data_dir).ok()) else { return Ok(None) };
     match data_dir.try_lock() {
-        Err(TryLockError::WouldBlock) => Err("another server keeps its search indexes in this data_dir"),
+        Err(TryLockError::WouldBlock) => Err("this data_dir is in use: another server keeps its search indexes there"),
         locked => Ok(locked.ok().map(|()| data_dir)),
     }
 }

@@ -102,7 +102,11 @@ impl Search {
         let Shared { options, board, queries, .. } = &*self.shared;
         let (id, index) = self.complete(name).await?;
         let Ok(Ok(turn)) = timeout_at(Instant::now() + options.wait, queries.clone().acquire_owned()).await else {
-            return Err(SearchError::Unavailable("too many search queries are running: see search_wait_ms".to_owned()));
+            return Err(SearchError::Unavailable(
+                "too many search queries are running, and this query timed out in the queue: retry later, or \
+                 increase search_wait_ms"
+                    .to_owned(),
+            ));
         };
         let running = task::spawn_blocking("a search query", move || {
             let _turn = turn;
@@ -115,7 +119,9 @@ impl Search {
             Err(_) => task::Panicked.to_string(),
         };
         board.update(id, |status| status.is_suspect = true);
-        Err(SearchError::Unavailable(format!("the search index cannot be read, and will be checked: {reason}")))
+        Err(SearchError::Unavailable(format!(
+            "the search index cannot be read, so the server will check the index files for damage: {reason}"
+        )))
     }
 
     /// Waits until an index has the schema and all the buckets that the catalog gives it now. Returns it as it is then:

@@ -220,13 +220,15 @@ impl Indexer {
         let unusable = |reason: &str| UpdateError::Unusable(reason.to_owned());
         if open.progress.origin != origin {
             return Err(unusable(
-                "the index was built with a different schema, store or default expiry, or before a restore or repair",
+                "the index is out of date: either it was built with a different schema, store or default expiry, or \
+                 the data has since been restored or repaired",
             ));
         }
         if self.unusable.is_some() || !open.plan.fits(catalog, id) {
             let (mut progress, mut batch) = (open.progress.clone(), Batch::default());
             let next = open.plan.next(catalog, id, &mut progress);
-            let (plan, removed) = next.ok_or_else(|| unusable("a bucket type that uses the index has changed"))?;
+            let (plan, removed) =
+                next.ok_or_else(|| unusable("the index is used by a bucket type, and that bucket type has changed"))?;
             removed.iter().for_each(|bucket| batch.remove_bucket(bucket));
             self.folder.remove_other_plans(progress.plan)?;
             progress.plan = self.folder.write_plan(&plan)?;

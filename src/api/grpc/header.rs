@@ -118,7 +118,7 @@ pub(super) fn parse_entry(map: &MapName, entry: map::Entry) -> Result<(MapKey, M
     let digest = parse_digest(digest);
     // The version and the digest's timestamp are the same number (`atomix.md#operations`).
     if value.as_ref().is_some_and(|value| value.version != digest.timestamp) {
-        return Err(Status::invalid_argument("malformed entry: the version does not match the digest's timestamp"));
+        return Err(Status::invalid_argument("malformed entry: `value.version` must equal `digest.timestamp`"));
     }
     Ok((MapKey { map: map.clone(), key: key.into() }, MapEntry { digest, value: value.map(|value| value.value) }))
 }

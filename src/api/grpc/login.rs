@@ -121,7 +121,7 @@ pub(super) fn permit_member(extensions: &Extensions, name: &str) -> Result<(), S
             Ok(())
         }
         _ => Err(Status::permission_denied(
-            "the common name in the certificate does not match the primary's group_member",
+            "the common name in the client certificate does not match the primary's group_member setting",
         )),
     }
 }

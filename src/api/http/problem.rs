@@ -272,7 +272,8 @@ impl From<PartError> for Problem {
             PartError::NotShown(_) => Self::new(
                 Code::OUT_OF_SCOPE,
                 format_args!(
-                    "{error}: read the object with /members or /value, and send the context from that response"
+                    "{error}: read the object through its /members or /value endpoint, then retry with the context \
+                     from that response"
                 ),
             ),
         }

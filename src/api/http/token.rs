@@ -36,7 +36,7 @@ impl MetricsToken {
         match spawn_blocking("reading the metrics token", move || read(&path)).await {
             Ok(Ok(token)) if token.as_bytes().ct_eq(given).into() => true,
             Ok(Ok(_)) => {
-                head.caller.log_refused(&"the token does not match metrics_token_file");
+                head.caller.log_refused(&"the request's token does not match the token in metrics_token_file");
                 false
             }
             Ok(Err(error)) => {

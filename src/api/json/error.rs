@@ -16,7 +16,7 @@ pub struct OperationError {
 pub(crate) enum Fault {
     #[error("is not JSON: {0}")]
     Syntax(String),
-    #[error("has more than {0} values and names")]
+    #[error("has more than {0} values and names in total")]
     TooMany(usize),
     #[error("the context is not base64")]
     Context,

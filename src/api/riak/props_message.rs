@@ -16,7 +16,7 @@ use crate::support::erlang::Term;
 pub(crate) enum Defect {
     #[error("an unknown replication mode")]
     UnknownReplication,
-    #[error("a function without its name or module")]
+    #[error("a function in the bucket properties must specify both a module and a function name")]
     HalfFunction,
 }
 

@@ -70,7 +70,7 @@ impl Index {
         let folder = Folder::open(directory)?;
         let inner = tantivy::Index::open(folder.clone())?;
         if inner.schema() != layout::schema() {
-            return Err(IndexError::Damaged("the index format is from another version".into()));
+            return Err(IndexError::Damaged("the index files use the format of another version of Ombak".into()));
         }
         integrity::verify(&inner, directory, |_| true)?;
         let index = Self::new(inner, directory, folder, schema)?;

@@ -162,9 +162,11 @@ impl Backup for Connection {
 
 fn refuse_plain_text(logins: Option<&Logins>) -> Result<(), LinkError> {
     match logins.is_some_and(Logins::are_asked_for) {
-        true => {
-            Err(LinkError("security is enabled on this server, but the other member has no certificate".to_owned()))
-        }
+        true => Err(LinkError(
+            "security is enabled on this server, so all group members must use TLS, but the other member has no \
+                 certificate"
+                .to_owned(),
+        )),
         false => Ok(()),
     }
 }

@@ -96,7 +96,10 @@ impl GroupServer {
         let mut keys = HashSet::new();
         for (key, entry) in &entries {
             if !entry.digest.is_sound() || self.partitions.home_of(&key.key) != partition || !keys.insert(&key.key) {
-                return Err(Status::invalid_argument("malformed entry: not valid in a replication stream"));
+                return Err(Status::invalid_argument(
+                    "malformed entry: a replicated entry has an invalid digest, belongs to another partition, or \
+                     repeats a key",
+                ));
             }
         }
         Ok(Some((partition, entries)))

@@ -97,7 +97,10 @@ pub(in crate::api::http) enum Refusal {
     AnswerTooLarge,
     #[error("{0}\n")]
     NotText(#[from] NotText),
-    #[error("The object has more than {HEADERS_MAX} metadata and index headers: read it with Protocol Buffers.\n")]
+    #[error(
+        "The response would need more than {HEADERS_MAX} metadata and index headers, which is too many: read the \
+         object with Protocol Buffers instead.\n"
+    )]
     TooManyHeaders,
     /// The quorums of a request are impossible. For a write, the answer has the media type of the written object.
     #[error("Specified w/dw/pw/node_confirms values invalid for bucket n value of {n_val}\n")]
@@ -117,7 +120,7 @@ pub(in crate::api::http) enum Refusal {
     /// No extractor can read the value.
     #[error("{0}\n")]
     Extract(String),
-    #[error("Extracting the fields of this value exceeds the limit of {bytes_max} bytes.\n")]
+    #[error("The search fields extracted from this value would exceed the limit of {bytes_max} bytes.\n")]
     ExtractTooLarge { bytes_max: usize },
     #[error("cannot encode the metrics: {0}\n")]
     Metrics(String),

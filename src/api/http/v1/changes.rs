@@ -80,7 +80,11 @@ fn since(text: Option<&[u8]>) -> Result<Since, Problem> {
         None => Ok(Since::Start),
         Some(b"now") => Ok(Since::Now),
         Some(text) => Token::decode(text).map(Since::Token).ok_or_else(|| {
-            Problem::new(Code::MALFORMED, "invalid token: pass the `next` value from a change feed response, or `now`")
+            Problem::new(
+                Code::MALFORMED,
+                "invalid token: pass either `now` or the value of the `next` field from an earlier change feed \
+                 response",
+            )
         }),
     }
 }

@@ -118,7 +118,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Prefix, After, Limit],
         body: None,
         answer: Some("Types"),
-        summary: "List active bucket types; includes only types whose buckets the user has permission to list",
+        summary: "List active bucket types; a type is included only if the user has permission to list its buckets",
     },
     Endpoint {
         action: Action::Buckets,
@@ -162,7 +162,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[Since, Prefix, Limit, Wait, Values, ValueBytesMax, Etags, Documents],
         body: None,
         answer: Some("ChangePage"),
-        summary: "Read a bucket's change feed, which requires the changes_retention_ms property",
+        summary: "Read a bucket's change feed; the bucket must have the changes_retention_ms property set",
     },
     Endpoint {
         action: Action::Search,
@@ -240,7 +240,7 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         parameters: &[ReturnBody, Documents],
         body: Some("Put"),
         answer: Some("Object"),
-        summary: "Store a plain value, replacing the siblings that were read with the given context",
+        summary: "Store a plain value; send the context from an earlier read to replace the values that were read",
     },
     Endpoint {
         action: Action::Update,

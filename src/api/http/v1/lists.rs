@@ -78,7 +78,12 @@ pub(super) async fn index(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     }?;
     let position = |token: &Bytes| {
         let position = continuation::position(&with_pluses(token), &range, false).filter(|last| range.contains(last));
-        position.ok_or_else(|| Problem::new(Code::INVALID, "`after` must be a `next` value returned by the same query"))
+        position.ok_or_else(|| {
+            Problem::new(
+                Code::INVALID,
+                "the `after` parameter is invalid: pass the `next` value from an earlier response to the same query",
+            )
+        })
     };
     let after = asked.after.as_ref().map(position).transpose()?;
     let (results_max, patience) = (Some(asked.limit + 1), service.index_queries.timeout(None));

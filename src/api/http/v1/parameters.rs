@@ -90,27 +90,30 @@ impl Parameter {
             Self::AfterField => (schema("FieldName"), AFTER),
             Self::Limit => (
                 json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT }),
-                "Maximum number of items per page. If items are large, a page may contain fewer even though more \
-                 pages follow.",
+                "Maximum number of items per page. A page of large items may be shorter, even if it is not the last \
+                 page.",
             ),
             Self::Field => (
                 json!({ "type": "array", "items": schema("FieldName"), "maxItems": DEPTH_MAX }),
                 "The name of a map field. Repeat the parameter to select a field in a nested map.",
             ),
-            Self::Context => {
-                (text, "The context from a read of the whole object. Data written after that read is not deleted.")
-            }
+            Self::Context => (
+                text,
+                "The causal context that was returned when you read the whole object. Any data written since \
+                     then is kept.",
+            ),
             Self::ReturnBody => (switch, "Return the updated object. Also requires the riak_kv.get permission."),
             Self::Values => {
                 (switch, "Include each key's object in the response. Also requires the riak_kv.get permission.")
             }
             Self::ValueBytesMax => (
                 json!({ "type": "integer", "minimum": 1, "maximum": VALUE_BYTES_MAX, "default": VALUE_BYTES_MAX }),
-                "Objects larger than this many bytes are returned with `too_large` instead of a value.",
+                "Size limit per object, in bytes. For a larger object, the response contains `too_large` instead of \
+                 the value.",
             ),
             Self::Etags => (switch, "Include an `etag` with each returned object."),
             Self::Documents => {
-                (switch, "Return plain values that contain JSON in the `json` field instead of `value`.")
+                (switch, "If a plain value contains JSON, return it in the `json` field instead of the `value` field.")
             }
             Self::IgnoreAbsent => (
                 switch,

@@ -38,7 +38,8 @@ impl Write {
     pub(super) fn put(shared: &Shared, name: &ObjectName) -> Result<Self, Problem> {
         if let Some(data_type) = shared.engine.declared_data_type(name)? {
             let detail = format!(
-                "cannot store a plain value, because this bucket type has the data type {}: send an update with POST",
+                "cannot store a plain value, because this bucket is configured for the data type {}: send an update \
+                 with POST instead",
                 data_type.name()
             );
             return Err(Problem::new(Code::WRONG_TYPE, detail));
@@ -99,7 +100,10 @@ impl Write {
 fn read_put(parser: &Parser, body: &[u8]) -> Result<PutRequest, Problem> {
     let (sibling, context) = content::parse(parser, text(body)?)?;
     if sibling.deleted {
-        return Err(Problem::new(Code::INVALID, "a put cannot store a tombstone: send DELETE"));
+        return Err(Problem::new(
+            Code::INVALID,
+            "a PUT request cannot store a tombstone: to delete the object, send DELETE",
+        ));
     }
     Ok(PutRequest {
         indexes: sibling.indexes.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect(),
@@ -155,7 +159,8 @@ fn of_whole_object(context: Option<Bytes>) -> Result<Option<Bytes>, Problem> {
     if context.as_deref().is_some_and(is_part_context) {
         return Err(Problem::new(
             Code::OUT_OF_SCOPE,
-            "this request requires the context of the whole object, but the context is from a partial read",
+            "this request requires the context of the whole object, but the supplied context came from a partial \
+             read: read the whole object to get a new context",
         ));
     }
     Ok(context)

@@ -166,7 +166,7 @@ impl SearchTask {
 pub(super) enum Defect {
     #[error("a put request must include content")]
     PutWithoutContent,
-    #[error("a counter update without bucket or key is invalid: specify both")]
+    #[error("a counter update was sent without bucket or key: both are required")]
     CounterWithoutName,
     #[error("an update must specify a bucket")]
     UpdateWithoutBucket,

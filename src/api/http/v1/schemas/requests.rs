@@ -47,8 +47,8 @@ fn put() -> Json {
         "description": "Either `value` or `json` is required.",
         "type": "object", "unevaluatedProperties": of_type("null"),
         "properties": {
-            "value": described("A string or base64 object is stored as bytes. Any other value is stored as a JSON \
-                                document.", value),
+            "value": described("A string is stored as raw bytes, and so is the decoded content of an object with a single `base64` \
+                 field. Any other value is stored as a JSON document.", value),
             "json": { "description": "A JSON document, which is stored byte for byte." },
             "content_type": or_null(bytes()), "charset": or_null(bytes()), "content_encoding": or_null(bytes()),
             "meta": pairs(), "indexes": pairs(), "links": or_null(list(tuple(or_null(bytes()), 3))),
@@ -130,7 +130,8 @@ fn batches(items_max: usize) -> Named {
     [
         union_of(
             "Write",
-            "One write in a batch: a `key`, plus either `delete` or the body of a put or update.",
+            "One write in a batch. Every write has a `key` field. A deletion also has a `delete` field. A put or an \
+             update has the same fields as the body of a single PUT or POST request.",
             writes,
         ),
         batches,

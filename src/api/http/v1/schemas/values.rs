@@ -38,7 +38,8 @@ fn values() -> Named {
         (
             "Bytes",
             described(
-                "A string, or a base64 object if the bytes are not valid UTF-8 or would need too many escapes.",
+                "Bytes, normally written as a string. If the bytes are not valid UTF-8 or would need too many \
+                 escapes, they are written as an object with a `base64` field.",
                 any_of([of_type("string"), schema("Base64")]),
             ),
         ),
@@ -60,7 +61,8 @@ fn values() -> Named {
         (
             "Context",
             described(
-                "An opaque token that identifies the writes seen by a read. Send it back with removes and puts.",
+                "An opaque token that records which version of the object you read. Send the token back when you \
+                 remove or replace data.",
                 of_type("string"),
             ),
         ),
@@ -118,7 +120,7 @@ fn objects() -> Named {
     ];
     [
         union_of("Object", "A whole object.", objects),
-        union_of("Item", "The result for one key of a batch read or listing.", items),
+        union_of("Item", "The result for a single key, as returned by batch reads and key listings.", items),
         changes,
         states,
     ]

@@ -20,7 +20,7 @@ impl AnyMessage {
     pub(crate) fn parse(name: &str, text: &str, layout: MapOpLayout) -> Result<Self, TextError> {
         let unknown = || match pool(layout).get_message_by_name(name) {
             Some(_) => TextError(format!(
-                "{name} has no code and cannot be sent alone, because it is only a part of other messages"
+                "{name} cannot be sent alone: it is only a part of other messages, so it has no message code"
             )),
             None if name.parse::<u64>().is_ok() => TextError(format!("no message has the code {name}")),
             None => unknown_message(name, Code::ALL.iter().map(|code| code.name().to_owned())),
@@ -58,7 +58,9 @@ fn position(text: &str, offset: usize) -> String {
 /// The error has the unknown name and its owner only in its text, between quotes.
 fn advice(error: &ParseError, pool: &DescriptorPool) -> Option<String> {
     match error.to_string().split('\'').collect::<Vec<_>>()[..] {
-        ["field ", "adds", _, "MapOp", ""] => Some(": only the preview layout has it".to_owned()),
+        ["field ", "adds", _, "MapOp", ""] => {
+            Some(": this field is not in the released layout of MapOp; only the preview layout has it".to_owned())
+        }
         ["field ", name, _, message, ""] => {
             nearest(name, pool.get_message_by_name(message)?.fields().map(|field| field.name().to_owned()))
         }

@@ -110,5 +110,7 @@ async fn options(ask: &mut Ask<'_>) -> Result<Map<String, Value>, Refusal> {
         return Err(Refusal::ContentType(format!("The body must be {JSON}.\n").into()));
     }
     let options = (body.len() <= BODY_BYTES_MAX).then(|| serde_json::from_slice(&body).ok()).flatten();
-    options.ok_or_else(|| Refusal::malformed("The body must be a JSON object with a schema or an n_val.\n"))
+    options.ok_or_else(|| {
+        Refusal::malformed("The body must be a JSON object. The supported properties are `schema` and `n_val`.\n")
+    })
 }
