@@ -8,7 +8,7 @@ pub(super) const LOG_IN: &str =
 
 /// Parts of error texts, each with its advice.
 const ADVICE: [(&[&str], &str); 13] = [
-    (&["no response within"], "a write may still take effect; use --timeout to wait longer"),
+    (&["no response within"], "if the request was a write, it may still take effect; use --timeout to wait longer"),
     (
         &["no_type", "No bucket-type named", "Error no bucket type"],
         "the bucket type is unknown or not active: see `ombak bucket-type list`. If the bucket name \
@@ -32,7 +32,8 @@ const ADVICE: [(&[&str], &str); 13] = [
     (&["{too_large,"], "the object would be larger than object_size_bytes_max"),
     (
         &["{too_many_siblings,"],
-        "the object would have too many siblings: pass --vclock to replace them, or raise siblings_max",
+        "the object would have too many siblings: pass --vclock to replace the existing siblings, or raise the \
+         server's siblings_max setting",
     ),
     (&["match_found"], "the object exists, and --if-none-match was given"),
 ];
@@ -45,8 +46,8 @@ pub(super) fn explained(error: &ClientError) -> String {
     }
     if text == "failed" {
         return format!(
-            "{text} (the bucket type is strongly consistent: pass the current --vclock from `ombak get`, or \
-             omit it for a new key)"
+            "{text} (the bucket type is strongly consistent, so a write must include the object's current vector \
+             clock: pass the vclock from `ombak get` with --vclock, or omit --vclock for a new key)"
         );
     }
     match ADVICE.iter().find(|(parts, _)| parts.iter().any(|part| text.contains(part))) {

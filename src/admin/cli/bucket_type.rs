@@ -23,7 +23,7 @@ Examples:
   ombak bucket-type update carts '{\"props\": {\"n_val\": 1}}'
   ombak bucket-type list")]
 pub enum BucketTypeCommand {
-    /// Create a bucket type. An existing type with the same name is replaced if it is predefined or inactive
+    /// Create a bucket type. This replaces any predefined or inactive type that has the same name
     #[command(override_usage = "ombak bucket-type create NAME ['{\"props\":{…}}']")]
     Create {
         /// Name of the bucket type

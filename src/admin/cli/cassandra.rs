@@ -49,7 +49,7 @@ Examples:
   ombak cassandra schema --print --for cassandra-4 | cqlsh 10.0.0.1")]
 pub struct SchemaArgs {
     /// Create the keyspace and tables if they are missing, and store the settings that all servers share. The
-    /// configured Cassandra user needs permission to create them
+    /// configured Cassandra user needs permission to create keyspaces and tables
     #[arg(long)]
     pub apply: bool,
     /// Print the CQL statements without connecting to the cluster

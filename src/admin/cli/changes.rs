@@ -38,7 +38,7 @@ const ATTEMPTS_MAX: usize = 30;
     mut_arg("starttls", |starttls| starttls.hide(true)),
     after_help = "\
 Prints one line of JSON for each changed key. The bucket must have the changes_retention_ms property.
-Without a token, the output starts with all existing keys. The command reconnects if the connection
+Without a resume token, the output starts with all existing keys. The command reconnects if the connection
 is lost. The exit code is 3 if the changes since the token are no longer available.
 
 Examples:
@@ -54,7 +54,8 @@ pub(crate) struct ChangesArgs {
     /// Keep running and print new changes as they happen
     #[arg(long, short)]
     follow: bool,
-    /// Save the resume token in this file. A token already in the file overrides --since
+    /// Save the resume token in this file. If the file already contains a token, the command resumes from that token
+    /// and ignores --since
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Show only keys with this prefix

@@ -19,7 +19,8 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// The server that a command talks to.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(super) struct ServerArgs {
-    /// Server address [default: the server running on the data directory, otherwise the configured listen address]
+    /// Server address. By default, the command connects to the server that is running on the data directory. If none is
+    /// running, it uses the listen address in the configuration
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) host: Option<String>,
     /// Fail if the server does not respond within this time [default: 60]
@@ -132,7 +133,9 @@ impl ServerArgs {
             Some(host) => host.clone(),
             None => listener.address(configured, &config.data_dir, self.timeout()).await?.ok_or_else(|| {
                 let (key, data_dir) = (listener.key, config.data_dir.display());
-                let reason = format!("is required, because {key} is off for the server on data directory {data_dir}");
+                let reason = format!(
+                    "this option is required, because {key} is off for the server on data directory {data_dir}"
+                );
                 CliError::Argument { argument: "--host", reason }
             })?,
         };

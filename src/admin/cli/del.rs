@@ -19,7 +19,8 @@ Examples:
 pub struct DelArgs {
     #[command(flatten)]
     target: Target,
-    /// Vector clock from `get`. Only the values returned by that read are deleted [default: delete all values]
+    /// Vector clock printed by `ombak get`. Only the values that `ombak get` returned are deleted [default: delete all
+    /// values]
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     vclock: Option<Bytes>,
 }

@@ -76,12 +76,16 @@ fn print_raw(siblings: &[RpbContent], chosen: Option<NonZeroUsize>) -> Result<Ou
     let count = siblings.len();
     let index = chosen.map(|number| number.get() - 1).or((count == 1).then_some(0));
     let content = index.and_then(|index| siblings.get(index)).ok_or_else(|| {
-        CliError::failed(format!("choose one of the object's siblings with --sibling N, from 1 to {count}"))
+        CliError::failed(format!(
+            "--raw prints only one value: choose one of the object's siblings with --sibling N, from 1 to {count}"
+        ))
     })?;
     if content.deleted() {
         return Err(match count {
             1 => CliError::NotFound,
-            _ => CliError::failed(format!("this sibling is a tombstone: choose another, from 1 to {count}")),
+            _ => CliError::failed(format!(
+                "this sibling is a tombstone and has no value: choose another with --sibling N, from 1 to {count}"
+            )),
         });
     }
     let warning = data_type_warning(content);

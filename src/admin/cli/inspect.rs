@@ -100,7 +100,8 @@ fn inspection(args: &InspectArgs) -> Result<Inspection, CliError> {
         if given && !fits {
             return Err(CliError::Argument {
                 argument,
-                reason: "cannot be used with this question: see `ombak inspect --help`".to_owned(),
+                reason: "this argument does not apply to the requested kind of inspection: see `ombak inspect --help`"
+                    .to_owned(),
             });
         }
     }

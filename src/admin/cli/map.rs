@@ -79,10 +79,11 @@ struct MapArgs {
     /// Name of the Atomix map, written as NAME or NAMESPACE/NAME
     #[arg(required_unless_present = "default_map")]
     map: Option<String>,
-    /// Atomix protocol that the map belongs to, written as NAME or NAMESPACE/NAME
+    /// Name of the Atomix protocol instance that contains the map, written as NAME or NAMESPACE/NAME
     #[arg(long, default_value = "default")]
     protocol: String,
-    /// Use the default map instead of a named MAP. The default map serves gRPC requests that have no header
+    /// Use the default map, and omit the MAP argument. The server uses the default map when a gRPC request has no
+    /// header to name a map
     #[arg(long, conflicts_with = "protocol")]
     default_map: bool,
 }
@@ -100,7 +101,9 @@ impl MapArgs {
         let operands: Vec<_> = first.into_iter().chain(parsed.into_iter().flatten()).collect();
         operands.try_into().map_err(|_| CliError::Argument {
             argument: "--default-map",
-            reason: "wrong number of arguments: omit MAP, but pass all other arguments".to_owned(),
+            reason: "wrong number of arguments: --default-map replaces the MAP argument, and the other arguments are \
+                 still required"
+                .to_owned(),
         })
     }
 }
@@ -162,7 +165,7 @@ pub struct BackupArgs {
     /// Exit when the standby has caught up. The command fails if the standby is unreachable for 3 seconds
     #[arg(long)]
     once: bool,
-    /// Compare all keys instead of resuming from the last position
+    /// Compare all keys with the standby instead of resuming where the previous run stopped
     #[arg(long)]
     compare_all: bool,
     #[command(flatten)]
@@ -223,7 +226,9 @@ async fn ask(
         match primaries.unless_replaced(partition, ask_primary(client, partition, &key, change.clone())).await {
             Some(reply) => return reply,
             None if change.is_some() => {
-                return Err(CliError::failed("the primary has changed: outcome unknown".to_owned()));
+                return Err(CliError::failed(
+                    "the primary changed during the request, so the write may or may not have been applied".to_owned(),
+                ));
             }
             None => {}
         }

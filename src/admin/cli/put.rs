@@ -31,7 +31,7 @@ pub struct PutArgs {
     /// Media type of the value
     #[arg(long, value_name = "TYPE", default_value = "text/plain")]
     content_type: String,
-    /// Vector clock from `get`. The new value replaces the values returned by that read
+    /// Vector clock printed by `ombak get`. The new value replaces the values that `ombak get` returned
     #[arg(long, value_name = "BASE64", value_parser = parse_context)]
     vclock: Option<Bytes>,
     /// User metadata entry (can be repeated)
@@ -64,8 +64,8 @@ pub(crate) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliE
     // The user may lack the permission to ask, and the put is made.
     if may_have_data_type && client.props(&of_type).await.is_ok_and(|props| props.datatype.is_some()) {
         warn(
-            "`ombak fetch` will not show this plain value, because this bucket type has a data type: did you mean \
-             `ombak update`?",
+            "the value was stored as a plain object, but this bucket type holds CRDTs, so `ombak fetch` will not show \
+             the value: did you mean `ombak update`?",
         );
     }
     if !args.return_body {

@@ -221,7 +221,8 @@ impl Api<'_> {
         if let Some(file) = &args.schema {
             if let Some(other) = indexes.iter().find(|other| other["name"] != index && other["schema"] == index) {
                 return Err(Break::Refused(format!(
-                    "the index {} already uses a schema with this name: choose another index name",
+                    "the new index needs a schema named {index:?}, but the index {} already uses a schema with that \
+                     name: choose another name for the new index",
                     other["name"]
                 )));
             }
@@ -244,7 +245,8 @@ impl Api<'_> {
                 Err(Break::Refused(reason)) => {
                     let name = &bucket.name;
                     return Err(Break::Refused(format!(
-                        "the index exists, but {name} and the buckets listed after it are not attached: {reason}"
+                        "the index exists, but {name} could not be attached, and any remaining buckets were skipped: \
+                         {reason}"
                     )));
                 }
                 other => other?,
@@ -273,7 +275,7 @@ impl Api<'_> {
         let names: BTreeSet<_> = attached.clone().map(|bucket| bucket.id.clone()).collect();
         if refusal != attached_text(&Vec::from_iter(names)) {
             let hint = if refusal.contains("associate buckets") {
-                ": list all attached buckets as TYPE/BUCKET arguments"
+                ": to delete the index, pass each attached bucket as a TYPE/BUCKET argument"
             } else {
                 ""
             };
@@ -293,7 +295,10 @@ impl Api<'_> {
             for bucket in detached {
                 match self.attach(bucket, index).await {
                     Err(Break::Refused(why)) => {
-                        *reason += &format!("; {} cannot be attached again: {why}", bucket.name)
+                        *reason += &format!(
+                            "; the bucket {} was detached from the index and cannot be attached again: {why}",
+                            bucket.name
+                        )
                     }
                     other => other?,
                 }

@@ -27,7 +27,8 @@ pub struct ServeArgs {
     /// `--node-name`; its help is no doc comment because rustdoc would read a link in it.
     #[arg(long, value_name = "NAME", help = "Node name reported to clients [default: riak@127.0.0.1]")]
     pub node_name: Option<String>,
-    /// Log level, or a list of per-module log filters [default: info, but warn for the storage engine]
+    /// Log level, or a list of per-module log filters [default: warn for the storage engine, info for all other
+    /// modules]
     #[arg(long, value_name = "FILTER")]
     pub log: Option<String>,
 }
@@ -37,8 +38,8 @@ pub struct ServeArgs {
 pub(crate) struct ServeCommand {
     #[command(flatten)]
     pub(crate) args: ServeArgs,
-    /// Additional listen address for clients that encode map updates in the preview MapOp layout (adds = 1, removes =
-    /// 2, updates = 3)
+    /// Additional Protocol Buffers listen address for clients that send map updates in the preview layout. In that
+    /// layout, the MapOp field numbers are adds = 1, removes = 2 and updates = 3
     #[arg(long = "pbc-preview", value_name = "ADDR|off")]
     pub(crate) pbc_preview_listen: Option<String>,
 }

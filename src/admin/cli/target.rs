@@ -76,7 +76,7 @@ fn name_part(argument: &'static str, part: &[u8]) -> Result<Bytes, CliError> {
     if part.is_empty() {
         return Err(CliError::Argument {
             argument,
-            reason: "has an empty part: bucket types, buckets and keys must not be empty".to_owned(),
+            reason: "the argument has an empty part: bucket types, buckets and keys must not be empty".to_owned(),
         });
     }
     Ok(Bytes::copy_from_slice(part))
@@ -145,7 +145,7 @@ mod tests {
             assert!(
                 object(bucket, key)
                     .unwrap_err()
-                    .ends_with("has an empty part: bucket types, buckets and keys must not be empty"),
+                    .ends_with("the argument has an empty part: bucket types, buckets and keys must not be empty"),
                 "{bucket} {key}"
             );
         }

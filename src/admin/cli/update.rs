@@ -26,10 +26,10 @@ Operations:
                          \"m_map\": {\"update\": {...}, \"remove\": [...]}},
               \"remove\": [\"old_register\"]}
 A field's name ends in its type: _register, _counter, _flag, _set or _map.
-The changes of a set apply in the order in which they are written. A map's removes come before its updates.
-Bytes that are not UTF-8 are written as {\"base64\": \"...\"}, and in a field's name as `base64:...` before its type.
-The forms of Riak's HTTP API work too: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
-outermost object. `-` reads the operation from standard input.
+Changes to a set are applied in the order given. In a map, removals are applied before updates.
+Write a non-UTF-8 value as {\"base64\": \"...\"}, and a non-UTF-8 field name as `base64:...` plus the type suffix.
+Riak's HTTP syntax is also accepted: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
+outermost object. Pass `-` to read the operation from standard input.
 
 Prints nothing unless --return-body is given.
 
@@ -79,12 +79,12 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
     if context.is_some() && args.context.is_some() {
         return Err(CliError::Argument {
             argument: "--context",
-            reason: "the operation already contains a context".to_owned(),
+            reason: "this option cannot be used when the JSON operation already contains a context".to_owned(),
         });
     }
     if config.map_op_layout == MapOpLayout::Preview && matches!(operation, Operation::Map(_)) {
-        let reason =
-            "map_op_layout is \"preview\", but this command sends the released layout: use `ombak pbc call --preview`";
+        let reason = "the server would misread this map update, because map_op_layout is \"preview\" and \
+             `ombak update` cannot send that layout. Send the update with `ombak pbc call --preview` instead";
         match args.target.server.host {
             None => return Err(CliError::failed(reason.to_owned())),
             Some(_) => warn(format!("{reason}. Sending it anyway because --host was given")),
@@ -115,9 +115,10 @@ async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType
         ..DtFetchReq::default()
     };
     match client.fetch_data_type(request).await {
-        Err(error) if error.to_string().contains("Permission denied") => {
-            Err(CliError::failed(format!("{error} (with --as DATATYPE, an update needs only riak_kv.put)")))
-        }
+        Err(error) if error.to_string().contains("Permission denied") => Err(CliError::failed(format!(
+            "{error} (the command tried to read the object to find its data type. Pass --as DATATYPE to skip that \
+             read, so that the update needs only the riak_kv.put permission)"
+        ))),
         fetched => Ok(fetched?.data_type),
     }
 }

@@ -140,8 +140,8 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
     if let (Request::Backup { .. } | Request::PinTables, Some(group)) = (&request, &served.group)
         && let Err(doubt) = group.confirm_in_sync().await
     {
-        let advice = "back up another member, or stop this member to back up its data offline";
-        return Ok(Answer::failed(format!("{doubt}, so its backup may lack writes: {advice}")));
+        let advice = "back up another member of the group, or stop this member and run the backup again";
+        return Ok(Answer::failed(format!("{doubt}, so a backup of this member may lack writes: {advice}")));
     }
     Ok(match request {
         Request::Status => Answer::reply(server_status(admin)),

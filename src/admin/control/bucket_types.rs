@@ -58,9 +58,9 @@ pub(crate) fn declared_type(name: &str, props: &str, n_val_default: u32) -> Resu
     }
     if let Some(names) = unknown_names(&change) {
         return Err(format!(
-            "unknown properties: {names}. Check the spelling. In TOML, put server settings above \
-             [bucket_types], and quote names that contain a dot. To set custom properties, use `ombak \
-             bucket-type update`"
+            "unknown properties: {names}. Check the spelling. In the TOML file, server settings must come before \
+             [bucket_types], and bucket type names that contain a dot must be quoted. To set custom properties, use \
+             `ombak bucket-type update`"
         ));
     }
     let known = DataType::ALL.map(DataType::name);

@@ -53,7 +53,8 @@ pub(super) async fn serve(format: u32, without_security: bool, served: &Served, 
         return fail(
             writer,
             format!(
-                "the server uses dump format {VERSION}: run the backup with the same `ombak` version as the server"
+                "the server uses dump format {VERSION}, but this command requested a different format: run the backup \
+                 with the same `ombak` version as the server"
             ),
         )
         .await;

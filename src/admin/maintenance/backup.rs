@@ -66,7 +66,9 @@ impl BackupArgs {
         };
         // With Cassandra, there need not be a data directory.
         let unnoted = note_backup(&config.data_dir).err().filter(|error| error.kind() != ErrorKind::NotFound);
-        let warning = unnoted.map(|error| format!("the backup is complete, but metrics will not show it: {error}"));
+        let warning = unnoted.map(|error| {
+            format!("the backup is complete, but its time could not be recorded for the server's metrics: {error}")
+        });
         let warnings: Vec<_> = [outcome.warning, warning].into_iter().flatten().collect();
         Ok(Outcome { warning: Some(warnings.join("; ")).filter(|text| !text.is_empty()), ..outcome })
     }

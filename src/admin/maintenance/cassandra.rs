@@ -23,11 +23,18 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
             let done = if is_created { "The tables have been created\n" } else { "The tables exist already\n" };
             Outcome { warning: (!changes.is_empty()).then(|| changes.join("; ")), ..Outcome::done(done) }
         }
-        CassandraCommand::Slots(args) if let Some(slot) = args.retire => match server::retire_slot(config, slot).await?
-        {
-            true => Outcome::done(format!("Slot {slot} is retired\n")),
-            false => return Err(format!("slot {slot} cannot be retired now").into()),
-        },
+        CassandraCommand::Slots(args) if let Some(slot) = args.retire => {
+            match server::retire_slot(config, slot).await? {
+                true => Outcome::done(format!("Slot {slot} is retired\n")),
+                false => {
+                    return Err(format!(
+                        "slot {slot} cannot be retired now, because it does not exist or a server has just updated \
+                         it: see `ombak cassandra slots`"
+                    )
+                    .into());
+                }
+            }
+        }
         CassandraCommand::Slots(args) => {
             let lines = server::slots(config).await?.into_iter().map(|slot| SlotLine {
                 datacenter: slot.datacenter,

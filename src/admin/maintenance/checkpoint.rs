@@ -46,8 +46,8 @@ pub(super) async fn run(to: &Path, config: &Config) -> Result<Outcome, CliError>
     let copied = (linked.copied_bytes > 0).then(|| {
         let copied = HumanBytes(linked.copied_bytes);
         format!(
-            "{copied} were copied instead of hard-linked, because the checkpoint is not on the same mount as \
-         the data directory"
+            "{copied} of files were copied instead of hard-linked, because the checkpoint is not on the same mount as \
+             the data directory"
         )
     });
     let text = format!("The checkpoint {} has {} of tables\n", to.display(), HumanBytes(linked.size_bytes));

@@ -75,8 +75,10 @@ impl ExportArgs {
         }
         let count = ended?;
         let is_empty_bucket = count == 0 && self.bucket.is_some();
-        let warning =
-            is_empty_bucket.then(|| "the bucket has no objects; to select a bucket type, write TYPE/BUCKET".to_owned());
+        let warning = is_empty_bucket.then(|| {
+            "the bucket has no objects; if the bucket is not in the default bucket type, write its name as TYPE/BUCKET"
+                .to_owned()
+        });
         output.commit().map_err(unwritten)?;
         let text = if is_file { format!("Exported {} to {to}\n", objects_text(count)) } else { String::new() };
         Ok(Outcome { warning, ..Outcome::done(text) })

@@ -37,30 +37,31 @@ pub struct RiakArgs {
     /// Protocol Buffers address of a Riak node
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
     from: String,
-    /// Bucket type to copy (can be repeated). Riak does not list its bucket types to clients, so you must name each
-    /// type [default: the `default` type, or all types in the --keys-from file]
+    /// Bucket type to copy (can be repeated). You must name each type, because clients cannot list Riak's bucket types.
+    /// Without this option, the command copies the `default` type, or all types that appear in the --keys-from file
     #[arg(long = "type", value_name = "NAME")]
     types: Vec<OsString>,
     /// Import only the keys in this file instead of listing keys in Riak. Write one TYPE/BUCKET/KEY per line. Use - for
     /// standard input
     #[arg(long, value_name = "FILE")]
     keys_from: Option<PathBuf>,
-    /// Report data sizes and anything that Ombak cannot import or serve, without importing
+    /// Do not import anything. Instead, report the size of the data and list anything that Ombak cannot import or serve
     #[arg(long, group = "mode")]
     dry_run: bool,
     /// List the differences between Riak and Ombak, without importing
     #[arg(long, group = "mode")]
     verify: bool,
-    /// Repeat the import until stopped, and also delete objects that were deleted in Riak
+    /// Repeat the import until you stop the command. Objects that were deleted in Riak are also deleted in Ombak
     #[arg(long, group = "mode")]
     follow: bool,
-    /// Import the keys in --keys-from even if they were written or deleted in Ombak
+    /// Import the keys listed in the --keys-from file, even if clients have already written or deleted those keys in
+    /// Ombak
     #[arg(long, group = "mode", requires = "keys_from")]
     overwrite: bool,
-    /// Exit after this many passes of --follow
+    /// With --follow, exit after running the import this many times
     #[arg(long, value_name = "COUNT", requires = "follow", conflicts_with_all = ["dry_run", "verify", "overwrite"])]
     passes: Option<NonZeroU32>,
-    /// Delay between passes of --follow
+    /// With --follow, wait this long before repeating the import
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_timeout, requires = "follow")]
     pause: Duration,
     /// Number of parallel connections for reading objects, from 1 to 256
@@ -70,8 +71,8 @@ pub struct RiakArgs {
     /// Maximum number of objects to read per second
     #[arg(long, value_name = "COUNT", help_heading = "Load")]
     rate: Option<NonZeroU32>,
-    /// Number of times to list each bucket, from 1 to 32. A single listing queries only one replica and can miss keys,
-    /// so the import merges several listings
+    /// Number of times to list the keys of each bucket, from 1 to 32. Riak reads only one replica when it lists keys,
+    /// so a listing can be incomplete. The import merges the listings
     #[arg(long, value_name = "COUNT", default_value_t = LISTINGS_DEFAULT, help_heading = "Load", conflicts_with = "keys_from")]
     #[arg(value_parser = RangedU64ValueParser::<u8>::new().range(1..=LISTINGS_MAX.into()))]
     listings: u8,

@@ -94,7 +94,7 @@ pub(super) struct Traces;
 #[cfg(not(feature = "otlp"))]
 impl Traces {
     fn begin(config: &Config, _: &mut Vec<Listener>) -> Result<Self, Box<dyn Error>> {
-        let refusal = "otlp_endpoint: this program was built without the feature otlp";
+        let refusal = "otlp_endpoint is set, but this program was built without the `otlp` feature";
         if config.otlp_endpoint.is_empty() { Ok(Self) } else { Err(refusal.into()) }
     }
 

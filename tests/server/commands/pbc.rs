@@ -52,7 +52,8 @@ fn a_cut_or_damaged_stream_is_reported_with_its_offset() {
     ] {
         let output = run(&server, "pbc decode", &[&ping, rest].concat());
         let complaint = text(&output.stderr);
-        assert!(complaint.starts_with("ombak: the frame at offset 5: ") && complaint.contains(told), "{complaint}");
+        assert!(complaint.starts_with("ombak: cannot decode the frame at offset 5: "), "{complaint}");
+        assert!(complaint.contains(told), "{complaint}");
         assert_eq!((output.status.code(), text(&output.stdout)), (Some(1), "RpbPingReq\n".repeat(printed)));
     }
 }
@@ -137,7 +138,7 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
     let removes = adds.replace("adds", "removes");
     let mut call = ombak();
     call.env("OMBAK_PBC_PREVIEW_LISTEN", preview).args(["pbc", "call", "--host", preview, "DtUpdateReq", &removes]);
-    assert!(text(&call.output().unwrap().stderr).contains("reads as `adds`"));
+    assert!(text(&call.output().unwrap().stderr).contains("`removes` as `adds`"));
 
     let refused = server.ombak(&["pbc", "call", "--preview", "DtUpdateReq", &adds]);
     assert!(refused.status.code() == Some(1) && text(&refused.stderr).contains("not sent"), "{refused:?}");
@@ -157,7 +158,7 @@ fn the_preview_listener_adds_where_the_default_one_guesses_and_warns() {
     let host = server.address.to_string();
     for command in [&["encode"][..]].into_iter().chain([&["call", "--host", &host][..]; 7]) {
         let output = server.ombak(&[&["pbc"], command, &["--preview", "DtUpdateReq", &adds]].concat());
-        assert!(text(&output.stderr).contains("may read as `removes`"), "{output:?}");
+        assert!(text(&output.stderr).contains("may misread them as `removes`"), "{output:?}");
     }
     assert_eq!((fields(&server), guesses(), server.logged(GUESSED).len()), (json!({}), "7".to_owned(), 5));
     assert!(server.ombak(&["pbc", "encode", "--preview", "DtUpdateReq", &fill]).stderr.is_empty());

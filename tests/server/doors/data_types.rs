@@ -223,7 +223,10 @@ fn malformed_operations_are_refused_by_http_and_the_command() {
         assert_eq!((posted.status, command.status.code(), after.status), (400, Some(2), 404), "{operation}");
     }
     let twice = doors.server.ombak(&["update", "sets/b", "k", r#"{"context":"YQ=="}"#, "--context", "Yg=="]);
-    assert_eq!(text(&twice.stderr), "ombak: --context: the operation already contains a context\n");
+    assert_eq!(
+        text(&twice.stderr),
+        "ombak: --context: this option cannot be used when the JSON operation already contains a context\n"
+    );
 }
 
 #[tokio::test]

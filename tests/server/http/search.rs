@@ -226,7 +226,7 @@ fn commands_create_query_and_delete() {
     assert!(refusal("search delete i boats").contains("associate buckets"));
     assert_eq!(writes(), before, "a refused delete has detached a bucket");
     assert!(server.printed(&["search", "query", "i", "gull", "--df", "_yz_rk"]).contains("default/boats"));
-    assert!(refusal("search create _yz_default --schema none").contains("uses a schema with this name"));
+    assert!(refusal("search create _yz_default --schema none").contains("uses a schema with that name"));
     server.printed(&["search", "delete", "i", "boats", "maps/users"]);
 
     server.printed(&["props", "set", "maps/users", r#"{"props": {"n_val": 1}}"#]);

@@ -179,5 +179,5 @@ fn preview_only() {
     let mut update = ombak();
     update.env("OMBAK_MAP_OP_LAYOUT", "preview").env("OMBAK_PBC_LISTEN", server.address.to_string());
     let refused = update.args(["update", "maps/b", "k", r#"{"remove":["n_counter"]}"#]).output().unwrap();
-    assert!(!refused.status.success() && text(&refused.stderr).contains("sends the released layout"), "{refused:?}");
+    assert!(!refused.status.success() && text(&refused.stderr).contains("cannot send that layout"), "{refused:?}");
 }

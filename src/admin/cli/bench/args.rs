@@ -72,25 +72,26 @@ pub struct BenchArgs {
     /// Minimum number of requests to complete, even if that takes longer than --seconds
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub(super) requests_min: u64,
-    /// Warm-up time in milliseconds, excluded from the results. --series can extend the warm-up by up to a second
+    /// Warm-up time in milliseconds, excluded from the results. With --series, the warm-up can last up to one second
+    /// longer
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = |text: &str| within(parse_duration_in(text, "ms")?, 0, 3_600_000))]
     pub(super) warm_up_ms: u32,
     /// Use each key exactly once and then exit, with no warm-up
     #[arg(long, conflicts_with_all = ["seconds", "requests_min", "warm_up_ms"])]
     pub(super) each_once: bool,
-    /// Skip loading data before a read workload, because the objects already exist
+    /// Assume that the objects already exist, and do not load them before a read workload
     #[arg(long)]
     pub(super) filled: bool,
     /// Number of distinct keys. For bigset, the number of distinct set members
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=NUMBERS))]
     pub(super) keys: u64,
-    /// Number of members added by each set or bigset update, possibly including duplicates
+    /// Number of members that each set or bigset update adds. An update may contain the same member more than once
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(super) elements: u32,
     /// Number of distinct members in each set [default: 100, or 10 for a set inside a map]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..=NUMBERS))]
     pub(super) members: Option<u64>,
-    /// Size of a value or register in bytes (at most 64 in a map)
+    /// Size of each object value or map register in bytes. Map registers are limited to 64 bytes
     #[arg(long, default_value_t = 1024, value_parser = |text: &str| within(parse_size(text)?, 0, 16_777_216))]
     pub(super) value_bytes: u32,
     /// Percentage of each value that is random, incompressible data. The rest is highly compressible text
@@ -153,7 +154,8 @@ pub(super) fn check(args: &BenchArgs) -> Result<(), CliError> {
         Workload::FetchSet | Workload::FetchMap if !args.filled && args.members > Some(STORED_MEMBERS_MAX) => refuse(
             "--members",
             &format!(
-                "at most {STORED_MEMBERS_MAX} members can be preloaded; load larger sets separately and use --filled"
+                "at most {STORED_MEMBERS_MAX} members can be preloaded. To read larger sets, load them with a write \
+                 workload first, and then use --filled"
             ),
         ),
         Workload::Ping | Workload::Get | Workload::Put | Workload::Counter | Workload::Fsync
@@ -161,9 +163,10 @@ pub(super) fn check(args: &BenchArgs) -> Result<(), CliError> {
         {
             refuse("--members", "this workload has no sets")
         }
-        Workload::Bigset if args.members.is_some() => {
-            refuse("--members", "use --keys to set the number of members for bigset")
-        }
+        Workload::Bigset if args.members.is_some() => refuse(
+            "--members",
+            "the bigset workload does not accept this option: use --keys to set the number of members",
+        ),
         Workload::Set | Workload::Bigset => Ok(()),
         _ if args.elements > 1 => refuse("--elements", "applies only to the set and bigset workloads"),
         _ => Ok(()),

@@ -9,8 +9,8 @@ use crate::admin::config::Settings;
 use crate::api::pbc::message::code::Code;
 use crate::api::pbc::message::text::AnyMessage;
 
-const READ_AS_ADDS: &str = "this update has only `removes`, which this server reads as `adds`. Use --preview to send \
-     the layout that the server expects";
+const READ_AS_ADDS: &str = "this server expects the preview layout for map updates, so it would misread this update's \
+     `removes` as `adds`. Use --preview to send the update in the preview layout";
 
 pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome, CliError> {
     let (requests, layout) = (to_send(&args.message)?, &args.message.layout);

@@ -52,5 +52,5 @@ pub(crate) fn decode(file: Option<&Path>, layout: &LayoutArgs, output: &OutputAr
 }
 
 fn damage(offset: usize, reason: String) -> CliError {
-    CliError::failed(format!("the frame at offset {offset}: {reason}"))
+    CliError::failed(format!("cannot decode the frame at offset {offset}: {reason}"))
 }

@@ -21,8 +21,9 @@ pub(crate) use self::call::call;
 pub(crate) use self::decode::decode;
 pub(crate) use self::encode::encode;
 
-const AMBIGUOUS: &str = "this update has only `adds`, which a server may read as `removes`: send the update to the \
-     address of `serve --pbc-preview`";
+const AMBIGUOUS: &str = "this map update has only `adds`, so a server that does not expect the preview layout may \
+     misread them as `removes`. Start the server with `--pbc-preview ADDRESS`, and send the \
+     update to that address";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PbcCommand {
@@ -87,8 +88,8 @@ pub(crate) struct CallArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct LayoutArgs {
-    /// Use the preview layout of the MapOp message, which has an `adds` field. When decoding, this option applies only
-    /// if the layout cannot be detected
+    /// Use the preview layout for map updates. In that layout, the MapOp message has an extra `adds` field. When
+    /// decoding, this option applies only if the layout cannot be detected
     #[arg(long)]
     preview: bool,
 }

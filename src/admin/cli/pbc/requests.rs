@@ -35,7 +35,7 @@ pub(super) fn to_encode(args: &MessageArgs) -> Result<Requests, CliError> {
 pub(super) fn to_send(args: &MessageArgs) -> Result<Requests, CliError> {
     match (args.name.as_str(), args.text.as_deref()) {
         (STDIN, None) => Ok(lines(None, args.layout.layout())),
-        (STDIN, Some(_)) => Err(mistake("TEXT", "must be omitted when NAME is `-`".to_owned())),
+        (STDIN, Some(_)) => Err(mistake("TEXT", "this argument must be omitted when NAME is `-`".to_owned())),
         (name, Some(STDIN)) => Ok(lines(Some(name.to_owned()), args.layout.layout())),
         (_, text) => one(args, text.unwrap_or_default()),
     }

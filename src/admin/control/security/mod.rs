@@ -157,7 +157,7 @@ fn lockout(security: &Security) -> Option<String> {
             "a user (`ombak security add-user`) and an authentication source (`add-source`)"
         }
         TlsSupport::None => "a certificate in tls_certificate_file, since logins need TLS",
-        _ => "the CA for client certificates in tls_ca_file",
+        _ => "a CA certificate in tls_ca_file to verify client certificates",
     };
     Some(format!("No user would be able to log in. The server needs {missing}"))
 }

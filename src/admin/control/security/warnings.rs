@@ -53,7 +53,7 @@ pub(super) fn revoke(
             }
             if let Some((to, wider)) = grants(after, &holder, permission).iter().find(|(_, wider)| covers(wider, on)) {
                 warnings.push(format!(
-                    "{who} still has {permission} through the grant on {} to {}",
+                    "{who} still has {permission}, because that permission is also granted on {} to {}",
                     words(wider),
                     name(to)
                 ));
@@ -70,7 +70,9 @@ pub(super) fn delete_source(before: &Directory, names: &Names, network: Network)
         Names::Each(names) => names.iter().map(|name| Some(lower_case(name))).collect(),
     };
     let lacks = |user: &Option<&str>| !before.sources().any(|(of, found, _)| (of, found) == (*user, network));
-    let warning = |user: Option<&str>| format!("{:?} had no source for {network}", user.unwrap_or("all"));
+    let warning = |user: Option<&str>| {
+        format!("{:?} had no authentication source for the network {network}", user.unwrap_or("all"))
+    };
     in_one_line(&users.iter().map(Option::as_deref).filter(lacks).map(warning).collect::<Vec<_>>())
 }
 
