@@ -51,11 +51,11 @@ pub(crate) enum TlsSupport {
 pub(super) enum LoginError {
     #[error("there is no such user")]
     User,
-    #[error("no security source with a supported authentication method matches {0}")]
+    #[error("no security source allows logins from {0} with a supported authentication method")]
     Source(IpAddr),
     #[error(
-        "the client sent no certificate with the user's name, or connected over HTTPS. Certificate authentication is \
-         not available over HTTPS"
+        "certificate authentication failed: either the client sent no certificate with the user's name, or the \
+         client used HTTPS, where certificate authentication is not supported"
     )]
     Certificate,
     #[error("the user has no password")]

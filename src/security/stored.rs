@@ -37,7 +37,10 @@ pub enum SecurityError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The record would be too large.
-    #[error("users, groups, sources and grants together exceed the limit of {RECORD_BYTES_MAX} bytes")]
+    #[error(
+        "the combined size of all users, groups, security sources and grants exceeds the limit of {RECORD_BYTES_MAX} \
+         bytes"
+    )]
     TooLarge,
     /// The record comes from a later release.
     #[error("the users and groups in this data directory were written by a later release")]

@@ -72,8 +72,9 @@ fn of_list(text: &str) -> Result<BucketTypes, String> {
         // Any other character is more likely a wrong separator, and a type cannot be removed.
         if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c)) {
             return Err(format!(
-                "{item:?} is neither NAME nor NAME=DATATYPE. Separate types with commas. Use a table if a name \
-                 contains characters other than letters, digits, `_`, `-` and `.`"
+                "{item:?} is neither NAME nor NAME=DATATYPE. Separate bucket types with commas. If a name contains \
+                 characters other than letters, digits, `_`, `-` and `.`, declare the bucket types in a TOML table \
+                 instead"
             ));
         }
         if types.insert(name.to_owned(), props).is_some() {
@@ -189,7 +190,11 @@ fn read(path: &Path) -> io::Result<Declaration> {
         .and_then(|name| name.to_str())
         .ok_or_else(|| io::Error::other("the file name is not UTF-8"))?;
     let props_json = match text_file::read(path)?.trim() {
-        "" => return Err(io::Error::other("the file is empty; write a data type such as map, or {\"props\":{…}}")),
+        "" => {
+            return Err(io::Error::other(
+                "the file is empty; write a data type such as map, or JSON properties in the form {\"props\":{…}}",
+            ));
+        }
         json if json.starts_with('{') => json.to_owned(),
         word if !word.contains(|c: char| c.is_whitespace() || c == '{') => {
             json!({ "props": { "datatype": word } }).to_string()

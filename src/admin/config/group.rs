@@ -55,7 +55,8 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
         if extra.group_cluster.is_empty() {
             return refuse(
                 partitions.0,
-                "needs group_cluster. Set group_cluster to the same name in all groups that share the partitions",
+                "needs group_cluster. Groups that divide the partitions among themselves must all set group_cluster \
+                 to the same name",
             );
         }
     }

@@ -69,7 +69,8 @@ config_keys! {
         "Maximum allowed clock difference between any two servers. A server rejects writes if its clock is too far \
          from the cluster's clocks. Must be the same on all servers.";
     cassandra_lease_ms: u64 = 15_000,
-        "Duration of the lease that a server must hold in order to write. If a server crashes, another server can reuse its actor ID after this time. Must be the same on all servers.";
+        "Duration of the lease that a server must hold in order to write. If a server crashes, its CRDT actor ID \
+         becomes available to other servers after this time. Must be the same on all servers.";
     cassandra_servers_max: u32 = 256,
         "Maximum number of Ombak servers that can write concurrently.";
     #[serde(deserialize_with = "deserialize_addresses")]
@@ -80,10 +81,10 @@ config_keys! {
     cassandra_quorum_floor: bool = true,
         "Whether reads and writes of plain objects always use a majority of replicas, even if the request asks for fewer. If disabled, acknowledged writes can be lost.";
     cassandra_conditional: ConditionScope = ConditionScope::Server,
-        "Whether conditional puts are atomic within one \"server\" or across the whole \"cluster\". The value \
-         \"cluster\" costs two lightweight transactions per conditional put. Must be the same on all servers. If \
-         unset, the keyspace's stored setting applies: \"cluster\" for new keyspaces, and \"server\" for those \
-         created before 0.3.0.";
+        "Scope in which conditional puts are atomic: one \"server\" or the whole \"cluster\". With \"cluster\", each \
+         conditional put costs two lightweight transactions. Must be the same on all servers. If this key is unset, \
+         the server uses the value stored in the keyspace. The stored value is \"cluster\" for new keyspaces and \
+         \"server\" for keyspaces created before 0.3.0.";
     #[serde(deserialize_with = "deserialize_addresses")]
     pbc_listen: Vec<String> = vec!["127.0.0.1:8087".to_owned()],
         "List of addresses (HOST:PORT) for Riak's Protocol Buffers API. Port 0 selects a free port.";
@@ -99,7 +100,8 @@ config_keys! {
          Authorization header to read metrics. When security is enabled, clients can log in as a user instead.";
     #[serde(deserialize_with = "deserialize_addresses")]
     http_allowed_origins: Vec<String> = Vec::new(),
-        "List of origins whose web pages may read and write data over HTTP (CORS), such as `https://example.org`. \"*\" gives access to any website opened in a browser that can reach this server.";
+        "List of origins, such as `https://example.org`, whose web pages may read and write data over HTTP (CORS). \
+         With \"*\", any website can access the data if a visitor's browser can reach this server.";
     #[serde(deserialize_with = "deserialize_addresses")]
     http_hosts: Vec<String> = Vec::new(),
         "List of additional host names accepted in the Host header when an HTTP listener is bound to a loopback address. IP addresses and names without dots are always accepted. \"*\" accepts any name.";
@@ -117,17 +119,19 @@ config_keys! {
         "Partition group name to use when a request does not specify one.";
     #[serde(deserialize_with = "deserialize_addresses")]
     grpc_protocols: Vec<String> = Vec::new(),
-        "List of Atomix protocols (NAMESPACE/NAME) to serve maps for. If empty, all protocols are served.";
+        "List of Atomix protocols (NAMESPACE/NAME) that map requests may specify. If empty, any protocol is \
+         accepted.";
     grpc_partition_auto: bool = false,
-        "Whether the server selects the partition from the key when an Atomix request specifies partition 0.";
+        "Whether to route an Atomix request automatically if it specifies partition 0. The server then computes the \
+         partition from the map key.";
     tls_certificate_file: PathBuf = PathBuf::new(),
         "PEM file with the server certificate followed by its chain. Set this and tls_key_file to enable TLS.";
     tls_key_file: PathBuf = PathBuf::new(),
         "PEM file with the private key for tls_certificate_file.";
     tls_ca_file: PathBuf = PathBuf::new(),
         "File or directory with the CA certificates for verifying client certificates. The server also uses these \
-         CAs to complete its own certificate chain. Commands, including `ombak map backup`, use them to verify \
-         servers.";
+         CAs to complete its own certificate chain. Commands such as `ombak map backup` use the same CAs to verify \
+         the servers they connect to.";
     #[serde(deserialize_with = "deserialize_addresses")]
     tls_crl_files: Vec<String> = Vec::new(),
         "List of PEM files with certificate revocation lists (CRLs). If set, a client certificate is accepted only if there is a current CRL from its CA.";
@@ -154,9 +158,9 @@ config_keys! {
     delete_mode: DeleteMode = DeleteMode::After { delay_ms: 3000 },
         "How long to keep the tombstone of a deleted object: a duration, \"immediate\" or \"keep\".";
     tombstones_waiting_bytes_max: usize = 32 * 1024 * 1024,
-        "Memory limit for the queue of tombstones awaiting removal. If the queue overflows, the embedded store finds \
-         the remaining tombstones by scanning. With Cassandra, each remaining tombstone is queued when its key is \
-         next read.";
+        "Memory limit for the queue of tombstones awaiting removal. Tombstones that do not fit in the queue are \
+         removed later. The embedded store finds them by scanning, and the Cassandra store finds them when their \
+         keys are next read.";
     map_op_layout: MapOpLayout = MapOpLayout::Auto,
         "Accepted wire layout for MapOp messages. \"auto\" accepts both layouts and detects which one a client uses. \"released\" or \"preview\" accepts only that layout.";
     ring_size: u32 = 64,
@@ -168,7 +172,7 @@ config_keys! {
     bucket_defaults_allow_mult: bool = false,
         "Whether buckets of the default type keep concurrent values as siblings.";
     bucket_defaults_last_write_wins: bool = false,
-        "Whether each write replaces all existing values of the object, in buckets of the default type.";
+        "Whether a write to a bucket of the default type replaces all existing values of the object.";
     bucket_defaults_r: Replicas = Replicas::Quorum,
         "Number of replicas that must respond to a read: a number, \"one\", \"quorum\" or \"all\".";
     bucket_defaults_w: Replicas = Replicas::Quorum,
@@ -210,14 +214,15 @@ config_keys! {
     connections_max: usize = 10_000,
         "Maximum number of concurrent client connections. Additional connections wait.";
     connection_requests_max: usize = 1024,
-        "Maximum number of requests per connection that can be waiting for the disk. At the limit, the server pauses reading from that connection.";
+        "Maximum number of requests that can wait for the disk on one connection. At the limit, the server pauses \
+         reading from that connection.";
     requests_in_flight_max: usize = 65_536,
         "Maximum number of requests in progress across all connections, including those waiting for the disk.";
     buffered_bytes_max: usize = 256 * 1024 * 1024,
         "Total memory for buffering requests, responses, exports and imports larger than 64 KiB. Operations wait \
-         until memory is available, and an operation larger than the limit runs alone. The default value is capped \
-         at one eighth of the memory not reserved for the store. This cap does not apply if you set a different \
-         value.";
+         until memory is available. An operation that needs more than the limit runs alone. If you keep the default \
+         value, the buffers are also limited to one eighth of the memory that remains after the store takes its \
+         share.";
     idle_timeout_ms: u32 = 0,
         "Time after which an idle connection is closed. 0 keeps idle connections open, which connection pools expect.";
     keepalive_ms: u32 = 15_000,
@@ -229,15 +234,18 @@ config_keys! {
     key_size_bytes_max: usize = 65_536,
         "Maximum length of an object key or bucket name in a write.";
     update_elements_max: usize = 200_000,
-        "Maximum number of set members and map fields in one data type update, including nested maps. Links, metadata and index entries in a plain object are limited to this value or 250000, whichever is larger.";
+        "Maximum number of set members and map fields in one data type update, including those in nested maps. This \
+         key also limits the number of links, metadata entries and index entries in a plain object, but that limit \
+         is never lower than 250000.";
     member_size_bytes_max: usize = 1024 * 1024,
         "Maximum size of a member added to a set, gset or hll.";
     field_name_size_bytes_max: usize = 65_536,
         "Maximum length of a map field name.";
     update_names_bytes_max: usize = 64 * 1024 * 1024,
-        "Maximum total size of the field paths in one map update. Each updated member or field has a path, made up \
-         of the names of its enclosing fields. A plain object's index entries are limited to half this size. The \
-         size of an index entry is the combined length of the bucket type, bucket, key and index name.";
+        "Maximum total size of the paths in one map update. Each updated member or field has a path, which consists \
+         of the names of the enclosing fields. This key also applies to plain objects: the total size of an object's \
+         index entries must not exceed half the value. The size of an index entry is the combined length of the \
+         bucket type, bucket, key and index name.";
     context_actors_max: usize = 4096,
         "Maximum number of actors in a request's causal context. An object has one actor for each data directory that has written to it.";
     object_size_bytes_max: usize = 50 * 1024 * 1024,
@@ -257,8 +265,8 @@ config_keys! {
     mapreduce_inputs_max: usize = 10_000_000,
         "Maximum number of inputs to a MapReduce job, including inputs produced by key listings.";
     mapreduce_memory_bytes_max: usize = 256 * 1024 * 1024,
-        "Memory limit for the intermediate results of a MapReduce job. Large concurrent jobs share this memory. \
-         These jobs also share a second pool of the same size for inputs and arguments.";
+        "Size of the memory pool for intermediate MapReduce results. Large jobs that run concurrently share the \
+         pool. A second shared pool of the same size holds job inputs and arguments.";
     mapreduce_terms_max: usize = 2_000_000,
         "Maximum number of values in a MapReduce job definition, or in one batch of results from a JavaScript function.";
     mapreduce_depth_max: usize = 64,
@@ -282,9 +290,8 @@ config_keys! {
     map_name_size_bytes_max: usize = 4096,
         "Maximum length of each name or namespace in an Atomix request header.";
     map_tombstone_retention_ms: u64 = 86_400_000,
-        "How long to keep the tombstone of a deleted Atomix key. Time during which the server is stopped is not \
-         counted. If a tombstone is purged before a standby receives it, the standby is resynchronised by comparing \
-         all keys.";
+        "How long to keep the tombstone of a deleted Atomix key, excluding server downtime. If a tombstone is purged \
+         before it reaches a standby, the server must compare all keys to resynchronise that standby.";
     grpc_message_size_bytes_max: usize = 4 * 1024 * 1024,
         "Maximum size of an incoming gRPC message. Must be large enough for the largest allowed value, key and header.";
     grpc_connections_max: usize = 1000,
@@ -322,8 +329,8 @@ config_keys! {
     otlp_endpoint: String = String::new(),
         "URL of an OpenTelemetry collector that receives request traces over OTLP/gRPC, such as `http://127.0.0.1:4317`. If empty, traces are not exported. For https URLs, the collector is verified with tls_ca_file if set, otherwise with the system's CAs.";
     otlp_sample_one_in: u32 = 1,
-        "Sampling rate for traces: a value of N traces one in every N requests. Requests that carry a trace context \
-         follow the client's sampling decision instead.";
+        "Sampling rate for traces. If set to N, one in every N requests is traced. If a request carries a trace \
+         context, the client's sampling decision applies instead.";
     worker_threads: usize = 0,
         "Number of threads that serve requests. 0 means one per CPU.";
 }
@@ -340,17 +347,20 @@ config_keys! {
         "List of proxy addresses or networks that are trusted to report the client's address, using the Forwarded header, the X-Forwarded-For header or the PROXY protocol.";
     #[serde(deserialize_with = "deserialize_addresses")]
     proxy_protocol: Vec<String> = Vec::new(),
-        "List of listeners on which connections from trusted_proxies must start with a PROXY protocol header. Each entry is pbc, pbc_preview, http, https, metrics, grpc, or an address from pbc_listen.";
+        "List of listeners that use the PROXY protocol. On these listeners, connections from trusted_proxies must \
+         start with a PROXY header. Each entry is pbc, pbc_preview, http, https, metrics, grpc, or an address from \
+         pbc_listen.";
     #[serde(deserialize_with = "deserialize_bucket_types")]
     bucket_types: BucketTypes = BucketTypes::new(),
-        "Bucket types to create and activate at startup. Use a string such as \"carts=set,users=map\", or a table that maps each name to a data type or a table of properties.";
+        "Bucket types to create and activate at startup. Use a string such as \"carts=set,users=map\", or a table \
+         keyed by bucket type name. Each value in the table is either a data type or a table of properties.";
     bucket_types_dir: PathBuf = PathBuf::new(),
         "Directory of NAME.dt files that declare additional bucket types. Each file contains a data type name or JSON properties.";
     list_keys_enabled: bool = true,
         "Whether to allow non-streaming key listings (keys=true in Riak's HTTP API).";
     expire_after_ms_default: u64 = 0,
-        "Default lifetime of an object, measured from the object's last write. This default applies to all buckets, \
-         of any type, that do not set the expire_after_ms property. 0 disables expiry.";
+        "Default lifetime of an object, measured from the object's last write. The default applies to buckets of \
+         every type, unless the expire_after_ms property overrides it. 0 disables expiry.";
     idempotency_retention_ms: u64 = 3_600_000,
         "How long to remember a write's idempotency key, up to two days. A retry within this time is not applied again.";
     idempotency_keys_max: usize = 20_000_000,
@@ -359,14 +369,17 @@ config_keys! {
         "Maximum total number of concurrent watches, change feed streams and long polls. Additional requests are \
          rejected. With HTTP/1.1, each of these requests also counts towards connections_max.";
     watch_interval_ms: u32 = 1000,
-        "How often to poll a watched object. Polling detects expiry and, with Cassandra, writes by other servers. The minimum is 50.";
+        "How often to poll a watched object. Polling detects that the object has expired. With Cassandra, polling \
+         also detects writes made by other servers. The minimum is 50.";
     search: bool = true,
         "Whether to enable Riak Search. If false, search requests are rejected as in Riak 3, and this server stops updating its search indexes.";
     search_wait_ms: u32 = 15_000,
         "Maximum time that a search query waits for an index to be built, or for a turn in the query queue. The \
          query fails after this time.";
     search_retention_ms: u64 = 3_600_000,
-        "How long to keep the log of changed keys that is used to update search indexes, from one second to one year. An index that falls further behind is rebuilt. With Cassandra, the lowest value on any server applies.";
+        "How long to keep entries in the change log, from one second to one year. Search indexes are updated from \
+         this log, so an index is rebuilt if it lags by more than this time. With Cassandra, the lowest value \
+         configured on any server applies.";
     #[serde(deserialize_with = "deserialize_addresses")]
     group_etcd_endpoints: Vec<String> = Vec::new(),
         "List of etcd URLs, such as `http://10.0.0.1:2379`. To join a replication group for Atomix maps, set this \
@@ -385,7 +398,8 @@ config_keys! {
     group_local_objects: bool = false,
         "Whether a group member also serves Riak requests. Riak objects are stored only on this member and are not replicated.";
     group_in_sync_min: usize = 0,
-        "Minimum number of in-sync members required to serve requests, up to 5. The value 0 selects 2 for groups of three or more members, and 1 for smaller groups.";
+        "Minimum number of members that must be in sync for the group to serve requests, up to 5. If set to 0, \
+         groups of three or more members require two in-sync members, and smaller groups require one.";
     group_lease_ms: u32 = 3000,
         "Duration of a member's etcd lease. Must be a whole number of seconds, and at least 2 seconds. Failover after a crash takes about this long.";
     group_lag_ms_max: u32 = 2000,
@@ -407,7 +421,8 @@ config_keys! {
     archive_retention_ms: u64 = 7 * 24 * 3_600_000,
         "How long the archive keeps data for point-in-time recovery. The minimum is 1000.";
     archive_base_interval_ms: u64 = 24 * 3_600_000,
-        "How often to upload a new base backup, if data has changed. One is uploaded sooner if the archived log grows larger than the last base backup. The minimum is 1000.";
+        "How often to upload a new base backup, if data has changed. The server uploads a base backup sooner if the \
+         archived log grows larger than the last base backup. The minimum is 1000.";
     archive_backlog_bytes_max: u64 = 1024 * 1024 * 1024,
         "Maximum disk space in data_dir for writes waiting to be archived. If it is exceeded, the server discards the backlog and uploads a new base backup, leaving a gap in the archive. The minimum is 1 MiB.";
     archive_s3_endpoint: String = String::new(),
@@ -415,7 +430,9 @@ config_keys! {
     archive_s3_region: String = String::new(),
         "Region of the S3 bucket. Defaults to AWS_REGION or AWS_DEFAULT_REGION if set, otherwise to us-east-1.";
     archive_s3_credentials_file: PathBuf = PathBuf::new(),
-        "Credentials file in the format of `~/.aws/credentials`, reloaded for each request. AWS_PROFILE selects the profile, which is otherwise `default`. If no file is set, the server uses AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and falls back to AWS_SHARED_CREDENTIALS_FILE.";
+        "Credentials file in the format of `~/.aws/credentials`. The file is reloaded for each request. The server \
+         uses the profile named by AWS_PROFILE, or the `default` profile if that variable is unset. If no file is \
+         set, the server tries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY first, then AWS_SHARED_CREDENTIALS_FILE.";
     archive_s3_instance_role: bool = false,
         "Whether to obtain S3 credentials from the IAM role of the AWS instance, task or pod.";
     archive_s3_ca_file: PathBuf = PathBuf::new(),
@@ -425,7 +442,8 @@ config_keys! {
     standby_of_history: String = String::new(),
         "ID of the history (backup timeline) that a new standby restores, if the archive contains more than one.";
     standby_without_atomix_maps: bool = false,
-        "Whether a standby skips the Atomix maps in the archive. The Cassandra store does not support Atomix maps.";
+        "Whether a standby skips the Atomix maps in the archive. This is useful for a standby on Cassandra, because \
+         the Cassandra store does not support Atomix maps.";
 }
 
 /// Every key of [`Config`] with its meaning, in the order in which they are shown.

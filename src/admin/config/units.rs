@@ -41,7 +41,7 @@ pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
 /// In many countries, `30.000` is thirty thousand.
 fn refuse_bare_fraction(text: &str) -> Result<(), String> {
     if text.contains('.') && text.trim().parse::<f64>().is_ok() {
-        return Err(format!("{text:?} has a fraction but no unit"));
+        return Err(format!("{text:?} has a fraction but no unit: add a unit or use a whole number"));
     }
     Ok(())
 }

@@ -52,7 +52,8 @@ async fn complete(store: CassandraStore) -> Result<CassandraStore, ServerError> 
             "a restore is in progress or was interrupted: run `ombak restore` again, or drop the keyspace"
         }
         [Some(_), Some(_)] => {
-            "the keyspace is a standby: run `ombak promote` on the server that has standby_of_archive set"
+            "the keyspace is a standby and cannot accept writes: run `ombak promote` on the standby server (the \
+             server configured with standby_of_archive)"
         }
     };
     store.leave().await.map_err(ServerError::Cluster)?;

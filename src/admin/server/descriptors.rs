@@ -60,8 +60,9 @@ impl ConnectionLimits {
                 target: "ombak::server::descriptors",
                 connections_max = limits.riak,
                 grpc_connections_max = limits.grpc,
-                "{too_few}. As a result, fewer connections are served at a time than the configuration allows. \
-                 Additional connections wait. Raise `ulimit -n` to serve more"
+                "{too_few}, which is too few for the configured connection limits. The server has lowered those \
+                 limits, so fewer connections are served at a time and additional connections wait. Raise `ulimit \
+                 -n` to use the configured limits"
             );
         }
         Ok(limits)

@@ -93,8 +93,8 @@ impl Guard {
         let security = load_security(config, store).await?;
         let warnings = match is_fenced && security.is_new() && named(&config.security_file).is_some() {
             true => vec![
-                "security is off: the primary has no users, and security_file is not applied until this standby \
-                 is promoted and restarted"
+                "security is off: the primary has no users to replicate, and a standby does not apply security_file. \
+                 The file will be applied after you promote and restart this standby"
                     .to_owned(),
             ],
             false => run_security_file(config, &security, commands).await?.1,

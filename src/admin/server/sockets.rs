@@ -68,7 +68,9 @@ impl Sockets {
         let mut taken = HashMap::new();
         for (key, address) in needed.filter(|(_, address)| *address != OFF && !address.ends_with(":0")) {
             if let Some(first) = taken.insert(address, key) {
-                let cause = io::Error::other(format!("the address is set in both `{first}` and `{key}`"));
+                let cause = io::Error::other(format!(
+                    "the address is set in both `{first}` and `{key}`, but each listener needs its own address"
+                ));
                 return Err(ServerError::Listen { address: address.to_owned(), cause });
             }
         }

@@ -58,7 +58,7 @@ impl Caller {
 
     /// Logs that the client sends a request in plain text while it must log in.
     pub(crate) fn log_plain_text(self) {
-        self.log_refused(&"security is enabled, and logins need TLS");
+        self.log_refused(&"the client sent an unencrypted request, but security is enabled, and logins need TLS");
     }
 }
 

@@ -117,7 +117,7 @@ impl Losses {
             tracing::warn!(
                 target: "ombak::otlp::sending",
                 dropped, error,
-                "dropped spans that the collector did not accept"
+                "some trace spans were dropped because the OpenTelemetry collector did not accept them"
             );
             self.told_at = Some(Instant::now());
         }

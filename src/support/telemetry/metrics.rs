@@ -84,7 +84,7 @@ metrics! { pub static {
     // Objects
     OBJECT_SIBLINGS: Histogram, "ombak_object_siblings", ["operation"], "siblings in each plain object that is read or written";
     OBJECT_SIZE: Histogram, "ombak_object_size_bytes", ["operation"], "bytes in each plain object that is read or written, including all siblings";
-    LARGE_OBJECTS: Counter, "ombak_large_objects_total", [], "writes that left an object above `siblings_warn` or `object_size_bytes_warn`";
+    LARGE_OBJECTS: Counter, "ombak_large_objects_total", [], "writes after which the object exceeded `siblings_warn` or `object_size_bytes_warn`";
     TOMBSTONES_WAITING: Gauge, "ombak_tombstones_waiting", [], "tombstones (markers for deleted objects) that are waiting to be removed";
     OBJECTS_EXPIRED: Counter, "ombak_objects_expired_total", [], "expired objects removed by this server";
 
@@ -168,7 +168,7 @@ metrics! { pub static {
     GROUP_HAS_PRIMARY: Gauge, "ombak_group_has_primary", [], "1 if the group had a primary in the last response from etcd, otherwise 0";
     GROUP_IN_SYNC_MIN: Gauge, "ombak_group_in_sync_min", [], "minimum number of in-sync members required to serve requests";
     GROUP_MEMBER_IN_SYNC: Gauge, "ombak_group_member_in_sync", ["member"], "1 if the member is running and in sync, otherwise 0";
-    GROUP_MEMBER_BEHIND: Gauge, "ombak_group_member_changes_behind", ["member"], "changes to Atomix maps that this primary has made and the member has not yet acknowledged";
+    GROUP_MEMBER_BEHIND: Gauge, "ombak_group_member_changes_behind", ["member"], "changes to Atomix maps that the member has not yet acknowledged to this primary";
 
     // Process
     BUILD_INFO: Gauge, "ombak_build_info", ["version"], "always 1; the label contains the server version";
@@ -183,7 +183,7 @@ metrics! { pub static {
 }
 // New ones go here.
 pub(crate) static {
-    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "ambiguous map updates that were treated as removals; these updates had no context, and would be additions in the preview `MapOp` layout";
+    MAP_OP_GUESSES: Counter, "ombak_map_op_guesses_total", [], "map updates without a context that could mean either a removal (released `MapOp` layout) or an addition (preview layout); the server treated them as removals";
     IDEMPOTENCY_KEYS: Gauge, "ombak_idempotency_keys", [], "idempotency keys that count towards `idempotency_keys_max`";
     ARCHIVE_LAG: Gauge, "ombak_archive_lag_seconds", [], "seconds since the oldest write that cannot yet be restored from the archive";
     ARCHIVE_WRITE_AGE: Gauge, "ombak_archive_restorable_age_seconds", [], "seconds since the newest write that can be restored from the archive";

@@ -47,9 +47,10 @@ pub(crate) fn guess(peer: Option<SocketAddr>) {
             target: "ombak::telemetry::refused",
             peer = peer.to_string(),
             suppressed,
-            "the layout of a MapOp was guessed, because the message was ambiguous. The fields were treated as \
-             `removes`. If you meant `adds`, connect to pbc_preview_listen. Otherwise, send a context or set \
-             map_op_layout = \"released\""
+            "the layout of a MapOp was guessed: the map update could mean either `removes` (released protocol) or \
+             `adds` (preview protocol), and the server chose `removes`. If the client meant `adds`, connect the \
+             client to the pbc_preview_listen address. If the client meant `removes`, send a context or set \
+             map_op_layout = \"released\" to silence this warning"
         );
     }
 }

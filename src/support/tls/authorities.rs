@@ -50,8 +50,8 @@ pub(super) fn trust_clients(
             tracing::warn!(
                 target: "ombak::tls::authorities",
                 ?authority,
-                "client certificates from this CA are refused: tls_crl_files requires the CA's root certificate in \
-                 tls_ca_file"
+                "client certificates from this CA are refused because the CA's root certificate is missing from \
+                 tls_ca_file. The root certificate is required when tls_crl_files is set"
             );
         }
     }

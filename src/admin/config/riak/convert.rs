@@ -19,7 +19,8 @@ const BACKENDS: [(&str, &str); 3] = [("bitcask.", "bitcask"), ("leveldb.", "leve
 /// Its other values.
 const OTHER_BACKENDS: [&str; 3] = ["leveled", "multi", "prefix_multi"];
 
-const PER_BUCKET: &str = "set the property expire_after_ms on the types and buckets that use this backend";
+const PER_BUCKET: &str =
+    "set the property expire_after_ms on each bucket type and bucket that used this backend in Riak";
 
 /// The result of a conversion.
 pub(crate) struct Converted {
@@ -181,7 +182,7 @@ impl<'a> Conversion<'a> {
             (Some(earlier), _) if earlier.is_array() || *earlier == value => {}
             (Some(_), _) => {
                 return Err(Left::ToDo(format!(
-                    "{ours} takes one value, and an earlier setting already provides that value"
+                    "{ours} takes one value, and was already set from an earlier line of riak.conf"
                 )));
             }
         }
