@@ -164,7 +164,7 @@ fn refuse_plain_text(logins: Option<&Logins>) -> Result<(), LinkError> {
     match logins.is_some_and(Logins::are_asked_for) {
         true => Err(LinkError(
             "security is enabled on this server, so all group members must use TLS, but the other member has no \
-                 certificate"
+             certificate"
                 .to_owned(),
         )),
         false => Ok(()),

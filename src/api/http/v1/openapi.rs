@@ -14,9 +14,9 @@ use super::schemas::{schema, schemas};
 use crate::api::http::problem::{Code, PROBLEM};
 use crate::api::http::response::JSON;
 
-const DESCRIPTION: &str = "A JSON API for reading, writing and watching objects and CRDTs. Percent-encode names in paths and query \
-     strings. In a path, some names must instead be base64-encoded and prefixed with `base64:`. This rule applies \
-     to the empty name, `.`, `..`, and any name that already starts with `base64:`.";
+const DESCRIPTION: &str = "A JSON API for reading, writing and watching objects and CRDTs. Percent-encode names in \
+    paths and query strings. In a path, some names must instead be base64-encoded and prefixed with `base64:`. This \
+    rule applies to the empty name, `.`, `..`, and any name that already starts with `base64:`.";
 
 /// The names in paths, each with an example.
 const NAMES: [(&str, &str); 6] = [

@@ -99,8 +99,8 @@ impl Parameter {
             ),
             Self::Context => (
                 text,
-                "The causal context that was returned when you read the whole object. Any data written since \
-                     then is kept.",
+                "The causal context that was returned when you read the whole object. Any data written since then is \
+                 kept.",
             ),
             Self::ReturnBody => (switch, "Return the updated object. Also requires the riak_kv.get permission."),
             Self::Values => {

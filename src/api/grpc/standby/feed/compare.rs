@@ -53,8 +53,8 @@ impl Comparison<'_, '_> {
             let mut removals = Vec::new();
             for ((key, digest), removed) in from_wire(page.maps, page.keys)?.into_iter().zip(removed) {
                 if self.maps.is_outranked_by(partition, digest).await {
-                    let reason = "the standby contains entries with newer versions, and this server cannot overwrite those \
-                         entries: use an empty standby";
+                    let reason = "the standby contains entries with newer versions, and this server cannot overwrite \
+                        those entries: use an empty standby";
                     return Err(Status::failed_precondition(reason).into());
                 }
                 match self.maps.entry(partition, &key).await? {
@@ -136,9 +136,9 @@ pub(super) async fn refuse_if_ahead(maps: &Maps, standby: &Standby) -> Result<()
                     None => !removed && !maps.has_seen(partition, digest).await,
                 };
                 if is_ahead {
-                    let reason = "the standby is ahead of this server, because this server was restored or copied. Either \
-                         delete the standby's data, or first replicate from the standby to this server. The second \
-                         option may discard writes that this server has accepted since the restore";
+                    let reason = "the standby is ahead of this server, because this server was restored or copied. \
+                        Either delete the standby's data, or first replicate from the standby to this server. The \
+                        second option may discard writes that this server has accepted since the restore";
                     return Err(Status::failed_precondition(reason).into());
                 }
             }

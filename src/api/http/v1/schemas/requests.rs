@@ -47,8 +47,8 @@ fn put() -> Json {
         "description": "Either `value` or `json` is required.",
         "type": "object", "unevaluatedProperties": of_type("null"),
         "properties": {
-            "value": described("A string is stored as raw bytes, and so is the decoded content of an object with a single `base64` \
-                 field. Any other value is stored as a JSON document.", value),
+            "value": described("A string is stored as raw bytes, and so is the decoded content of an object with a \
+                single `base64` field. Any other value is stored as a JSON document.", value),
             "json": { "description": "A JSON document, which is stored byte for byte." },
             "content_type": or_null(bytes()), "charset": or_null(bytes()), "content_encoding": or_null(bytes()),
             "meta": pairs(), "indexes": pairs(), "links": or_null(list(tuple(or_null(bytes()), 3))),
