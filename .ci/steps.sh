@@ -43,6 +43,13 @@ workflow() {
     "$dir/bin/actionlint" .github/workflows/*.yml
 }
 
+# Puts the S3 server MinIO on the PATH.
+install_minio() {
+    local dir=$PWD/target/minio
+    PATH=$dir/bin:$PATH
+    command -v minio >/dev/null || micromamba create -qy -p "$dir" -c conda-forge minio-server
+}
+
 new_server() {
     work=$(mktemp -d)
     trap 'kill_server; rm -rf "$work"' EXIT
@@ -110,8 +117,15 @@ case $1 in
         OMBAK_SEEDS=150..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.
-    whole-long) whole 180 ;;
-    whole) whole 60 ;;
+    whole-long) whole 180 --skip failover:: ;;
+    whole) whole 60 --skip failover:: ;;
+    # The last episode runs to its end, so this takes about 40 s. tests/long.sh has the upgrade from earlier releases.
+    failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback} ;;
+    failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole failover::random_schedules ;;
+    failover-minio)
+        install_minio
+        OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-3} tests/support/with_minio.sh \
+            tests/support/cargo_test.sh --test whole -- failover::{random_schedules,failover_and_failback} ;;
     group) cargo_test --test group -- check:: operations:: releases:: security:: shards:: faults::{the_primary_is_killed,etcd_is_away} ;;
     # All tests of groups, except the upgrade: tests/long.sh builds the earlier releases.
     group-faults) cargo_test --test group -- --skip members_of_an_earlier_release ;;

@@ -10,6 +10,7 @@
 #   whole      the test of the whole program: an hour with the default memory under a cap of 4 GiB, and an hour with 256 MB under 1 GiB.
 #              With OMBAK_WHOLE_MEMORY_BYTES, there is only that run. It needs Python 2.7 or 3.6 (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED,
 #              OMBAK_WHOLE_CAP_BYTES)
+#   failovers  200 failovers between archive standbys under faults (OMBAK_WHOLE_FAILOVERS), and a rolling upgrade as in `faults`
 #   shared     the same test with two servers over Cassandra, for half an hour (OMBAK_WHOLE_SECONDS, OMBAK_WHOLE_SEED)
 #   hopping    100,000 requests of a client that hops between two servers, and as many overwrites of a key, with times (OMBAK_TEST_REQUESTS)
 #   consistent 10,000 increments of one strongly consistent key, by eight clients at two servers (OMBAK_TEST_REQUESTS)
@@ -42,7 +43,7 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group etcd whole shared hopping consistent retries cassandra histories limits nodes faults datacenters dump s3
+parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters dump s3
     import fuzz openapi releases install release package image static)
 declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788)
 
@@ -82,8 +83,14 @@ whole() {
     local memory
     for memory in ${OMBAK_WHOLE_MEMORY_BYTES:-0 $((256 << 20))}; do
         OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-3600} OMBAK_WHOLE_MEMORY_BYTES=$memory OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON \
-            OMBAK_WHOLE_CAP_BYTES=${OMBAK_WHOLE_CAP_BYTES:-$(((memory == 0 ? 4 : 1) << 30))} run whole
+            OMBAK_WHOLE_CAP_BYTES=${OMBAK_WHOLE_CAP_BYTES:-$(((memory == 0 ? 4 : 1) << 30))} run whole --skip failover::
     done
+}
+failovers() {
+    OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-200} run whole failover::random_schedules
+    # Release 0.2.0 has no archive.
+    local releases=${OMBAK_EARLIER_RELEASES:-${!release_commits[*]}}
+    OMBAK_EARLIER_RELEASES=" ${releases/0.2.0/}" with_each_release run whole failover::servers_of_an_earlier_release
 }
 shared() {
     # shellcheck source=tests/suites/clients/python_env.sh

@@ -51,6 +51,8 @@ jobs:
         with:
           cache: nightly
           old-python: true
+      # The step `failover-minio` installs MinIO from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run nightly
 
   packages:

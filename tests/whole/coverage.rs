@@ -82,6 +82,7 @@ fn every_command_and_route_is_an_activity_or_an_exception() {
     let commands = commands(&ombak::program::definition(), "ombak");
     let offered = [commands, pbc_requests(), grpc_methods(), riak_routes(), v1_routes()].concat();
     let lists = ACTIVITIES.iter().map(|activity| activity.uses).chain(EXCEPTIONS.map(|(_, names)| names));
+    let lists = lists.chain([crate::failover::USES]);
     let listed: BTreeSet<_> = lists.flat_map(|names| names.split(", ")).filter(|name| !name.is_empty()).collect();
     let covers = |listed: &str, name: &str| {
         name == listed || name.starts_with("ombak ") && name.starts_with(&format!("{listed} "))

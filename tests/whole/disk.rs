@@ -4,6 +4,10 @@ use std::env;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Sender};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
@@ -96,6 +100,34 @@ impl Drop for Ballast<'_> {
     fn drop(&mut self) {
         self.give_back(u64::MAX);
         assert!(self.disk.resize(WIDE_BYTES));
+    }
+}
+
+/// Keeps a disk full until it is dropped, like another program that takes any space that the server frees.
+pub struct Filler {
+    stop: Sender<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Filler {
+    pub fn start(disk: Arc<Disk>) -> Self {
+        let ((stop, stopped), (full, is_full)) = (mpsc::channel(), mpsc::channel());
+        let thread = thread::spawn(move || {
+            let ballast = disk.fill(1, 0);
+            full.send(()).unwrap();
+            while stopped.recv_timeout(Duration::from_millis(2)).is_err() {
+                ballast.take_the_rest();
+            }
+        });
+        is_full.recv().unwrap();
+        Self { stop, thread: Some(thread) }
+    }
+}
+
+impl Drop for Filler {
+    fn drop(&mut self) {
+        self.stop.send(()).unwrap();
+        self.thread.take().unwrap().join().unwrap();
     }
 }
 

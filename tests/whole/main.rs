@@ -7,6 +7,8 @@
 //! - Writes wait for memory only behind other writes, and `/readyz` and `status` are true ([`jobs::health`]).
 //! - Neither the server nor a command exceeds the cap ([`program`]).
 //!
+//! [`failover`] tests a second topology: a primary with two standbys.
+//!
 //! Run it with `cargo test --test whole -- --nocapture`. [`settings`] lists the variables. It needs Linux.
 #![cfg(target_os = "linux")]
 
@@ -15,6 +17,7 @@ mod clients;
 mod conductor;
 mod coverage;
 mod disk;
+mod failover;
 #[path = "../support/grpc_client.rs"]
 #[allow(dead_code, reason = "this test uses its part")]
 mod grpc_client;
@@ -58,7 +61,10 @@ fn the_promises_hold_whatever_runs() {
         let length = left().map_or(length, |left| left.min(length));
         println!("seed {seed}, {} s: {names}", length.as_secs());
         if let Err(why) = conductor::play(&chosen, length, random) {
-            panic!("{why}\nseed: {seed}\nactivities: {names}\nto repeat it: {}", SETTINGS.command_for(seed));
+            panic!(
+                "{why}\nseed: {seed}\nactivities: {names}\nto repeat it: {}",
+                SETTINGS.command_for(seed, "promises")
+            );
         }
         if left().is_none_or(|left| left.as_secs() < seconds.start) {
             break;

@@ -40,15 +40,19 @@ pub fn new_store() -> Store {
     if SETTINGS.is_shared { [cluster_env(), own.to_vec()].concat() } else { Store::new() }
 }
 
-/// An archive that gets new bases and loses old ones within a round. Its backlog has room for the largest write.
+/// An archive that gets new bases and loses old ones within a round. Its backlog limit is never reached.
 pub fn archive_in(dir: &Path) -> Store {
     let (url, seconds) = (format!("file://{}/archive", dir.display()), scaled(5, 60));
-    let keys =
-        [("URL", url), ("BASE_INTERVAL_MS", format!("{seconds}s")), ("RETENTION_MS", format!("{}s", 12 * seconds))];
+    let keys = [
+        ("URL", url),
+        ("BASE_INTERVAL_MS", format!("{seconds}s")),
+        ("RETENTION_MS", format!("{}s", 12 * seconds)),
+        ("BACKLOG_BYTES_MAX", (1_u64 << 40).to_string()),
+    ];
     keys.map(|(key, value)| (format!("OMBAK_ARCHIVE_{key}"), value)).to_vec()
 }
 
-fn capped(command: &Command) -> Command {
+pub fn capped(command: &Command) -> Command {
     let mut command = after_shell(&format!("ulimit -c 0; ulimit -d {}", SETTINGS.cap_bytes / 1024), command);
     command.env("OMBAK_STORE_MEMORY_BYTES_MAX", SETTINGS.memory_bytes.to_string());
     // A crowd reads the largest set one after the other. On a busy machine that takes more than the default minute.
@@ -65,6 +69,11 @@ pub fn start(data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
 pub fn start_on(store: &Store, data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
     let mut command = capped(&serve(data_dir));
     command.env_remove("OMBAK_STORE").envs(store.iter().cloned());
+    spawn(command, store, data_dir, log)
+}
+
+/// Runs a prepared `ombak serve` command, and waits until the server listens.
+pub fn spawn(command: Command, store: &Store, data_dir: &Path, log: &Path) -> Result<(Server, Place), String> {
     let mut server = Server::try_spawn(command, data_dir, log)?;
     // Slow requests and large objects are warnings, and they are allowed.
     server.warnings();

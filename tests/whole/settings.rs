@@ -11,6 +11,8 @@ const PREFIX: &str = "OMBAK_WHOLE_";
 pub struct Settings {
     /// `SECONDS`: the time for all rounds. Without it there is one round.
     pub duration: Option<Duration>,
+    /// `FAILOVERS`: the failover test continues until it has made this many failovers.
+    pub failovers: u64,
     /// `SEED`: that of the first round. It decides the activities, phases and values, but not the order of threads.
     pub seed: u64,
     /// `ACTIVITIES`: names with commas, or `all`, in place of the seed's choice.
@@ -32,6 +34,7 @@ pub static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
     let number = |name| text(name).map(|text| text.parse::<u64>().expect(name));
     Settings {
         duration: number("SECONDS").map(Duration::from_secs),
+        failovers: number("FAILOVERS").unwrap_or(0),
         seed: number("SEED").unwrap_or_else(|| fastrand::u32(..).into()),
         activities: text("ACTIVITIES"),
         cap_bytes: number("CAP_BYTES").unwrap_or(1 << 30),
@@ -54,12 +57,12 @@ impl Settings {
     }
 
     /// The command that plays the round of a seed again.
-    pub fn command_for(&self, seed: u64) -> String {
+    pub fn command_for(&self, seed: u64, test: &str) -> String {
         let names = ["ACTIVITIES", "CAP_BYTES", "MEMORY_BYTES", "FULL_SIZE", "PYTHON"];
         let names = names.map(|name| format!("{PREFIX}{name}")).into_iter().chain(["OMBAK_TEST_PROGRAM".to_owned()]);
         let kept: String = names.filter_map(|name| Some(format!("{name}={} ", env::var(&name).ok()?))).collect();
         let profile = if cfg!(debug_assertions) { "" } else { " --release" };
         let with = if self.is_shared { "tests/cassandra/with.sh " } else { "" };
-        format!("{PREFIX}SEED={seed} {kept}{with}cargo test{profile} --test whole -- --nocapture promises")
+        format!("{PREFIX}SEED={seed} {kept}{with}cargo test{profile} --test whole -- --nocapture {test}")
     }
 }

@@ -10,6 +10,7 @@ use fastrand::Rng;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
+use super::health::Metrics;
 use crate::clients::{self, Outcome, json};
 use crate::ledger::{Ledger, Window};
 use crate::model::Value;
@@ -142,8 +143,7 @@ pub fn backup(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
 
 /// The lag of an archive or a standby, without `ombak_archive_` and `_seconds`.
 fn lag(place: &Place, name: &str) -> Outcome<Duration> {
-    let status = json::parse(&place.run(&["status", "--json"])?);
-    Ok(Duration::from_secs_f64(status["metrics"][format!("ombak_archive_{name}_seconds")].as_f64().unwrap()))
+    Ok(Duration::from_secs_f64(Metrics::of(place)?.get(&format!("ombak_archive_{name}_seconds"))))
 }
 
 /// Waits until it has all writes so far. Returns whether the round still runs.
@@ -155,6 +155,13 @@ fn catch_up(round: &Round, place: &Place, name: &str) -> Outcome<bool> {
         }
     }
     Ok(true)
+}
+
+/// The archive is always reachable and the backlog limit is never reached, so even a full disk must leave no gap.
+fn expect_complete_archive(place: &Place, subcommand: &str) {
+    let report = json::parse(&place.run(&["archive", subcommand, "--json"]).unwrap());
+    let [history] = &report["histories"].as_array().unwrap()[..] else { panic!("expected one history: {report}") };
+    assert!(["faults", "gaps_after"].iter().all(|name| history[name].as_array().unwrap().is_empty()), "{history}");
 }
 
 pub fn restore_archive(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
@@ -170,15 +177,12 @@ pub fn restore_archive(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
     let arguments = ["restore", "--from-archive", &url, "--at", &moment];
     let restored = program::finish(program::command(copy.path("data").as_ref(), &arguments).spawn()?, &arguments);
     match restored {
-        // The moment may be before the first base, and the backlog gives way on a full disk.
-        Err(failure) if ["reaches back only", "has a gap"].iter().any(|text| failure.text.contains(text)) => {
-            return Ok(());
-        }
-        restored => drop(restored?),
+        // The moment may be before the first base.
+        Err(failure) if failure.text.contains("reaches back only") => return Ok(()),
+        // The restore needs neither the server nor its disk, so no restart or full disk excuses a failure.
+        restored => drop(restored.unwrap()),
     }
-    let verified = json::parse(&place.command(&["archive", "verify", "--json"]).output()?.stdout);
-    let faults = verified["histories"][0]["faults"].as_array().unwrap();
-    assert!(faults.iter().all(|fault| fault.as_str().unwrap().contains("has a gap")), "{faults:?}");
+    expect_complete_archive(place, "verify");
     copy.compare_server(|_| {});
     Ok(())
 }
@@ -198,12 +202,13 @@ pub fn follow_archive(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
     let (mut server, standby) = start("archive");
     let mut has_followed = false;
     let mut copy = Copy::make(round, &round.ledgers, true, |_| {
-        let has_stopped = || String::from_utf8_lossy(&standby.run(&["status"]).unwrap()).contains("has a gap");
         if catch_up(round, place, "lag")? {
             let shipped = Instant::now();
-            while !has_followed && !has_stopped() && round.sleep(10 * TICK) {
+            while !has_followed && round.sleep(10 * TICK) {
                 has_followed = shipped.elapsed() > lag(&standby, "standby_lag")?;
+                assert_eq!(Metrics::of(&standby)?.get("ombak_archive_failing"), 0.0, "{:?}", standby.run(&["status"]));
             }
+            expect_complete_archive(place, "status");
         }
         program::expect_peak_under_cap(&server);
         server.signal("TERM");
@@ -212,6 +217,7 @@ pub fn follow_archive(round: &Round, place: &Place, _: &mut Rng) -> Outcome {
     })?;
     if has_followed {
         let (_server, standby) = start("no-archive");
+        assert!(standby.run(&["status"]).is_err(), "a standby without its archive reports no problem");
         standby.run(&["promote", "--force"])?;
         copy.compare(&standby);
     }

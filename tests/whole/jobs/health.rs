@@ -32,7 +32,11 @@ impl Metrics {
     }
 
     pub fn get(&self, name: &str) -> f64 {
-        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).expect(name)
+        self.find(name).expect(name)
+    }
+
+    pub fn find(&self, name: &str) -> Option<f64> {
+        self.0.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
     }
 }
 

@@ -1,0 +1,258 @@
+//! The events that a schedule combines. An event does nothing if it is impossible in the cluster's current state.
+
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+use std::{fs, thread};
+
+use fastrand::Rng;
+
+use super::cluster::{Cluster, Failover, trace};
+use super::link::Fault;
+use super::node::BACKLOG_BYTES_MAX;
+use crate::clients::pbc::Pbc;
+use crate::conductor::End;
+use crate::requests::{delete, put};
+use crate::support::wait_until;
+
+/// An event with its relative frequency.
+type Event = (usize, fn(&mut Cluster, &mut Rng));
+
+const FAULTS: &[Event] =
+    &[(8, disturb_link), (3, end_server), (2, restart), (3, fill_disk), (1, overflow_backlog), (1, idle)];
+
+const OPERATIONS: &[Event] = &[
+    (5, planned_failover),
+    (3, unplanned_failover),
+    (3, concurrent_promotions),
+    (2, move_directory),
+    (2, lose_directory),
+    (1, replace_primary_with_restore),
+    (1, drill),
+    (1, undo),
+];
+
+/// Runs one or two operations, with faults before, between and after them.
+pub fn run_episode(cluster: &mut Cluster, random: &mut Rng) {
+    let mut tables = Vec::new();
+    for _ in 0..random.usize(1..=2) {
+        tables.extend(vec![FAULTS; random.usize(0..=2)]);
+        tables.push(OPERATIONS);
+    }
+    tables.extend(random.bool().then_some(FAULTS));
+    for table in tables {
+        let events: Vec<_> = table.iter().flat_map(|&(weight, event)| vec![event; weight]).collect();
+        thread::sleep(Duration::from_millis(random.u64(..700)));
+        random.choice(events).unwrap()(cluster, &mut random.fork());
+        let episode = &mut cluster.episode;
+        episode.may_have_gap |= cluster.nodes.iter().any(|node| node.is_disk_full() && node.link.was_faulty());
+        // Standbys of release 0.3.0 must be rebuilt for each new history.
+        if episode.has_failed_promotion || episode.has_new_history && cluster.has_legacy_node() {
+            break;
+        }
+    }
+    thread::sleep(Duration::from_millis(random.u64(..1500)));
+}
+
+/// Chooses the primary half of the time.
+fn any_node(cluster: &Cluster, random: &mut Rng) -> usize {
+    if random.bool() { cluster.primary } else { random.choice(cluster.others()).unwrap() }
+}
+
+fn any_end(random: &mut Rng) -> End {
+    if random.bool() { End::Stop } else { End::Kill }
+}
+
+fn standbys(cluster: &Cluster) -> Vec<usize> {
+    cluster.others().into_iter().filter(|&index| cluster.nodes[index].is_standby()).collect()
+}
+
+/// Prefers the former primary, which makes the failover a failback.
+fn any_standby(cluster: &Cluster, random: &mut Rng) -> Option<usize> {
+    let standbys = standbys(cluster);
+    cluster.former_primary.filter(|former| standbys.contains(former) && random.bool()).or(random.choice(standbys))
+}
+
+fn has_healthy_primary(cluster: &Cluster) -> bool {
+    let primary = cluster.primary();
+    primary.is_running() && !primary.link.was_faulty() && !primary.is_disk_full()
+}
+
+fn disturb_link(cluster: &mut Cluster, random: &mut Rng) {
+    let faults = [
+        Fault::Slow(Duration::from_millis(random.u64(30..1000))),
+        Fault::DelayOne("PUT"),
+        Fault::DelayOne("GET"),
+        Fault::Full,
+        Fault::Unavailable,
+        Fault::Unreachable,
+        Fault::LostResponses,
+    ];
+    let (fault, duration) = (random.choice(faults).unwrap(), Duration::from_secs(random.u64(2..12)));
+    let indexes =
+        if random.u8(..6) == 0 { (0..cluster.nodes.len()).collect() } else { vec![any_node(cluster, random)] };
+    trace(format!("archive fault {fault:?} for {duration:?} on nodes {indexes:?}"));
+    indexes.into_iter().for_each(|index| cluster.nodes[index].link.inject(fault, duration));
+}
+
+fn end_server(cluster: &mut Cluster, random: &mut Rng) {
+    cluster.end(any_node(cluster, random), any_end(random));
+}
+
+fn restart(cluster: &mut Cluster, random: &mut Rng) {
+    let stopped = cluster.nodes.iter().position(|node| !node.is_running());
+    let index = stopped.unwrap_or_else(|| any_node(cluster, random));
+    cluster.end(index, any_end(random));
+    cluster.start(index);
+}
+
+fn fill_disk(cluster: &mut Cluster, random: &mut Rng) {
+    let index = any_node(cluster, random);
+    trace(format!("fill the disk of node {index}"));
+    cluster.nodes[index].set_disk_full(true);
+}
+
+/// Exceeds the backlog limit during an outage. Standbys must learn of these puts and deletes from the next base backup.
+fn overflow_backlog(cluster: &mut Cluster, random: &mut Rng) {
+    if !has_healthy_primary(cluster) {
+        return;
+    }
+    trace("overflow the primary's backlog");
+    cluster.episode.may_have_gap = true;
+    cluster.primary().link.inject(Fault::Unavailable, Duration::from_secs(3));
+    let mut client = Pbc::open(cluster.primary().place()).unwrap();
+    let large: String = (0..BACKLOG_BYTES_MAX / 4).map(|_| random.alphanumeric()).collect();
+    for key in (0..6).map(|number| format!("overflow-{number}")) {
+        let last = if random.bool() { delete("default", &key) } else { put("default", "b", &key, &large[..8]) };
+        for request in [put("default", "b", &key, &large), last] {
+            client.call(&request).expect("an archive outage does not block writes");
+        }
+    }
+}
+
+fn idle(cluster: &mut Cluster, _: &mut Rng) {
+    trace("pause the clients");
+    cluster.load.pause();
+}
+
+fn planned_failover(cluster: &mut Cluster, random: &mut Rng) {
+    // After a crash, `promote --lossless` takes a long time to fail, so most schedules restart the primary first.
+    if cluster.has_crashed_primary() && (random.u8(..4) > 0 || cluster.has_legacy_node()) {
+        cluster.start(cluster.primary);
+    }
+    if let Some(standby) = any_standby(cluster, random) {
+        cluster.fail_over(&[standby], Failover::Planned);
+    }
+}
+
+fn unplanned_failover(cluster: &mut Cluster, random: &mut Rng) {
+    let Some(standby) = any_standby(cluster, random) else { return };
+    if random.bool() {
+        cluster.end(cluster.primary, End::Kill);
+    }
+    cluster.fail_over(&[standby], Failover::Unplanned);
+}
+
+fn concurrent_promotions(cluster: &mut Cluster, random: &mut Rng) {
+    let standbys = standbys(cluster);
+    if standbys.is_empty() {
+        return;
+    }
+    if random.bool() {
+        cluster.end(cluster.primary, End::Kill);
+    }
+    let is_planned = !cluster.has_crashed_primary() && random.bool();
+    cluster.fail_over(&standbys, if is_planned { Failover::Planned } else { Failover::Unplanned });
+}
+
+/// Copies the primary's directory, as a move to another disk does. Others are renamed: a copy is not a standby.
+fn move_directory(cluster: &mut Cluster, random: &mut Rng) {
+    let index = any_node(cluster, random);
+    cluster.end(index, End::Stop);
+    trace(format!("move the directory of node {index}"));
+    let node = &mut cluster.nodes[index];
+    node.set_disk_full(false);
+    let old = node.change_path();
+    if index == cluster.primary {
+        assert!(Command::new("cp").arg("-a").arg(&old).arg(&node.data_dir).status().unwrap().success());
+        fs::remove_dir_all(old).unwrap();
+        cluster.episode.has_new_history = true;
+    } else {
+        fs::rename(old, &node.data_dir).unwrap();
+    }
+    cluster.start(index);
+}
+
+/// Whether a restore must succeed without options. That is not the case between a gap and the next base backup.
+fn is_restorable(cluster: &Cluster) -> bool {
+    !cluster.has_legacy_node() && !cluster.episode.may_have_gap
+}
+
+/// Restarts a server on an empty volume, as a supervisor does after a disk failure.
+fn lose_directory(cluster: &mut Cluster, random: &mut Rng) {
+    if is_restorable(cluster) {
+        let index = any_node(cluster, random);
+        cluster.end(index, End::Kill);
+        cluster.delete_directory(index);
+        cluster.start(index);
+    }
+}
+
+fn replace_primary_with_restore(cluster: &mut Cluster, random: &mut Rng) {
+    if !is_restorable(cluster) {
+        return;
+    }
+    let index = cluster.primary;
+    cluster.end(index, any_end(random));
+    cluster.delete_directory(index);
+    if random.bool() {
+        trace("change the primary's path");
+        cluster.nodes[index].change_path();
+    }
+    trace("restore the primary");
+    cluster.primary().run(&["restore", "--from-archive", &cluster.archive.url]);
+    cluster.start(index);
+}
+
+/// Runs a restored copy with the primary's configuration. Its write must never reach a standby or a later restore.
+fn drill(cluster: &mut Cluster, random: &mut Rng) {
+    if !has_healthy_primary(cluster) {
+        return;
+    }
+    trace("drill");
+    cluster.wait_until_archived();
+    let mut copy = cluster.restore(&[]);
+    copy.start(&[("OMBAK_ARCHIVE_URL", &cluster.archive.url)]);
+    let write = || Pbc::open(copy.place())?.call(&put("default", "drill", "key", "value"));
+    wait_until("the drill accepts a write", || write().map_err(|failure| failure.text));
+    wait_until("the drill has archived its write", || copy.metric("lag_seconds") == Some(0.0));
+    wait_until("the drill reports that it is not the primary", || {
+        copy.program.is_legacy || copy.status().has_problem()
+    });
+    copy.end(any_end(random));
+}
+
+/// Deletes two keys by mistake, and restores them after a client has written one of them again.
+fn undo(cluster: &mut Cluster, random: &mut Rng) {
+    if !has_healthy_primary(cluster) || !is_restorable(cluster) {
+        return;
+    }
+    trace("undo a delete");
+    cluster.wait_until_archived();
+    let keys = ["deleted", "rewritten"].map(|name| format!("{name}-{}", random.u32(..)));
+    let mut client = Pbc::open(cluster.primary().place()).unwrap();
+    let mut send = |request| drop(client.call(&request).unwrap());
+    keys.iter().for_each(|key| send(put("default", "b", key, "old")));
+    let before = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+    keys.iter().for_each(|key| send(delete("default", key)));
+    send(put("default", "b", &keys[1], "new"));
+    cluster.wait_until_archived();
+
+    let log = cluster.primary().run(&["archive", "log", "default/b", "--url", &cluster.archive.url]);
+    assert_eq!(keys.each_ref().map(|key| log.matches(key).count()), [2, 3], "the archive log is wrong:\n{log}");
+    let copy = cluster.restore(&["--at", &before]);
+    let file = copy.data_dir.with_extension("jsonl");
+    copy.run(&["export", "default/b", "--to", file.to_str().unwrap()]);
+    cluster.primary().run(&["import", "jsonl", "--only-missing", file.to_str().unwrap()]);
+    let values = keys.map(|key| cluster.primary().run(&["get", "default/b", &key]).trim().to_owned());
+    assert_eq!(values, ["old", "new"], "the undo gave wrong values");
+}

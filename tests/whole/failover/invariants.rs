@@ -1,0 +1,152 @@
+//! What must be true after any episode, once its faults have ended.
+
+use std::collections::BTreeSet;
+
+use super::cluster::{Cluster, Episode, Period, trace};
+use super::load::Acknowledged;
+use super::node::Node;
+use crate::clients::json;
+use crate::conductor::End;
+use crate::support::{http_get, wait_until};
+
+/// Ends all faults, checks the invariants, and leaves a healthy cluster under load.
+pub fn check(cluster: &mut Cluster) {
+    trace("end all faults and check");
+    cluster.heal();
+    only_the_primary_accepts_writes(cluster);
+    cluster.load.pause();
+    let writes = cluster.load.writes_in(cluster.primary().place());
+    losses_are_permitted_and_reported(cluster, &writes);
+    cluster.wait_until_archived();
+    let contents = export(cluster.primary());
+    for index in cluster.others() {
+        standby_converges(cluster, index, &writes, &contents);
+    }
+    expect_same(&export(&cluster.restore(&[])), &contents).expect("a restore equals the primary");
+    no_problem_remains(cluster);
+    archive_is_sound(cluster);
+    for node in &cluster.nodes {
+        assert_eq!(node.log().lines().find(|line| line.contains("panicked")), None);
+    }
+    (cluster.replicated, cluster.episode) = (writes, Episode::default());
+    cluster.load.resume();
+}
+
+fn only_the_primary_accepts_writes(cluster: &Cluster) {
+    wait_until("only the primary accepts writes", || {
+        let writers: Vec<_> = (0..cluster.nodes.len()).filter(|&index| cluster.accepts_write(index)).collect();
+        if writers == [cluster.primary] { Ok(()) } else { Err(format!("nodes {writers:?} accept writes")) }
+    });
+    for (index, node) in cluster.nodes.iter().enumerate().filter(|(_, node)| !node.program.is_legacy) {
+        let (status, body) = http_get(node.place().http, "/writez", &[]);
+        assert_eq!(status, if index == cluster.primary { 200 } else { 503 }, "/writez of node {index}: {body}");
+    }
+}
+
+fn losses_are_permitted_and_reported(cluster: &Cluster, writes: &BTreeSet<u64>) {
+    assert_eq!(cluster.replicated.difference(writes).count(), 0, "writes that all servers had are lost");
+    let is_in = |periods: &[Period], write: &Acknowledged| periods.iter().any(|period| period.contains(write));
+    let mut lost = cluster.load.take_acknowledged();
+    let total = lost.len();
+    lost.retain(|write| !writes.contains(&write.number));
+    trace(format!("the primary lacks {} of {total} acknowledged writes", lost.len()));
+    lost.retain(|write| !is_in(&cluster.episode.may_be_destroyed, write));
+    if let Some(write) = lost.iter().find(|write| !is_in(&cluster.episode.may_be_stranded, write)) {
+        panic!("a write is lost that node {} acknowledged {:.1?} ago", write.node, write.received.elapsed());
+    }
+    if lost.is_empty() || cluster.has_legacy_node() {
+        return;
+    }
+    wait_until("the lost writes are reported as stranded, and can be restored", || {
+        for history in stranded_histories(cluster.primary()) {
+            let mut copy = cluster.spare_node();
+            // The former primary may still be uploading a base backup.
+            if copy.try_run(&["restore", "--from-archive", &cluster.archive.url, "--history", &history]).is_success {
+                copy.start(&[]);
+                let restored = cluster.load.writes_in(copy.place());
+                lost.retain(|write| !restored.contains(&write.number));
+            }
+        }
+        if lost.is_empty() { Ok(()) } else { Err(format!("{} writes are missing", lost.len())) }
+    });
+}
+
+/// The histories that `status` tells the operator to restore or dismiss, if the metric reports stranded writes too.
+fn stranded_histories(node: &Node) -> BTreeSet<String> {
+    if node.metric("stranded_writes").is_none_or(|count| count == 0.0) {
+        return BTreeSet::new();
+    }
+    let status = node.status().stdout;
+    let lines = status.lines().filter(|line| line.contains("PROBLEM") && line.contains("stranded"));
+    lines.flat_map(|line| line.split("--history ").skip(1)).map(|rest| rest[..16].to_owned()).collect()
+}
+
+/// A standby needs the operator only if it has writes that the primary lacks, and it must then report a problem.
+fn standby_converges(cluster: &mut Cluster, index: usize, writes: &BTreeSet<u64>, contents: &BTreeSet<String>) {
+    if !cluster.nodes[index].has_standby_key {
+        cluster.end(index, End::Stop);
+        cluster.start(index);
+    }
+    let (node, episode) = (&cluster.nodes[index], &cluster.episode);
+    let may_be_stuck = cluster.has_legacy_node() && (episode.has_new_history || episode.may_have_gap);
+    let needs_rebuild = wait_until(&format!("node {index} converges to the primary"), || {
+        let (own, status) = (cluster.load.writes_in(node.place()), node.status());
+        let (missing, extra) = (writes.difference(&own).count(), own.difference(writes).count());
+        // Some events make writes that the load does not track.
+        let is_stranded = !episode.may_be_stranded.is_empty() && status.stdout.contains("stranded");
+        match status.has_problem() {
+            true if extra > 0 || is_stranded || may_be_stuck => Ok(true),
+            false if own == *writes => expect_same(&export(node), contents).map(|()| false),
+            has_problem => Err(format!("{missing} missing writes, {extra} extra; reports a problem: {has_problem}")),
+        }
+    });
+    if needs_rebuild {
+        cluster.end(index, End::Stop);
+        cluster.delete_directory(index);
+        let history = cluster.legacy_history();
+        let env = history.as_deref().map(|history| ("OMBAK_STANDBY_OF_HISTORY", history));
+        cluster.start_with(index, env.as_slice());
+        expect_same(&export(&cluster.nodes[index]), contents).expect("a new standby equals the primary");
+    }
+}
+
+fn no_problem_remains(cluster: &Cluster) {
+    wait_until("no server reports a problem", || {
+        for history in stranded_histories(cluster.primary()) {
+            let Episode { may_be_stranded, may_be_destroyed, .. } = &cluster.episode;
+            assert!(may_be_stranded.len() + may_be_destroyed.len() > 0, "{history} is wrongly reported as stranded");
+            trace(format!("dismiss {history}"));
+            cluster.primary().run(&["archive", "dismiss", "--history", &history, "--url", &cluster.archive.url]);
+        }
+        cluster.nodes.iter().all(|node| !node.status().has_problem())
+    });
+}
+
+/// The archive has no damage, no unexplained gap, and at most one promotion from each history.
+fn archive_is_sound(cluster: &mut Cluster) {
+    let report = cluster.primary().try_run(&["archive", "verify", "--json", "--url", &cluster.archive.url]);
+    assert!(!report.stdout.is_empty(), "{report:?}");
+    let (verified, mut parents) = (json::parse(report.stdout.as_bytes()), BTreeSet::new());
+    for history in verified["histories"].as_array().unwrap() {
+        let [faults, gaps] = ["faults", "gaps_after"].map(|name| history[name].as_array().unwrap());
+        assert!(faults.iter().all(|fault| fault.as_str().unwrap().contains("has a gap")), "damage in {history}");
+        for gap in faults.iter().chain(gaps) {
+            let is_new = cluster.known_gaps.insert(gap.to_string());
+            assert!(!is_new || cluster.episode.may_have_gap, "unexplained gap in {history}");
+        }
+        if history["reason"] == "promotion" {
+            assert!(parents.insert(history["parent"].as_str().unwrap()), "two promotions from one primary: {verified}");
+        }
+    }
+}
+
+fn export(node: &Node) -> BTreeSet<String> {
+    node.run(&["export", "--to", "-"]).lines().map(str::to_owned).collect()
+}
+
+fn expect_same(found: &BTreeSet<String>, expected: &BTreeSet<String>) -> Result<(), String> {
+    match (expected.difference(found).next(), found.difference(expected).next()) {
+        (None, None) => Ok(()),
+        (missing, extra) => Err(format!("first missing object: {missing:?}, first extra object: {extra:?}")),
+    }
+}

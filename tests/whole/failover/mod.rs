@@ -1,0 +1,115 @@
+//! Failovers between a primary and two standbys that share an S3 archive, under a light write [`load`].
+//!
+//! A round starts a new cluster and runs a few episodes. In each episode, the seed selects some [`events`]. Then all
+//! faults end, and the [`invariants`] are checked. No promotion uses `--force`.
+
+mod cluster;
+mod events;
+mod invariants;
+mod link;
+mod load;
+mod node;
+#[path = "../../server/archive/s3.rs"]
+#[allow(dead_code, reason = "this test injects its faults in a proxy")]
+mod s3;
+mod writes;
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Instant;
+
+use fastrand::Rng;
+
+use self::cluster::{Cluster, Failover, trace};
+use self::node::Program;
+use crate::conductor::End;
+use crate::disk;
+use crate::settings::SETTINGS;
+use crate::support::{ombak, skip};
+
+/// The commands and routes that only these tests use, as [`crate::coverage`] names them.
+pub const USES: &str = "ombak archive log, ombak archive dismiss, route writez";
+
+const EPISODES_PER_ROUND: usize = 4;
+
+fn tested_program() -> Program {
+    Program::at(ombak().get_program())
+}
+
+fn with_cluster(program: &Program, node_count: usize, test: impl FnOnce(&mut Cluster)) {
+    let mut cluster = Cluster::new(program, node_count);
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        invariants::check(&mut cluster);
+        test(&mut cluster);
+    }));
+    if let Err(panic) = result {
+        cluster.print_diagnostics();
+        resume_unwind(panic);
+    }
+}
+
+fn planned_failover(cluster: &mut Cluster, to: usize) {
+    cluster.wait_until_archived();
+    cluster.fail_over(&[to], Failover::Planned);
+    invariants::check(cluster);
+}
+
+#[test]
+fn random_schedules_keep_the_invariants() {
+    if let Some(status) = disk::run_in_namespace("failover::random_schedules_keep_the_invariants") {
+        return assert!(status.success(), "the test failed in its namespace");
+    }
+    let (program, began, mut failovers) = (tested_program(), Instant::now(), 0);
+    let is_single_round = SETTINGS.duration.is_none() && SETTINGS.failovers == 0;
+    let is_done =
+        |failovers| failovers >= SETTINGS.failovers && began.elapsed() >= SETTINGS.duration.unwrap_or_default();
+    for seed in SETTINGS.seed.. {
+        println!("to repeat this round: {}", SETTINGS.command_for(seed, "random_schedules"));
+        let mut random = Rng::with_seed(seed);
+        with_cluster(&program, 3, |cluster| {
+            for _ in 0..EPISODES_PER_ROUND {
+                events::run_episode(cluster, &mut random.fork());
+                invariants::check(cluster);
+                if !is_single_round && is_done(failovers + cluster.failovers) {
+                    break;
+                }
+            }
+            failovers += cluster.failovers;
+        });
+        if is_done(failovers) {
+            break;
+        }
+    }
+    println!("{failovers} failovers in {} s", began.elapsed().as_secs());
+}
+
+#[test]
+fn failover_and_failback_lose_nothing() {
+    with_cluster(&tested_program(), 3, |cluster| {
+        planned_failover(cluster, 1);
+        planned_failover(cluster, 0);
+    });
+}
+
+#[test]
+fn servers_of_an_earlier_release_are_upgraded_one_at_a_time() {
+    let Some(earlier) = std::env::var_os("OMBAK_EARLIER_PROGRAM").map(Program::at) else {
+        return skip("OMBAK_EARLIER_PROGRAM is not set");
+    };
+    let upgrade = |cluster: &mut Cluster, index: usize| {
+        trace(format!("upgrade node {index}"));
+        cluster.end(index, End::Stop);
+        cluster.nodes[index].program = tested_program();
+        invariants::check(cluster);
+    };
+    for (first, has_mixed_failover) in [(1, false), (0, false), (1, true), (0, true)] {
+        println!("node {first} is upgraded first; failover between the releases: {has_mixed_failover}");
+        with_cluster(&earlier, 2, |cluster| {
+            upgrade(cluster, first);
+            if has_mixed_failover {
+                planned_failover(cluster, 1);
+            }
+            upgrade(cluster, 1 - first);
+            planned_failover(cluster, 1 - cluster.primary);
+        });
+    }
+}

@@ -1,0 +1,112 @@
+//! The kinds of writes in the load. To add one, add an entry to [`KINDS`].
+//!
+//! A failover may lose writes, and two servers may briefly accept them, so the sequential [`crate::model`] does not
+//! apply. Instead, each write has a unique number, is sent once, and leaves a trace from which its number can be read.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use ombak::message::generated::{DtValue, MapEntry};
+use ombak::message::{Reply, Request};
+
+use crate::clients::Outcome;
+use crate::clients::pbc::{Pbc, value_of};
+use crate::model::Value;
+use crate::program::Place;
+use crate::requests::{counter, fetch, get, in_counter, in_map, in_set, map, put, set, update};
+use crate::support::text;
+
+struct Kind {
+    writes_per_key: u64,
+    /// Sends the write with the given index, which is below `writes_per_key`, to a key.
+    write: fn(&mut Pbc, &str, u64) -> Outcome,
+    /// Returns the indexes of the writes that a key contains. Panics if one was applied twice or partially.
+    read: fn(&mut Pbc, &str) -> Outcome<Vec<u64>>,
+}
+
+/// Each increment sets one base-4 digit of a counter, so a repeated increment is visible.
+const COUNTER_DIGITS: u64 = 30;
+
+const KINDS: &[Kind] = &[
+    Kind {
+        writes_per_key: 200,
+        write: |client, key, index| {
+            let inner = in_map("inner", &[], &[in_set("members", &[&index.to_string()], &[])]);
+            send(client, &update("maps", key, map(&[], &[in_counter("visits", 1), in_map("outer", &[], &[inner])])))
+        },
+        read: |client, key| {
+            let fields = fetched(client, "maps", key)?.map_value;
+            let inner = field(&field(&fields, "outer").map_value, "inner");
+            let indexes = parsed(&field(&inner.map_value, "members").set_value);
+            assert_eq!(field(&fields, "visits").counter_value(), indexes.len() as i64, "map {key} has {indexes:?}");
+            Ok(indexes)
+        },
+    },
+    Kind {
+        writes_per_key: COUNTER_DIGITS,
+        write: |client, key, index| send(client, &update("counters", key, counter(1 << (2 * index)))),
+        read: |client, key| {
+            let value = fetched(client, "counters", key)?.counter_value();
+            let indexes: Vec<_> = (0..COUNTER_DIGITS).filter(|index| (value >> (2 * index)) & 1 == 1).collect();
+            let expected: i64 = indexes.iter().map(|index| 1_i64 << (2 * index)).sum();
+            assert_eq!(value, expected, "an increment of counter {key} was repeated");
+            Ok(indexes)
+        },
+    },
+    Kind {
+        writes_per_key: 200,
+        write: |client, key, index| send(client, &update("sets", key, set(&[&index.to_string()], &[]))),
+        read: |client, key| Ok(parsed(&fetched(client, "sets", key)?.set_value)),
+    },
+    Kind {
+        writes_per_key: 1,
+        write: |client, key, _| send(client, &put("default", "objects", key, key)),
+        read: |client, key| {
+            let reply = client.call(&get("default", "objects", key))?;
+            let Reply::Get(reply) = reply else { panic!("{reply:?}") };
+            match value_of(reply) {
+                Value::Absent => Ok(vec![]),
+                Value::Bytes(value) if value == key => Ok(vec![0]),
+                value => panic!("object {key} is {value:?}"),
+            }
+        },
+    },
+];
+
+const KIND_COUNT: u64 = KINDS.len() as u64;
+
+pub fn write(place: &Place, number: u64) -> Outcome {
+    let (kind, rank) = (&KINDS[(number % KIND_COUNT) as usize], number / KIND_COUNT);
+    (kind.write)(&mut Pbc::open(place)?, &(rank / kind.writes_per_key).to_string(), rank % kind.writes_per_key)
+}
+
+/// Returns the numbers of the writes that a server contains, given how many were sent.
+pub fn read_all(place: &Place, sent: u64) -> Outcome<BTreeSet<u64>> {
+    let (mut client, mut numbers) = (Pbc::open(place)?, BTreeSet::new());
+    for (offset, kind) in (0..).zip(KINDS) {
+        for key in 0..=sent / KIND_COUNT / kind.writes_per_key {
+            let indexes = (kind.read)(&mut client, &key.to_string())?;
+            numbers.extend(indexes.iter().map(|index| (key * kind.writes_per_key + index) * KIND_COUNT + offset));
+        }
+    }
+    Ok(numbers)
+}
+
+fn send(client: &mut Pbc, request: &Request) -> Outcome {
+    client.call(request).map(drop)
+}
+
+fn fetched(client: &mut Pbc, bucket_type: &str, key: &str) -> Outcome<DtValue> {
+    match client.call(&fetch(bucket_type, key))? {
+        Reply::DtFetch(reply) => Ok(reply.value.unwrap_or_default()),
+        reply => panic!("{reply:?}"),
+    }
+}
+
+fn field(fields: &[MapEntry], name: &str) -> MapEntry {
+    fields.iter().find(|entry| entry.field.name() == name.as_bytes()).cloned().unwrap_or_default()
+}
+
+fn parsed(members: &[Bytes]) -> Vec<u64> {
+    members.iter().map(|member| text(member).parse().unwrap()).collect()
+}
