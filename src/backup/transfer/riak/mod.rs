@@ -9,7 +9,6 @@ mod reader;
 mod search;
 mod settings;
 mod source;
-mod spool;
 mod stop;
 mod survey;
 mod verify;
@@ -30,9 +29,9 @@ use self::job::Job;
 use self::names::type_text;
 use self::plan::{Sizes, Tally, counted};
 use self::source::Link;
-use self::spool::Sorted;
 use self::stop::{Stop, TYPES_MAX};
 use self::survey::Survey;
+use crate::backup::spool::Sorted;
 use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::printable;
 use crate::engine::{EngineError, FOLLOWING_LEASE, Topic};
@@ -42,7 +41,7 @@ use crate::support::telemetry::task;
 pub(crate) use self::job::Target;
 pub(crate) use self::names::{KEY_LINE_BYTES_MAX, object_text, parse_line};
 pub(crate) use self::plan::{Access, Event, LISTINGS_DEFAULT, Mode, Plan, Tls};
-pub(crate) use self::spool::{LISTINGS_MAX, Spool};
+pub(crate) use crate::backup::spool::{LISTINGS_MAX, Spool};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// So many events wait for a command that is slow. Then the import waits.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::spool::LISTINGS_MAX;
+use crate::backup::spool::LISTINGS_MAX;
 
 /// The options of an import.
 #[derive(Clone, Serialize, Deserialize)]

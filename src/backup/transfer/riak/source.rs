@@ -11,11 +11,11 @@ use tokio::time::{sleep, timeout};
 use zeroize::Zeroizing;
 
 use super::plan::Access;
-use super::spool::Spool;
 use super::stop::Stop;
 use crate::api::pbc::client::{Client, ClientError, Entry, Listing, Login, Request, RpbContent, RpbGetReq, RpbGetResp};
 use crate::api::pbc::message::generated::extended::RpbBucketProps;
 use crate::api::pbc::message::generated::{RpbGetBucketReq, RpbGetBucketTypeReq, RpbYokozunaIndex};
+use crate::backup::spool::Spool;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::quorum::Quorum;
 use crate::support::tls::{TlsClient, TlsClientFiles, TlsError};

@@ -1,5 +1,6 @@
-//! Sorts names in a temporary file, and drops those that come twice. A listing can then end long before its keys are
-//! read, and their number does not count in memory.
+//! Job: sort and deduplicate any number of object names in a temporary file.
+//! Knows: names, and a directory.
+//! Must not know: where the names come from, stores.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -55,7 +56,7 @@ impl Spool {
     }
 
     /// Adds a name, which may come from the listing of this number.
-    pub(super) fn push_listed(&mut self, bucket: &BucketName, key: &[u8], listing: Option<u8>) -> io::Result<()> {
+    pub(crate) fn push_listed(&mut self, bucket: &BucketName, key: &[u8], listing: Option<u8>) -> io::Result<()> {
         let mut record = Vec::with_capacity(8 + bucket.bucket_type.len() + bucket.bucket.len() + key.len());
         put_bytes(&bucket.bucket_type, &mut record);
         put_bytes(&bucket.bucket, &mut record);
@@ -88,7 +89,7 @@ impl Spool {
 
 impl Sorted {
     /// Reads the names, from the first one on.
-    pub(super) fn names(&self) -> io::Result<Names> {
+    pub(crate) fn names(&self) -> io::Result<Names> {
         let run = |left: &Range<u64>| BufReader::new(Run { file: self.file.clone(), left: left.clone() });
         let mut names = Names { runs: self.runs.iter().map(run).collect(), firsts: BinaryHeap::new() };
         (0..names.runs.len()).try_for_each(|run| names.read_first(run))?;
@@ -111,7 +112,7 @@ impl Read for Run {
 }
 
 /// Merges the runs.
-pub(super) struct Names {
+pub(crate) struct Names {
     runs: Vec<BufReader<Run>>,
     /// The next record of each run that has one.
     firsts: BinaryHeap<Reverse<(Record, usize)>>,
@@ -131,12 +132,12 @@ impl Names {
     }
 
     /// The next name. Other tasks get their turn in between.
-    pub(super) async fn next(&mut self) -> io::Result<Option<ObjectName>> {
+    pub(crate) async fn next(&mut self) -> io::Result<Option<ObjectName>> {
         Ok(self.next_listed().await?.map(|(name, _)| name))
     }
 
     /// The same, with the number of listings that have it.
-    pub(super) async fn next_listed(&mut self) -> io::Result<Option<(ObjectName, u32)>> {
+    pub(crate) async fn next_listed(&mut self) -> io::Result<Option<(ObjectName, u32)>> {
         tokio::task::coop::consume_budget().await;
         let mut all = 0_u32;
         while let Some(Reverse(((record, listings), run))) = self.firsts.pop() {
