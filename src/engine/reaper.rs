@@ -8,7 +8,7 @@ use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -219,11 +219,18 @@ where
     /// Searches the store now, and again whenever tombstones were missed. It never ends.
     async fn of_store(&self, wake: &mpsc::WeakSender<()>) {
         loop {
+            // A primary that becomes a standby receives tombstones without queueing them.
+            let abilities = self.removers.store.abilities();
+            abilities.unfenced().await;
+            let fenced = OptionFuture::from(abilities.fence.map(|fence| fence.next_change()));
             match self.search(wake).await {
                 Ok(()) | Err(StoreError::Closed) => {}
                 Err(error) => tracing::warn!(%error, "the search for tombstones has failed"),
             }
-            self.waiting.missed.notified().await;
+            tokio::select! {
+                () = self.waiting.missed.notified() => {}
+                Some(()) = fenced => {}
+            }
             sleep(self.waiting.delay.max(SEARCH_PAUSE_MIN)).await;
         }
     }

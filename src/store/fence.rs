@@ -56,6 +56,12 @@ impl Fence {
         self.cause.send_replace(None);
     }
 
+    /// Resolves when the fence is next opened or closed after this call.
+    pub(crate) fn next_change(&self) -> impl Future<Output = ()> + use<> {
+        let mut cause = self.cause.subscribe();
+        async move { drop(cause.changed().await) }
+    }
+
     /// Waits until it is open.
     pub(crate) async fn opened(&self) {
         drop(self.cause.subscribe().wait_for(Option::is_none).await);
