@@ -9,16 +9,16 @@ use tokio::time::sleep;
 
 use super::clock::HybridClock;
 use super::{Engine, Inner, decode_bucket_record};
-use crate::domain::cell::Cell;
+use crate::domain::cell::{Cell, Path};
 use crate::domain::delta::Delta;
 use crate::domain::floor::Floor;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::key::ObjectName;
 use crate::domain::presence::presence_of;
 use crate::domain::quorum::Level;
-use crate::domain::selection::Selection;
+use crate::domain::selection::{LiveCells, Selection};
 use crate::store::write_budget::WritePermit;
-use crate::store::{Demand, Store};
+use crate::store::{CellPages, Demand, Store};
 use crate::support::receipt::{Receipt, StoreError};
 
 /// How often a write is tried while a database is overloaded or away. The same cells may be written twice.
@@ -69,8 +69,44 @@ impl Loader {
     /// Merges the write of a request, which the store may have had before. If the store cannot take it at once, it gets
     /// it in parts, the floors first.
     pub(crate) async fn merge(&self, name: &ObjectName, delta: &Delta) -> Result<(), StoreError> {
-        let mut parts = match self.write(name, &delta.puts, &delta.floors, false).await {
-            Err(StoreError::TooLarge { .. }) => vec![(&delta.puts[..], &[][..]), (&[], &delta.floors[..])],
+        self.write_or_split(name, &delta.puts, &delta.floors, false).await
+    }
+
+    /// Like [`merge`](Self::merge), for cells that may lack the presence cells of their fields.
+    pub(crate) async fn merge_part(
+        &self,
+        name: &ObjectName,
+        cells: &[Cell],
+        floors: &[Floor],
+    ) -> Result<(), StoreError> {
+        self.write_or_split(name, cells, floors, true).await
+    }
+
+    /// Reads an object's siblings and root presence, possibly without large values, and opens its data type, if any.
+    pub(crate) async fn stored_cells(
+        &self,
+        name: &ObjectName,
+    ) -> Result<(LiveCells, Option<Box<dyn CellPages>>), StoreError> {
+        let read = || async {
+            let receipt = &mut Receipt::default();
+            let values = self.store.inspect(name, demand(), receipt).await?.values.cells;
+            if values.data_type_clock().is_empty() {
+                return Ok((values, None));
+            }
+            Ok((values, Some(self.store.open_object(name, Path::root(), None, demand(), receipt).await?.pages)))
+        };
+        self.repeated(read).await
+    }
+
+    async fn write_or_split(
+        &self,
+        name: &ObjectName,
+        cells: &[Cell],
+        floors: &[Floor],
+        is_part: bool,
+    ) -> Result<(), StoreError> {
+        let mut parts = match self.write(name, cells, floors, is_part).await {
+            Err(StoreError::TooLarge { .. }) => vec![(cells, &[][..]), (&[], floors)],
             written => return written,
         };
         while let Some((cells, floors)) = parts.pop() {
@@ -133,21 +169,21 @@ impl Loader {
         written
     }
 
-    async fn repeated<F: Future<Output = Result<(), StoreError>>>(
+    async fn repeated<T, F: Future<Output = Result<T, StoreError>>>(
         &self,
-        commit: impl Fn() -> F,
-    ) -> Result<(), StoreError> {
-        let mut written = commit().await;
+        request: impl Fn() -> F,
+    ) -> Result<T, StoreError> {
+        let mut result = request().await;
         for attempt in 1..ATTEMPTS_MAX {
-            match written {
+            match result {
                 Err(StoreError::NotGranted) => self.clock.give_up(),
                 Err(StoreError::Unavailable { .. } | StoreError::Unanswered { .. } | StoreError::Overloaded) => {}
                 _ => break,
             }
             sleep(PAUSE * attempt).await;
-            written = commit().await;
+            result = request().await;
         }
-        written
+        result
     }
 
     fn note_write(&self, name: &ObjectName) {

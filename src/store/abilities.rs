@@ -83,6 +83,8 @@ pub(crate) trait BulkLoad {
 /// Removes the values of an object that have lost a race between two servers.
 pub(crate) type ResolveRace = dyn Fn(ObjectName) -> StoreFuture<'static, ()> + Send + Sync;
 
+pub(crate) type VisitName<'a> = &'a mut (dyn FnMut(ObjectName) -> Result<(), StoreError> + Send);
+
 /// Writes in several steps, so a server that crashes can leave a stale key in listings and indexes.
 pub(crate) trait Recovery: Sync {
     /// Call this before the first write, so that other servers can notice a crash of this one.
@@ -93,6 +95,13 @@ pub(crate) trait Recovery: Sync {
 
     /// Removes what unfinished writes of any server have left, until the store is closed.
     fn run<'a>(&'a self, resolve: &'a ResolveRace) -> BoxFuture<'a, ()>;
+
+    /// Visits the names of stored objects, including those with only tombstones, which listings and snapshots omit. It
+    /// skips names that the store has truncated, and may visit names without an object.
+    ///
+    /// # Errors
+    /// When the scan or the visitor fails.
+    fn scan_objects<'a>(&'a self, visit: VisitName<'a>) -> StoreFuture<'a, ()>;
 
     /// Notes that a write may have lost or won a race, which this server will resolve in about a minute.
     fn note_postponed(&self);

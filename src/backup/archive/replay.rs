@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::error::ArchiveError;
 use super::names::Point;
-use super::plan::Plan;
+use super::plan::{Limit, Plan};
 use super::segment::{SegmentReader, Write, download};
 use super::time::Moment;
 use crate::backup::dump::Target;
@@ -46,7 +46,7 @@ pub(crate) struct Replay {
     pub(super) target: Target,
     pub(super) maps: MapTarget,
     /// The last position of each partition here, once it is known.
-    positions: BTreeMap<Partition, u64>,
+    pub(super) positions: BTreeMap<Partition, u64>,
     /// Whether the store is Cassandra.
     is_shared: bool,
     /// Whether the store may have some writes of the next segment.
@@ -65,24 +65,33 @@ impl Replay {
         Self { target, maps, positions, is_shared, may_repeat, latest, has_changed_settings, has_left_out_maps }
     }
 
-    /// Makes the writes that follow the base of a plan. `reached` hears of their number so far. Returns the time of the last.
-    pub(crate) async fn of_plan(&mut self, plan: &Plan, reached: impl Fn(u64)) -> Result<Moment, ArchiveError> {
-        let (mut at, mut downloads) = (plan.base, download(&plan.history, plan.segments.clone()));
-        let made = |at: Point| reached(at.position - plan.base.position);
-        while let Some(segment) = downloads.try_next().await? {
-            at = self.of_segment(segment, at, plan.until, &made).await?;
+    /// Applies the writes that follow the base of a plan, and reports their number so far to `reached`. Returns the
+    /// last point in the plan's last leg.
+    pub(crate) async fn of_plan(&mut self, plan: &Plan, reached: impl Fn(u64)) -> Result<Point, ArchiveError> {
+        let (mut at, mut applied) = (plan.base, 0);
+        for leg in &plan.legs {
+            at = Point { time: at.time.max(leg.from.time), ..leg.from };
+            let mut downloads = download(&leg.history, leg.segments.clone());
+            let made = |at: Point| reached(applied + (at.position - leg.from.position));
+            while let Some(segment) = downloads.try_next().await? {
+                at = self.of_segment(segment, at, leg.until, &made).await?;
+            }
+            applied += at.position - leg.from.position;
         }
-        Ok(at.time)
+        Ok(at)
     }
 
-    /// Makes the writes after `at`, up to a time. `made` hears how far it is. Returns the position and the time of the last one.
+    /// Applies the writes after `at` up to a limit, and reports its progress to `made`. Returns the point of the last
+    /// write, or `at` if there was none.
     pub(super) async fn of_segment(
         &mut self,
         mut segment: SegmentReader,
         mut at: Point,
-        until: Moment,
+        until: Limit,
         made: impl Fn(Point),
     ) -> Result<Point, ArchiveError> {
+        // The server may have been a primary since the last segment.
+        self.positions.clear();
         loop {
             let (mut writes, mut bytes) = (Vec::new(), 0);
             while bytes < BATCH_BYTES
@@ -93,9 +102,11 @@ impl Replay {
             if bytes == 0 {
                 return Ok(at);
             }
-            writes.retain(|(position, time, _)| *position > at.position && *time <= until);
+            writes.retain(|(position, time, _)| {
+                *position > at.position && *position <= until.position && *time <= until.time
+            });
             if let Some((position, time, _)) = writes.last() {
-                (at.position, at.time) = (*position, at.time.max(*time));
+                at = Point { position: *position, time: at.time.max(*time), run: segment.segment.end.run };
             }
             self.make(writes).await?;
             made(at);
@@ -138,7 +149,7 @@ impl Replay {
         Ok(self.target.loader.load_used_keys(&used_keys).await?)
     }
 
-    fn takes_record(&self, name: &[u8]) -> bool {
+    pub(super) fn takes_record(&self, name: &[u8]) -> bool {
         records::is_dumped(name)
             || (records::is_replayed(name) && matches!(self.maps, MapTarget::Store { only: None, .. }))
     }
@@ -161,8 +172,7 @@ impl Replay {
         if !self.is_shared || deltas.is_empty() {
             return in_order(deltas).await;
         }
-        // Cassandra takes no floor of the future, and after a crash the clock of a server is some seconds ahead.
-        sleep(Duration::from_micros(self.latest.0.saturating_sub(Moment::now().0))).await;
+        self.wait_for_clock().await;
         let mut of_objects = HashMap::<_, Vec<_>>::new();
         for (name, delta) in deltas {
             of_objects.entry(name.clone()).or_default().push((name, delta));
@@ -171,7 +181,14 @@ impl Replay {
         stream::iter(writes).buffer_unordered(target.writes_max).try_collect().await
     }
 
-    async fn make_map(&mut self, mut delta: MapDelta) -> Result<(), ArchiveError> {
+    /// Cassandra limits floors to the current time, and the primary's clock is some seconds ahead after a crash.
+    pub(super) async fn wait_for_clock(&self) {
+        if self.is_shared {
+            sleep(Duration::from_micros(self.latest.0.saturating_sub(Moment::now().0))).await;
+        }
+    }
+
+    pub(super) async fn make_map(&mut self, mut delta: MapDelta) -> Result<(), ArchiveError> {
         let has_keys = delta.entries.iter().any(|(_, entry)| entry.value.is_some());
         let store = match &self.maps {
             MapTarget::Store { partitions, .. } if *partitions != delta.partitions => {

@@ -21,18 +21,18 @@ const BATCH_ITEMS_MAX: usize = 1000;
 
 /// The next items of a dump.
 #[derive(Default)]
-pub(super) struct Batch {
-    pub(super) map_entries: Vec<PartitionEntry>,
-    pub(super) settings: Vec<Setting>,
+pub(crate) struct Batch {
+    pub(crate) map_entries: Vec<PartitionEntry>,
+    pub(crate) settings: Vec<Setting>,
     /// A large object goes on in the next batches.
-    pub(super) objects: Vec<(ObjectName, Vec<Cell>)>,
-    pub(super) used_keys: Vec<UsedKey>,
+    pub(crate) objects: Vec<(ObjectName, Vec<Cell>)>,
+    pub(crate) used_keys: Vec<UsedKey>,
     /// The last batch of a sound dump has this.
-    pub(super) summary: Option<Summary>,
+    pub(crate) summary: Option<Summary>,
 }
 
 /// Reads until the dump ends, fails, or the receiver is dropped.
-pub(super) fn read_ahead(
+pub(crate) fn read_ahead(
     reader: Reader<impl Read + Send + 'static>,
 ) -> Result<mpsc::Receiver<Result<Batch, DumpError>>, DumpError> {
     let (batches, receiver) = mpsc::channel(1);

@@ -39,6 +39,6 @@ pub(super) fn shown(name: &[u8]) -> String {
     quoted(name).escape_debug().to_string()
 }
 
-pub(super) fn shown_object(name: &ObjectName) -> String {
+pub(crate) fn shown_object(name: &ObjectName) -> String {
     format!("the key \"{}\" in {}/{}", shown(&name.key), shown(&name.bucket.bucket_type), shown(&name.bucket.bucket))
 }

@@ -14,12 +14,14 @@ mod restore;
 mod summary;
 mod writer;
 
+pub(crate) use self::batches::{Batch, read_ahead};
 pub use self::blocks::BlockWriter;
 pub(crate) use self::blocks::VERSION;
 pub use self::error::DumpError;
+pub(crate) use self::error::shown_object;
 pub(crate) use self::last_backup::{last_backup_seconds, note_backup};
 pub(crate) use self::reader::Reader;
 pub use self::reader::verify;
-pub(crate) use self::restore::{Target, check_empty, load, note_copy};
+pub(crate) use self::restore::{Target, check_empty, load, map_delta, note_copy};
 pub use self::summary::Summary;
 pub(crate) use self::writer::{Backup, Chunk, Progress};

@@ -45,9 +45,9 @@ pub(super) enum Item {
 }
 
 /// A record of the store.
-pub(super) struct Setting {
-    pub(super) name: Bytes,
-    pub(super) value: Bytes,
+pub(crate) struct Setting {
+    pub(crate) name: Bytes,
+    pub(crate) value: Bytes,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -69,10 +69,10 @@ pub(crate) struct Reader<R> {
     path: Path,
     /// An item that was read too early.
     ahead: Option<Item>,
-    pub(super) partitions: BTreeMap<Partition, PartitionState>,
+    pub(crate) partitions: BTreeMap<Partition, PartitionState>,
     /// The numbers of the partitions whose entries are passed over.
     pub(super) left_out: BTreeSet<u32>,
-    pub(super) summary: Summary,
+    pub(crate) summary: Summary,
 }
 
 impl<R: Read> Reader<R> {

@@ -95,7 +95,7 @@ fn advance<'a>(
     Some(state)
 }
 
-fn map_delta(
+pub(crate) fn map_delta(
     &PartitionState { partition, partitions, numbers, .. }: &PartitionState,
     entries: &[PartitionEntry],
 ) -> MapDelta {

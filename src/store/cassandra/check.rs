@@ -112,13 +112,9 @@ impl Writer {
     }
 
     async fn check_object(&self, partition: &Partition) -> Result<Checked, StoreError> {
-        let Some((bucket, [Part::Blob(key)])) = whole_bucket(partition) else {
+        let Some(name) = whole_name(partition) else {
             return Ok(Checked { unchecked: 1, ..Checked::default() });
         };
-        if key.len() > NAME_BYTES_KEPT {
-            return Ok(Checked { unchecked: 1, ..Checked::default() });
-        }
-        let name = ObjectName { bucket, key: key.clone() };
         let effort = self.effort_to_check();
         let found = self.reader.find(&name, &Selection::values(), false, effort).await?;
         if !found.cells.iter().any(is_living) {
@@ -202,6 +198,12 @@ pub(super) fn whole_bucket(partition: &Partition) -> Option<(BucketName, &[Part]
     let [Part::Blob(bucket_type), Part::Blob(bucket), more @ ..] = &partition.key[..] else { return None };
     let is_whole = bucket_type.len() <= NAME_BYTES_KEPT && bucket.len() <= NAME_BYTES_KEPT;
     is_whole.then(|| (BucketName { bucket_type: bucket_type.clone(), bucket: bucket.clone() }, more))
+}
+
+/// The name of the object in a partition. `None` if a part of it was truncated.
+pub(super) fn whole_name(partition: &Partition) -> Option<ObjectName> {
+    let (bucket, [Part::Blob(key)]) = whole_bucket(partition)? else { return None };
+    (key.len() <= NAME_BYTES_KEPT).then(|| ObjectName { bucket, key: key.clone() })
 }
 
 /// The bucket and the index of a partition of entries. `None` if a name was cut.

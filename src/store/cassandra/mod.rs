@@ -204,7 +204,6 @@ pub struct CassandraStore {
     keys: Arc<KeyTable>,
     heartbeat: Heartbeat,
     is_closed: Arc<AtomicBool>,
-    fence: Option<Arc<Fence>>,
 }
 
 impl CassandraStore {
@@ -273,12 +272,14 @@ impl CassandraStore {
         task::spawn("what checks the clock", check_clock(Arc::downgrade(&reader), options.lease / 5));
         task::spawn("what publishes the progress", publish_progress(Arc::downgrade(&reader), writes_ended));
         task::spawn("what follows the records", records::follow(Arc::downgrade(&records), records.checks.clone()));
-        Ok(Self { identity, options, reader, writer, records, claims, keys, heartbeat, is_closed, fence: None })
+        Ok(Self { identity, options, reader, writer, records, claims, keys, heartbeat, is_closed })
     }
 
     /// The same store behind a fence.
-    pub(crate) fn behind(mut self, fence: Option<Arc<Fence>>) -> Self {
-        self.fence = fence;
+    pub(crate) fn behind(self, fence: Option<Arc<Fence>>) -> Self {
+        if let Some(fence) = fence {
+            self.writer.fence.get_or_init(|| fence);
+        }
         self
     }
 
@@ -489,7 +490,7 @@ impl StoreBase for CassandraStore {
         Abilities {
             shared_records: Some(&*self.records),
             recovery: Some(&self.heartbeat),
-            fence: self.fence.as_ref(),
+            fence: self.writer.fence.get(),
             ages: None,
             used_keys: Some(self),
             change_log: Some(&self.writer.changes),

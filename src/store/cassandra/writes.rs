@@ -1,7 +1,7 @@
 //! Writes objects in four steps: the name, the new index entries, the object itself, and the removal of old index
 //! entries. Each step is complete before the next one begins. The entry of a change feed comes before them all.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -30,6 +30,7 @@ use crate::domain::dot::{Dot, Time};
 use crate::domain::feed::InFeeds;
 use crate::domain::floor::FloorTarget;
 use crate::domain::key::ObjectName;
+use crate::store::Fence;
 use crate::support::receipt::StoreError;
 use crate::support::telemetry::task;
 
@@ -70,6 +71,7 @@ pub(super) struct Writer {
     pub(super) unfinished: Unfinished,
     pub(super) doubts: Doubts,
     pub(super) changes: SharedLog,
+    pub(super) fence: OnceLock<Arc<Fence>>,
     places: Places,
     cleaner: Cleaner,
     tidying: Arc<Semaphore>,
@@ -105,9 +107,16 @@ impl Writer {
             unfinished: Unfinished::new(),
             doubts: Doubts::default(),
             changes,
+            fence: OnceLock::new(),
             places: Places::new(options.remembered_max),
             tidying: Arc::new(Semaphore::new(TIDIED_MAX)),
         }
+    }
+
+    /// A standby repeats a failed write with the same timestamps, so deleting that write's index entries or chunks would
+    /// hide them permanently. Cleanup therefore waits until the promotion.
+    pub(super) fn is_standby(&self) -> bool {
+        self.fence.get().is_some_and(|fence| fence.cause().is_some())
     }
 
     /// For this time, the value of a failed write may still appear, and it needs its index entries.
@@ -289,6 +298,9 @@ impl Writer {
     fn tidy_up(self: &Arc<Self>, name: ObjectName, traces: Traces, delay: Duration) {
         if !traces.is_named && traces.entries.is_empty() && traces.chunks.is_none() {
             return;
+        }
+        if self.is_standby() {
+            return self.unfinished.abandon(traces.dot.time);
         }
         let Some(tidying) = self.begin_tidying(traces.dot.time) else { return };
         let writer = self.clone();

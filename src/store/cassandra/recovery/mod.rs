@@ -19,13 +19,15 @@ use futures_util::future::{BoxFuture, join};
 use tokio::time::sleep;
 
 use self::unfinished::{NEVER, Unfinished};
+use super::check::whole_name;
 use super::clock::later;
-use super::database::{Change, Mutation, Part, Row, RowKey, Slice};
+use super::database::{Change, Mutation, Part, Row, RowKey, Slice, Table};
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows;
 use super::sections::SERVERS;
 use super::writes::Writer;
 use crate::domain::dot::Time;
+use crate::store::abilities::VisitName;
 use crate::store::{Recovery, ResolveRace, StoreFuture};
 use crate::support::receipt::StoreError;
 
@@ -177,6 +179,9 @@ impl Recovery for Heartbeat {
         };
         let recovering = async {
             while self.pause().await {
+                if self.writer.is_standby() {
+                    continue;
+                }
                 let Ok(rows) = self.rows().await else { continue };
                 if let Err(error) = self.recover(&rows, resolve).await {
                     tracing::warn!(%error, again_in = ?RETRY_PAUSE, "the sweep has failed");
@@ -186,6 +191,20 @@ impl Recovery for Heartbeat {
         };
         Box::pin(async {
             join(beating, recovering).await;
+        })
+    }
+
+    fn scan_objects<'a>(&'a self, visit: VisitName<'a>) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            let mut after = None;
+            loop {
+                let (partitions, next) = self.writer.partitions(Table::Objects, after).await?;
+                partitions.iter().filter_map(whole_name).try_for_each(&mut *visit)?;
+                after = next;
+                if after.is_none() {
+                    return Ok(());
+                }
+            }
         })
     }
 
