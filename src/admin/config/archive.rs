@@ -27,13 +27,14 @@ impl ArchiveUrl {
                 _ => Err("the path must be UTF-8 without control characters".to_owned()),
             },
             Some(("file", _)) => {
-                Err("needs an absolute path and so three slashes, as in file:///var/backups".to_owned())
+                Err("must have an absolute path, with three slashes as in file:///var/backups".to_owned())
             }
             Some(("s3", place)) => {
                 let place = place.strip_suffix('/').unwrap_or(place);
                 if !place.split('/').all(|part| is_plain(part) && !matches!(part, "" | "." | "..")) {
                     return Err(
-                        "the bucket and the parts of the prefix may have only letters, digits and .-_=".to_owned()
+                        "the bucket name and each component of the prefix must consist of letters, digits and .-_="
+                            .to_owned(),
                     );
                 }
                 let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
@@ -48,7 +49,7 @@ impl ArchiveUrl {
 pub(crate) fn parse_history(text: &str) -> Result<u64, String> {
     let is_name = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let number = u64::from_str_radix(text, 16).ok().filter(|_| is_name);
-    number.ok_or_else(|| "must be 16 hexadecimal digits, as `ombak archive status` shows them".to_owned())
+    number.ok_or_else(|| "must be 16 hexadecimal digits, as shown by `ombak archive status`".to_owned())
 }
 
 pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'static str, String)> {
@@ -74,16 +75,16 @@ pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), (&'stati
     let is_standby = !extra.standby_of_archive.is_empty();
     match () {
         () if !extra.archive_url.is_empty() && config.store != StoreKind::Embedded => {
-            refuse("archive_url", "is for the embedded store: over Cassandra, use `ombak backup`")
+            refuse("archive_url", "requires the embedded store; with Cassandra, use `ombak backup`")
         }
         () if is_standby && extra.is_member() => {
             refuse("standby_of_archive", "a member of a group cannot be a standby")
         }
         () if !is_standby && !extra.standby_of_history.is_empty() => {
-            refuse("standby_of_history", "needs standby_of_archive")
+            refuse("standby_of_history", "requires standby_of_archive")
         }
         () if !is_standby && extra.standby_without_atomix_maps => {
-            refuse("standby_without_atomix_maps", "needs standby_of_archive")
+            refuse("standby_without_atomix_maps", "requires standby_of_archive")
         }
         () if extra.archive_s3_instance_role && !extra.archive_s3_credentials_file.as_os_str().is_empty() => {
             refuse("archive_s3_instance_role", "cannot be used together with archive_s3_credentials_file")

@@ -4,8 +4,9 @@ use std::io;
 
 use super::error::ServerError;
 use super::sockets::Sockets;
-use crate::admin::config::{Config, StoreKind};
+use crate::admin::config::{Settings, StoreKind};
 use crate::admin::control::ControlServer;
+use crate::backup::archive::Storage;
 use crate::store::embedded::{OpenError, open_files_max};
 
 /// The greatest number of connections to the listener for health and metrics.
@@ -35,7 +36,8 @@ impl ConnectionLimits {
     ///
     /// # Errors
     /// When not even one connection of each group fits.
-    pub(super) fn new(config: &Config, sockets: &Sockets) -> Result<Self, ServerError> {
+    pub(super) fn new(settings: &Settings, sockets: &Sockets) -> Result<Self, ServerError> {
+        let config = &settings.config;
         let wanted = Self {
             riak: config.connections_max,
             grpc: if sockets.grpc.is_some() { config.grpc_connections_max } else { 0 },
@@ -49,10 +51,11 @@ impl ConnectionLimits {
             StoreKind::Embedded => usize::try_from(open_files_max()).unwrap_or(usize::MAX),
             StoreKind::Cassandra => FOR_CLUSTER_MAX.min(limit / 2),
         };
+        let for_downloads = if settings.extra.standby_of_archive.is_empty() { 0 } else { Storage::descriptors_max() };
         // The parent process may have passed on any number of them.
         let open = std::fs::read_dir("/dev/fd").map_or(SPARE + sockets.count(), Iterator::count);
         // Each listener also holds one connection that waits for its turn.
-        let free = limit.saturating_sub(for_store).saturating_sub(open + sockets.count() + SPARE);
+        let free = limit.saturating_sub(for_store).saturating_sub(open + sockets.count() + for_downloads + SPARE);
         let too_few = format!("the system allows only {limit} open files (`ulimit -n`)");
         let limits = wanted.within(free).ok_or_else(|| refused(io::Error::other(too_few.clone())))?;
         if limits != wanted {

@@ -40,7 +40,7 @@ impl Preflight {
             .for_each(|warning| tracing::warn!(target: "ombak::server::preflight", "{warning}"));
         let files = GuardFiles::read(config).await?;
         let sockets = Sockets::bind(effective).await?;
-        let limits = ConnectionLimits::new(config, &sockets)?;
+        let limits = ConnectionLimits::new(effective, &sockets)?;
         Ok(Self { files, sockets, limits })
     }
 }

@@ -66,7 +66,7 @@ impl Manifest {
         mut backup: Backup,
         uploaded: impl Fn(u64),
     ) -> Result<Self, ArchiveError> {
-        let failed = |error: io::Error| ArchiveError::Refused(format!("a base cannot be made: {error}"));
+        let failed = |error: io::Error| ArchiveError::Refused(format!("cannot create a base backup: {error}"));
         let ((full, mut cut), mut parts) = (mpsc::channel(1), Vec::new());
         let compression = async {
             let mut blocks = BlockWriter::new(Cutter { part: Vec::new(), full }).map_err(failed)?;
@@ -94,7 +94,7 @@ impl Manifest {
     pub(super) async fn get(history: &History, base: Point) -> Result<Self, ArchiveError> {
         match history.get_json::<Self>(&base.manifest_key()).await.map_err(|error| with_remedy(error, base))? {
             Some(manifest @ Self { format: FORMAT, .. }) => Ok(manifest),
-            Some(_) => Err(history.fault(&base.manifest_key(), "comes from a later release")),
+            Some(_) => Err(history.fault(&base.manifest_key(), "was written by a later release")),
             None => Err(history.fault(&base.manifest_key(), "is missing")),
         }
     }
@@ -112,6 +112,13 @@ impl Manifest {
             }
         }
         Ok(manifest)
+    }
+
+    /// Reads one byte of a base backup. A lifecycle rule can move the parts to cold storage, where they are still listed.
+    pub(super) async fn check_readable(history: &History, base: Point) -> Result<(), ArchiveError> {
+        let key = base.part_key(0);
+        let fault = history.storage().read_fault(&format!("{}/{key}", history.name())).await?;
+        fault.map_or(Ok(()), |fault| Err(history.fault(&key, fault)))
     }
 
     /// The dump, for a thread that may block. The runtime must run meanwhile.
@@ -141,7 +148,7 @@ impl Manifest {
 
 fn with_remedy(mut error: ArchiveError, base: Point) -> ArchiveError {
     if let ArchiveError::Piece { fault, .. } = &mut error {
-        *fault += &format!(" (if you delete {}, a restore begins with the base before it)", base.manifest_key());
+        *fault += &format!(" (if you delete {}, restores use the previous base backup)", base.manifest_key());
     }
     error
 }

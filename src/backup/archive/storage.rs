@@ -1,44 +1,76 @@
-//! The place of an archive: pieces that are written whole, under keys with slashes.
+//! Access to the pieces of an archive. This adds retries, fallbacks and error messages to a [`Backend`].
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
+use rlimit::Resource;
+use tokio::time::{Instant, sleep};
 
-use super::directory;
+pub(super) use super::backend::{Backend, blocking};
+use super::backend::{Creation, MARKER, MARKER_CONTENT};
+use super::directory::Directory;
 use super::error::ArchiveError;
 use super::s3::{S3, S3Options};
 use crate::domain::printable;
-use crate::support::telemetry::task::spawn_blocking;
 
-/// A server's error may have a whole page.
+/// An error response can be a whole web page.
 const REASON_CHARS_MAX: usize = 600;
+/// How long a patient handle retries an operation after its first failure.
+const PATIENCE: Duration = Duration::from_secs(30);
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+const CONCURRENT_READS_MIN: usize = 4;
+/// At 30 ms per request, this stays below Amazon's limit of 5,500 reads per second.
+const CONCURRENT_READS_MAX: usize = 128;
 
-/// Clones share the connections.
+/// Clones share their connections.
 #[derive(Clone)]
 pub(crate) struct Storage {
     url: Arc<str>,
-    backend: Backend,
+    backend: Arc<dyn Backend>,
+    /// The backend, if it is a directory.
+    directory: Option<Directory>,
+    patience: Duration,
+    observed: Arc<Observed>,
 }
 
-#[derive(Clone)]
-enum Backend {
-    Directory(Arc<PathBuf>),
-    S3(S3),
+#[derive(Default)]
+struct Observed {
+    has_succeeded: AtomicBool,
+    has_exclusive_create: OnceLock<bool>,
 }
 
 impl Storage {
+    fn new(url: &str, backend: Arc<dyn Backend>, directory: Option<Directory>) -> Self {
+        let url = url.trim_end_matches('/').into();
+        Self { url, backend, directory, patience: Duration::ZERO, observed: Arc::default() }
+    }
+
     pub(crate) fn directory(url: &str, dir: PathBuf) -> Self {
-        Self { url: url.trim_end_matches('/').into(), backend: Backend::Directory(Arc::new(dir)) }
+        let directory = Directory::new(dir);
+        Self::new(url, Arc::new(directory.clone()), Some(directory))
     }
 
     /// This makes no request.
     ///
     /// # Errors
-    /// When there are no credentials, or the options cannot be used.
+    /// When there are no credentials, or the options are invalid.
     pub(crate) fn s3(url: &str, options: &S3Options) -> Result<Self, String> {
-        Ok(Self { url: url.trim_end_matches('/').into(), backend: Backend::S3(S3::new(options)?) })
+        Ok(Self::new(url, Arc::new(S3::new(options)?), None))
+    }
+
+    #[cfg(test)]
+    pub(super) fn simulated(backend: Arc<dyn Backend>) -> Self {
+        Self::new("simulated://archive", backend, None)
+    }
+
+    /// A handle that retries each failed operation for about 30 seconds.
+    pub(crate) fn patient(&self) -> Self {
+        Self { patience: PATIENCE, ..self.clone() }
     }
 
     pub(crate) fn url(&self) -> &str {
@@ -46,84 +78,168 @@ impl Storage {
     }
 
     pub(super) fn is_directory(&self) -> bool {
-        matches!(self.backend, Backend::Directory(_))
+        self.directory.is_some()
     }
 
-    /// The piece is durable when this returns. Nobody sees a part of it.
+    /// The number of file descriptors that a download may use under the current limit of the process.
+    pub(crate) fn descriptors_max() -> usize {
+        let limit = usize::try_from(Resource::NOFILE.get_soft().unwrap_or_default()).unwrap_or(usize::MAX);
+        (limit / 16).clamp(CONCURRENT_READS_MIN, CONCURRENT_READS_MAX)
+    }
+
+    /// A directory gets fewer, because each of its reads needs a thread and several descriptors.
+    pub(super) fn concurrent_reads_max(&self) -> usize {
+        (Self::descriptors_max() / if self.is_directory() { 16 } else { 1 }).max(CONCURRENT_READS_MIN)
+    }
+
+    /// Writes the marker of a directory archive. If the archive is missing, this fails unless `may_create` is set.
+    pub(super) async fn initialize(&self, may_create: bool) -> Result<(), ArchiveError> {
+        let Some(directory) = &self.directory else { return Ok(()) };
+        self.run("open", "", || directory.initialize(may_create)).await
+    }
+
+    /// Whether this is a directory archive with neither a marker nor a history. All reads and writes then fail.
+    pub(crate) async fn is_missing(&self) -> bool {
+        let Some(directory) = &self.directory else { return false };
+        directory.is_missing().await
+    }
+
+    /// Writes a piece atomically and durably.
     pub(super) async fn put(&self, key: &str, content: Bytes) -> Result<(), ArchiveError> {
-        let put = match &self.backend {
-            Backend::Directory(dir) => {
-                let (dir, key) = (dir.clone(), key.to_owned());
-                blocking(move || directory::put(&dir, &key, &content)).await
-            }
-            Backend::S3(s3) => s3.put(key, content).await,
-        };
-        put.map_err(|error| self.failed("write", key, &error))
+        self.run("write", key, || self.try_put(key, &content)).await
     }
 
-    /// `None` if there is no such piece.
+    async fn try_put(&self, key: &str, content: &Bytes) -> io::Result<()> {
+        let result = self.backend.put(key, content.clone()).await;
+        // A locked bucket refuses the retry of a put whose response was lost.
+        let is_stored = result.as_ref().is_err_and(is_refusal)
+            && self.backend.get(key).await.is_ok_and(|stored| stored.as_ref() == Some(content));
+        if is_stored { Ok(()) } else { result }
+    }
+
+    /// Writes a piece unless its key exists, and returns what the key now contains. This is atomic only if
+    /// [`Self::has_exclusive_create`]. After an error, the piece may or may not have been written.
+    pub(super) async fn create(&self, key: &str, content: Bytes) -> Result<Bytes, ArchiveError> {
+        self.run("create", key, || self.try_create(key, &content)).await
+    }
+
+    async fn try_create(&self, key: &str, content: &Bytes) -> io::Result<Bytes> {
+        let is_exclusive = self.observed.has_exclusive_create.get() == Some(&true);
+        if !is_exclusive && let Some(existing) = self.backend.get(key).await? {
+            return Ok(existing);
+        }
+        let error = match self.backend.create(key, content.clone()).await {
+            Ok(Creation::Created) => return Ok(content.clone()),
+            Ok(Creation::Unsupported) if !is_exclusive => {
+                return self.try_put(key, content).await.map(|()| content.clone());
+            }
+            Ok(Creation::Unsupported) => io::Error::other("the storage no longer supports create-if-absent"),
+            Ok(Creation::Exists) => io::Error::other("the storage reports that it exists, but does not return it"),
+            Err(error) if is_refusal(&error) => error,
+            Err(error) => return Err(error),
+        };
+        self.backend.get(key).await?.ok_or(error)
+    }
+
+    /// Whether the storage refuses to create a key twice. Some S3 servers accept the condition but ignore it.
+    pub(super) async fn has_exclusive_create(&self) -> Result<bool, ArchiveError> {
+        match self.observed.has_exclusive_create.get() {
+            Some(known) => Ok(*known),
+            None => self.run("create", MARKER, || self.probe()).await,
+        }
+    }
+
+    async fn probe(&self) -> io::Result<bool> {
+        let create = || self.backend.create(MARKER, Bytes::from_static(MARKER_CONTENT));
+        let mut outcome = create().await;
+        if matches!(outcome, Ok(Creation::Created)) {
+            outcome = create().await;
+        }
+        // A locked bucket may refuse an overwrite before it checks the condition. That is inconclusive, so it is not cached.
+        if outcome.as_ref().is_err_and(is_refusal) && self.backend.get(MARKER).await?.is_some() {
+            return Ok(false);
+        }
+        let is_exclusive = outcome? == Creation::Exists;
+        Ok(*self.observed.has_exclusive_create.get_or_init(|| is_exclusive))
+    }
+
+    /// Returns `None` if the piece does not exist.
     pub(super) async fn get(&self, key: &str) -> Result<Option<Bytes>, ArchiveError> {
-        let got = match &self.backend {
-            Backend::Directory(dir) => {
-                let path = dir.join(key);
-                blocking(move || directory::get(&path)).await
-            }
-            Backend::S3(s3) => s3.get(key).await,
-        };
-        got.map_err(|error| self.failed("read", key, &error))
+        self.run("read", key, || self.backend.get(key)).await
     }
 
-    /// What `parse` makes of each key in a folder or below it, and of the size of its piece. Keys up to `after` are left out.
+    /// Reads one byte of a piece. Returns what is wrong with the piece, such as "is missing".
+    pub(super) async fn read_fault(&self, key: &str) -> Result<Option<&'static str>, ArchiveError> {
+        self.run("read", key, || self.backend.read_fault(key)).await
+    }
+
+    /// Applies `parse` to the key and size of each piece in `folder` and its subfolders. Skips keys up to `after`.
     pub(super) async fn list<T: Send + 'static>(
         &self,
         folder: &str,
         after: &str,
         parse: impl Fn(&str, u64) -> Option<T> + Send + 'static,
     ) -> Result<Vec<T>, ArchiveError> {
-        let listed = match &self.backend {
-            Backend::Directory(dir) => {
-                let (dir, folder, after) = (dir.clone(), folder.to_owned(), after.to_owned());
-                blocking(move || directory::list(&dir, &folder, &after, &parse)).await
-            }
-            Backend::S3(s3) => s3.list(folder, after, parse).await,
+        // The attempts share `parse`, which need not be `Sync`.
+        let parse = &Mutex::new(parse);
+        let attempt = || async move {
+            let mut found = Vec::new();
+            let mut visit = |key: &str, size_bytes: u64| {
+                found.extend(parse.lock().unwrap_or_else(PoisonError::into_inner)(key, size_bytes));
+            };
+            self.backend.list(folder, after, &mut visit).await?;
+            Ok(found)
         };
-        listed.map_err(|error| self.failed("list", folder, &error))
+        self.run("list", folder, attempt).await
     }
 
-    /// The names of the folders at the top.
+    /// The names of the top-level folders.
     pub(super) async fn folders(&self) -> Result<Vec<String>, ArchiveError> {
-        let listed = match &self.backend {
-            Backend::Directory(dir) => {
-                let dir = dir.clone();
-                blocking(move || directory::folders(&dir)).await
-            }
-            Backend::S3(s3) => s3.folders().await,
-        };
-        listed.map_err(|error| self.failed("list", "", &error))
+        self.run("list", "", || self.backend.folders()).await
     }
 
-    /// It is no error if a piece is gone already.
+    /// Ignores keys that do not exist.
     pub(super) async fn delete(&self, keys: Vec<String>) -> Result<(), ArchiveError> {
-        let Some(first) = keys.first().cloned() else { return Ok(()) };
-        let deleted = match &self.backend {
-            Backend::Directory(dir) => {
-                let dir = dir.clone();
-                blocking(move || keys.iter().try_for_each(|key| directory::delete(&dir, key))).await
-            }
-            Backend::S3(s3) => s3.delete(keys).await,
-        };
-        deleted.map_err(|error| self.failed("delete", &first, &error))
+        let Some(first) = keys.first() else { return Ok(()) };
+        self.run("delete", first, || self.backend.delete(&keys)).await
     }
 
-    fn failed(&self, verb: &str, key: &str, error: &io::Error) -> ArchiveError {
-        let reason: String = error.to_string().chars().take(REASON_CHARS_MAX).collect();
-        ArchiveError::Storage(format!("cannot {verb} {}/{key}: {}", self.url, printable::line(reason)))
+    async fn run<T, F: Future<Output = io::Result<T>>>(
+        &self,
+        verb: &str,
+        key: &str,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, ArchiveError> {
+        let (mut first_failure, mut pause) = (None, PAUSE_MIN);
+        loop {
+            let error = match attempt().await {
+                Ok(value) => {
+                    self.observed.has_succeeded.store(true, Ordering::Relaxed);
+                    return Ok(value);
+                }
+                Err(error) => error,
+            };
+            if first_failure.get_or_insert_with(Instant::now).elapsed() >= self.patience || !self.may_recover(&error) {
+                let reason = printable::line(error.to_string().chars().take(REASON_CHARS_MAX).collect::<String>());
+                return Err(ArchiveError::Storage(format!("cannot {verb} {}/{key}: {reason}", self.url)));
+            }
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    fn may_recover(&self, error: &io::Error) -> bool {
+        match error.kind() {
+            ErrorKind::Unsupported => false,
+            // At first, these mean a wrong URL or wrong credentials. Later, they can be a remount or a key rotation.
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied => {
+                self.observed.has_succeeded.load(Ordering::Relaxed)
+            }
+            _ => true,
+        }
     }
 }
 
-/// Runs work that waits for the disk, or takes long.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    spawn_blocking("work for an archive", work).await.map_err(io::Error::other)?
+fn is_refusal(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::PermissionDenied
 }

@@ -1,16 +1,20 @@
-//! An S3 server inside the test, which checks signatures, and fails as it is told to.
+//! An in-process S3 server that checks signatures and injects faults.
 
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
+use s3s::access::S3Access;
 use s3s::auth::SimpleAuth;
+use s3s::dto::PutObjectInput;
 use s3s::service::{S3Service, S3ServiceBuilder};
+use s3s::{S3Request, S3Result};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -29,19 +33,52 @@ pub enum Fault {
     HangsFor(&'static str, &'static str),
     /// Every other put is made, and gets 500 all the same.
     LosesAnswers,
+    /// Every successful put with this text in its URL gets 500.
+    LosesAnswersFor(&'static str),
+    /// A put with `If-None-Match` overwrites an existing object.
+    IgnoresConditions,
+    /// Every put gets 507. Other requests succeed.
+    Full,
+    /// Requests with this text in their URL are delayed.
+    Delays(&'static str, Duration),
 }
 
 pub struct S3 {
     pub endpoint: String,
+    bucket: Bucket,
     state: Arc<State>,
     _runtime: Runtime,
 }
 
+/// The state that all endpoints share.
+#[derive(Clone)]
+struct Bucket {
+    service: S3Service,
+    /// Serializes conditional puts, because s3s-fs checks the condition and writes in separate steps.
+    creating: Arc<tokio::sync::Mutex<()>>,
+}
+
+type Interceptor = Box<dyn FnMut(&str) -> Option<Response<String>> + Send>;
+
 #[derive(Default)]
 struct State {
     fault: watch::Sender<Fault>,
-    /// The method, the URL and the names of the headers of each request, and when it came.
+    interceptor: Mutex<Option<Interceptor>>,
+    /// A line with the method, URL and header names of each request, and its arrival time.
     requests: Mutex<Vec<(String, Instant)>>,
+}
+
+/// Implements [`Fault::IgnoresConditions`]. The header can be dropped only after the signature check.
+struct ConditionFilter;
+
+#[async_trait::async_trait]
+impl S3Access for ConditionFilter {
+    async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
+        if request.extensions.get() == Some(&Fault::IgnoresConditions) {
+            request.input.if_none_match = None;
+        }
+        Ok(())
+    }
 }
 
 impl S3 {
@@ -50,33 +87,53 @@ impl S3 {
         std::fs::create_dir_all(root.join(BUCKET)).unwrap();
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).unwrap());
         service.set_auth(SimpleAuth::from_single(KEY_ID, SECRET));
-        let (service, state, runtime) = (service.build(), Arc::<State>::default(), Runtime::new().unwrap());
+        service.set_access(ConditionFilter);
+        Self::serve(Bucket { service: service.build(), creating: Arc::default() })
+    }
+
+    /// Serves the same bucket on another port, with its own fault and request log.
+    pub fn another_endpoint(&self) -> Self {
+        Self::serve(self.bucket.clone())
+    }
+
+    fn serve(bucket: Bucket) -> Self {
+        let (served, state, runtime) = (bucket.clone(), Arc::<State>::default(), Runtime::new().unwrap());
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let (endpoint, shared) = (format!("http://{}", listener.local_addr().unwrap()), state.clone());
         runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (service, state) = (service.clone(), shared.clone());
-                let answer = hyper::service::service_fn(move |request| answer(service.clone(), state.clone(), request));
+                let (bucket, state) = (served.clone(), shared.clone());
+                let answer = hyper::service::service_fn(move |request| answer(bucket.clone(), state.clone(), request));
                 stream.set_nodelay(true).unwrap();
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), answer));
             }
         });
-        Self { endpoint, state, _runtime: runtime }
+        Self { endpoint, bucket, state, _runtime: runtime }
     }
 
     pub fn set(&self, fault: Fault) {
         self.state.fault.send_replace(fault);
     }
 
-    /// When the requests have come that have all these texts in their line.
+    /// Passes the line of each request to `interceptor`. If it returns a response, the request is not executed.
+    pub fn intercept(&self, interceptor: impl FnMut(&str) -> Option<Response<String>> + Send + 'static) {
+        *self.state.interceptor.lock().unwrap() = Some(Box::new(interceptor));
+    }
+
+    /// The arrival times of the requests whose line contains all these texts.
     pub fn requests(&self, texts: &[&str]) -> Vec<Instant> {
         let requests = self.state.requests.lock().unwrap();
         requests.iter().filter(|(line, _)| texts.iter().all(|text| line.contains(text))).map(|(_, at)| *at).collect()
     }
 }
 
+pub fn error_response(status: u16, code: &str) -> Response<String> {
+    let body = format!("<Error><Code>{code}</Code><Message>the test\u{1b} wants it</Message></Error>");
+    Response::builder().status(status).body(body).unwrap()
+}
+
 async fn answer(
-    service: S3Service,
+    bucket: Bucket,
     state: Arc<State>,
     request: Request<Incoming>,
 ) -> Result<Response<s3s::Body>, Infallible> {
@@ -88,15 +145,34 @@ async fn answer(
     };
     let is_over = |fault: &Fault| !matches!(fault, Fault::HangsFor(method, text) if line.starts_with(method) && line.contains(text));
     let fault = *state.fault.subscribe().wait_for(is_over).await.unwrap();
-    let error = |status: u16| {
-        let body = "<Error><Code>SlowDown</Code><Message>the test\u{1b} wants it</Message></Error>".to_owned();
-        Ok(Response::builder().status(status).body(body.into()).unwrap())
-    };
-    if fault == Fault::Refuses {
-        return error(503);
+    let error = |status, code| Ok(error_response(status, code).map(s3s::Body::from));
+    let (mut head, body) = request.into_parts();
+    // A client that stalls during its upload must not hold the lock.
+    let Ok(body) = body.collect().await else { return error(400, "IncompleteBody") };
+    match fault {
+        Fault::Refuses => return error(503, "SlowDown"),
+        Fault::Full if line.starts_with("PUT") => return error(507, "StorageFull"),
+        Fault::Delays(text, delay) if line.contains(text) => tokio::time::sleep(delay).await,
+        _ => {}
     }
-    match service.call(request.map(Into::into)).await {
-        Ok(response) if !(fault == Fault::LosesAnswers && is_odd_put) => Ok(response),
-        _ => error(500),
+    if let Some(response) = state.interceptor.lock().unwrap().as_mut().and_then(|interceptor| interceptor(&line)) {
+        return Ok(response.map(Into::into));
+    }
+    head.extensions.insert(fault);
+    // The task keeps the lock until the put is complete, even if the client disconnects.
+    let execution = tokio::spawn(async move {
+        let _lock = if head.headers.contains_key("if-none-match") { Some(bucket.creating.lock().await) } else { None };
+        bucket.service.call(Request::from_parts(head, body.to_bytes().into())).await
+    });
+    let is_lost = |response: &Response<_>| match fault {
+        Fault::LosesAnswers => is_odd_put,
+        Fault::LosesAnswersFor(text) => {
+            line.starts_with("PUT") && line.contains(text) && response.status().is_success()
+        }
+        _ => false,
+    };
+    match execution.await {
+        Ok(Ok(response)) if !is_lost(&response) => Ok(response),
+        _ => error(500, "SlowDown"),
     }
 }

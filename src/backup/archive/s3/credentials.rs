@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::support::text_file;
 
-const NONE: &str = "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
+const NONE: &str = "no S3 credentials are configured: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
     archive_s3_credentials_file, or archive_s3_instance_role";
 
 /// These tell a task or a pod where its role is.
@@ -100,7 +100,8 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
         let found = pairs.clone().filter(|(name, _)| name.trim().eq_ignore_ascii_case(wanted)).last();
         found.map(|(_, value)| value.trim().to_owned()).filter(|value| !value.is_empty())
     };
-    let needed = |name| value(name).ok_or_else(|| format!("it has no {name} under [{}]", profile.escape_debug()));
+    let needed =
+        |name| value(name).ok_or_else(|| format!("{name} is missing from the profile [{}]", profile.escape_debug()));
     let (key_id, secret_key) = (needed("aws_access_key_id")?, needed("aws_secret_access_key")?);
     checked(AwsCredential { key_id, secret_key, token: value("aws_session_token") })
 }
@@ -115,7 +116,7 @@ fn checked(credential: AwsCredential) -> Result<AwsCredential, String> {
     if is_plain {
         Ok(credential)
     } else {
-        Err("the access key or the token has a space or an unusual character".to_owned())
+        Err("the access key ID or session token contains a space or a non-printable or non-ASCII character".to_owned())
     }
 }
 
@@ -140,7 +141,7 @@ mod tests {
             [ other ] # ours\nAWS_ACCESS_KEY_ID = B\naws_secret_access_key = s=/+\naws_session_token: t==\n";
         let found = parse(text, "other").unwrap();
         assert_eq!((&*found.key_id, &*found.secret_key, found.token.as_deref()), ("B", "s=/+", Some("t==")));
-        assert_eq!(parse(text, "default").unwrap_err(), "it has no aws_secret_access_key under [default]");
-        assert!(parse(&text.replace("= B", "= B\u{7f}"), "other").unwrap_err().contains("unusual"));
+        assert_eq!(parse(text, "default").unwrap_err(), "aws_secret_access_key is missing from the profile [default]");
+        assert!(parse(&text.replace("= B", "= B\u{7f}"), "other").unwrap_err().contains("non-printable"));
     }
 }

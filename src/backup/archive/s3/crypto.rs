@@ -51,5 +51,5 @@ impl HmacContext for Signature {
 }
 
 fn unknown() -> Error {
-    Error::NotSupported { source: "S3 needs only SHA-256".into() }
+    Error::NotSupported { source: "only SHA-256 is supported".into() }
 }
