@@ -2,11 +2,14 @@
 
 use std::path::Path;
 
+use fastrand::Rng;
+
 use crate::archives::*;
 use crate::dumps::*;
+use crate::gaps::*;
 use crate::idempotency::increment;
-use crate::requests::{delete, put, set, update, update_with};
-use crate::support::{Env, Server, serve, wait_until};
+use crate::requests::{allow_siblings, delete, put, set, update, update_with};
+use crate::support::{Env, Server, serve, setting, text, wait_until};
 
 fn start_embedded(dir: &Path) -> Server {
     start_embedded_with(dir, &[])
@@ -115,4 +118,48 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
 
     succeeded(on_cluster(&earlier).args(["restore", "--from-archive", &url, "--at", &moment]).output().unwrap());
     assert_eq!(State::of(&Server::start_on(&earlier, &[])), State::after(200));
+}
+
+#[test]
+fn after_a_gap_a_standby_equals_its_primary_keeps_following_and_is_promoted() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, keyspace] = ["first", "keyspace"].map(|name| dir.path().join(name));
+    let url = format!("file://{}/archive", dir.path().display());
+    let (archive, interval) = (("OMBAK_ARCHIVE_URL", &url[..]), ("OMBAK_ARCHIVE_INTERVAL_MS", "100"));
+    let (purging, random) = (("OMBAK_DELETE_MODE", "immediate"), &mut Rng::with_seed(setting("OMBAK_TEST_SEED", 1)));
+    let primary = start_embedded_with(&first, &[archive, interval, ("OMBAK_DELETE_MODE", "keep")]);
+    for request in [allow_siblings("b"), put("default", "b", "purged", "old"), delete("default", "purged")] {
+        done(&mut primary.connect(), &request);
+    }
+    primary.printed(&["props", "set", "reset", r#"{"props":{"r":1}}"#]);
+    change_randomly(&primary, random, 200);
+    change_large_set(&primary, 0);
+    wait_until_shipped(&primary);
+    let mut standby = Server::start_on(&keyspace, &[("OMBAK_STANDBY_OF_ARCHIVE", &url), interval]);
+    standby.warnings();
+    wait_until_followed(&primary, &standby);
+    stop(primary);
+
+    let mut unarchived = start_embedded_with(&first, &[purging]);
+    unarchived.warnings();
+    change_randomly(&unarchived, random, 200);
+    change_large_set(&unarchived, 1);
+    unarchived.printed(&["props", "reset", "reset"]);
+    unarchived.create_type("added", "{}");
+    done(&mut unarchived.connect(), &put("added", "b", "k", &"large".repeat(100_000)));
+    let (counted, (large, context)) = (increment(&unarchived, "a"), members(&unarchived, "large"));
+    wait_until_purged(&unarchived, "purged");
+    stop(unarchived);
+
+    let mut primary = start_embedded_with(&first, &[archive, interval, purging]);
+    primary.warnings();
+    wait_until_equal(&primary, &standby);
+    // A tombstone left on the standby would become a sibling of this value.
+    done(&mut primary.connect(), &put("default", "b", "purged", "new"));
+    change_randomly(&primary, random, 100);
+    wait_until_equal(&primary, &standby);
+    standby.printed(&["promote", "--lossless"]);
+    assert_eq!(increment(&standby, "a"), counted);
+    done(&mut standby.connect(), &update_with("sets", "large", set(&[], &[&text(&large[0])]), &context));
+    assert!(members(&standby, "large").0 == large[1..]);
 }

@@ -17,6 +17,10 @@ mod dumps;
 mod examples;
 #[path = "../server/export/any_store.rs"]
 mod export;
+#[path = "../server/export/skipping.rs"]
+mod export_skipping;
+#[path = "../support/gaps.rs"]
+mod gaps;
 mod history;
 mod hopping;
 #[path = "../server/idempotency/any_store.rs"]

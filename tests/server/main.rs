@@ -32,6 +32,8 @@ mod archives;
 mod dumps;
 #[path = "../support/examples.rs"]
 mod examples;
+#[path = "../support/gaps.rs"]
+mod gaps;
 #[path = "../support/grpc_client.rs"]
 mod grpc_client;
 #[path = "../support/in_process.rs"]
