@@ -6,6 +6,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
+use super::backlog::Backlog;
 use super::commit::{Commits, Queue};
 use super::disk_space::Work;
 use super::group_commit::{Gathered, Writers};
@@ -45,7 +46,7 @@ enum Task {
     Sync,
     /// Seal the last frame.
     Seal,
-    /// Wait until the log has its next file.
+    /// Wait until the log has its next file, and the backlog is within its memory limit.
     WaitForRoom,
     /// End, since nothing more will come.
     End,
@@ -68,7 +69,7 @@ impl<'a> Committer<'a> {
                 Task::Append(first) => self.append(&mut frame, first),
                 Task::Sync => self.sync(Instant::now()),
                 Task::Seal => self.seal(),
-                Task::WaitForRoom => self.with_room(Log::secure_next_file),
+                Task::WaitForRoom => self.wait_for_room(),
                 Task::End => break,
             };
             if let Err(error) = done.and_then(|()| self.tend_files()) {
@@ -93,6 +94,11 @@ impl<'a> Committer<'a> {
             secured => secured?,
         }
         Ok(())
+    }
+
+    fn wait_for_room(&mut self) -> Result<(), StoreError> {
+        let backlog = self.commits.backlog.as_deref();
+        self.with_room(|log| backlog.map_or(Ok(()), Backlog::check_memory).and_then(|()| log.secure_next_file()))
     }
 
     /// Writes to the log, and repeats that for as long as the disk is full.
@@ -128,8 +134,11 @@ impl<'a> Committer<'a> {
                 self.unsynced_since.get_or_insert_with(Instant::now);
             }
         }
-        if let Some(backlog) = &self.commits.backlog {
-            backlog.append(first, frame.entries(), || self.commits.space().admit_compaction(0).is_ok());
+        if let Some(backlog) = &self.commits.backlog
+            && backlog.append(first, frame.entries(), || self.commits.space().admit_compaction(0).is_ok())
+            && let Err(error) = backlog.check_memory()
+        {
+            self.commits.note_shortage(Work::Log, &log_error(error));
         }
         self.commits.logged_entries.fetch_add(frame.count().into(), Ordering::Relaxed);
         self.commits.logged_bytes.fetch_add(taken_bytes, Ordering::Relaxed);

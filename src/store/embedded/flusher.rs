@@ -77,6 +77,7 @@ impl<'a> Flusher<'a> {
         // The log comes first. If the tables had writes that the log lacks, a start could not undo them.
         watermarks.durable.wait(frozen.position).blocking_recv().unwrap_or(Err(StoreError::Closed))?;
         self.check_room(&frozen.memtable)?;
+        self.commits.backlog.iter().try_for_each(|backlog| backlog.prepare_flush())?;
         let began = Instant::now();
         let slack = || if frozen.is_last { 0.0 } else { self.commits.flush_slack() };
         tree.flush(&frozen.memtable, metadata::of_flush(frozen.position, frozen.is_last), slack)?;

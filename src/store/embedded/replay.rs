@@ -74,12 +74,12 @@ pub(super) fn replay(
         replayed.last = position;
         let memory_use = tree.memory_use(&active);
         if memory_use.size_bytes() >= unflushed_size_bytes_max || memory_use.has_many_bulks() {
-            replayed.flush(tree, &mut active, false)?;
+            replayed.flush(tree, &mut active, backlog, false)?;
         }
     }
     // After a clean stop, there are no entries.
     if replayed.last > held || is_any_made {
-        replayed.flush(tree, &mut active, true)?;
+        replayed.flush(tree, &mut active, backlog, true)?;
     }
     if replayed.left_out > 0 {
         let left_out = replayed.left_out;
@@ -92,10 +92,17 @@ pub(super) fn replay(
 }
 
 impl Replayed {
-    fn flush(&mut self, tree: &Tree, active: &mut Arc<Memtable>, is_last: bool) -> Result<(), StoreError> {
+    fn flush(
+        &mut self,
+        tree: &Tree,
+        active: &mut Arc<Memtable>,
+        backlog: Option<&Backlog>,
+        is_last: bool,
+    ) -> Result<(), StoreError> {
         if self.disk_full.is_none() {
             let memtable = Arc::downgrade(active);
-            match flush(tree, active, self.last, is_last) {
+            match backlog.map_or(Ok(()), Backlog::prepare_flush).and_then(|()| flush(tree, active, self.last, is_last))
+            {
                 Err(error) if error.is_disk_full() => {
                     let frozen = memtable.upgrade().filter(|memtable| !Arc::ptr_eq(memtable, active));
                     self.unflushed = frozen.map(|memtable| Frozen { memtable, position: self.last, is_last: false });

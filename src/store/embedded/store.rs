@@ -12,6 +12,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinError;
 
 use super::commit::Commits;
+use super::disk_space::POLL_INTERVAL;
 use super::log::Log;
 use super::log_entry::LogEntry;
 use super::memory::MemoryShares;
@@ -201,10 +202,14 @@ impl EmbeddedStore {
     /// The disk has them.
     ///
     /// # Errors
-    /// When the store cannot flush.
+    /// When the store can neither flush nor make its last writes durable in the log.
     pub(crate) async fn snapshot_with_position(&self) -> Result<(Box<dyn Snapshot>, u64, SystemTime), StoreError> {
         let asked_at = SystemTime::now();
-        self.commits.flush_for_copy().await?;
+        if !self.try_flush_for_copy().await? {
+            let (snapshot, position, time) = self.unflushed_snapshot().await?;
+            self.synced(position).await?;
+            return Ok((snapshot, position, time));
+        }
         let (view, freezes) = {
             let queue = self.commits.queue();
             (self.tree().view_of_tables(), queue.freezes)
@@ -216,6 +221,51 @@ impl EmbeddedStore {
             Ok((Box::new(EmbeddedSnapshot::new(&view, None)) as Box<dyn Snapshot>, position.0, time))
         });
         snapshot.await.map_err(|_| StoreError::Closed)?
+    }
+
+    /// Flushes all previous writes. Returns false if the store cannot flush, for example because the disk is full.
+    async fn try_flush_for_copy(&self) -> Result<bool, StoreError> {
+        match self.commits.flush_for_copy().await {
+            Ok(()) => Ok(true),
+            Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A snapshot that includes the memtables, with its position and time. Its last writes may not be durable yet.
+    async fn unflushed_snapshot(&self) -> Result<(Box<dyn Snapshot>, u64, SystemTime), StoreError> {
+        let commits = self.commits.clone();
+        let snapshot = spawn_blocking("a snapshot", move || {
+            // This may wait for memory to be freed, so the view is taken again under the lock that fixes the position.
+            commits.tree.view_of_unflushed().ok_or_else(|| StoreError::failed(HELD))?;
+            let queue = commits.queue();
+            let (view, position, time) = (commits.tree.view(), queue.position.0, SystemTime::now());
+            drop(queue);
+            Ok((Box::new(EmbeddedSnapshot::new(&view, None)) as Box<dyn Snapshot>, position, time))
+        });
+        snapshot.await.map_err(|_| StoreError::Closed)?
+    }
+
+    /// The position of the last write. After a failure or `close`, writes that never reached the log do not count.
+    pub(crate) fn position(&self) -> u64 {
+        let queue = self.commits.queue();
+        if queue.is_drained { self.commits.watermarks.durable.reached().0 } else { queue.position.0 }
+    }
+
+    /// Ensures that each previous write is either in the log or will never be acknowledged, as a handover requires.
+    ///
+    /// A write that does not fit on a full disk would normally take effect once there is space. If there is such a write,
+    /// this discards it by making the store read-only until a restart.
+    pub(crate) async fn settle_writes(&self) {
+        let Err(error) = self.sync().await else { return };
+        self.commits.fail(&error);
+        let is_committing = || {
+            let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+            threads.as_ref().is_some_and(|threads| !threads.committer.is_finished())
+        };
+        while is_committing() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until the disk has all previous writes.
@@ -502,17 +552,12 @@ impl Store for EmbeddedStore {
 
     fn snapshot(&self) -> StoreFuture<'_, Box<dyn Snapshot>> {
         Box::pin(async move {
-            let is_flushed = match self.commits.flush_for_copy().await {
-                Ok(()) => true,
-                Err(StoreError::ReadOnly { .. } | StoreError::Failed { .. }) => false,
-                Err(error) => return Err(error),
-            };
-            let tree = self.tree().clone();
-            let snapshot = spawn_blocking("a snapshot", move || {
-                let view = if is_flushed { Some(tree.view_of_tables()) } else { tree.view_of_unflushed() };
-                view.map(|view| EmbeddedSnapshot::new(&view, None))
-            });
-            let snapshot = snapshot.await.map_err(|_| StoreError::Closed)?.ok_or_else(|| StoreError::failed(HELD))?;
+            if !self.try_flush_for_copy().await? {
+                return Ok(self.unflushed_snapshot().await?.0);
+            }
+            let view = self.tree().view_of_tables();
+            let snapshot = spawn_blocking("a snapshot", move || EmbeddedSnapshot::new(&view, None));
+            let snapshot = snapshot.await.map_err(|_| StoreError::Closed)?;
             Ok(Box::new(snapshot) as Box<dyn Snapshot>)
         })
     }

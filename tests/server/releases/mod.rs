@@ -3,7 +3,7 @@
 
 // These two shift the clock with `LD_PRELOAD`.
 #[cfg(target_os = "linux")]
-mod deployment;
+pub mod deployment;
 #[cfg(target_os = "linux")]
 mod failover;
 #[path = "../../support/released.rs"]

@@ -138,7 +138,7 @@ fn read_array<const N: usize>(input: &mut impl Read) -> io::Result<[u8; N]> {
 }
 
 fn damaged() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "a commit is cut off or damaged")
+    io::Error::new(ErrorKind::InvalidData, "a commit is truncated or damaged")
 }
 
 /// Writes a commit, and returns its size.

@@ -1,67 +1,81 @@
-//! The backlog has the durable writes that an archive still lacks.
+//! The backlog holds the durable writes that have not been archived yet.
 //!
-//! The committer appends each frame of the write-ahead log here too, before its writes are acknowledged. So the log may
-//! use its files again whatever the archive does. Nothing here is synced, and no failure here fails a write: the backlog
-//! is *lost* instead, and the archive needs a new base.
+//! The committer appends each frame of the write-ahead log here too, before its writes are acknowledged, so the log can
+//! reuse its files whatever the archive does. The backlog is never synced.
+//!
+//! While the disk is full, new commits are held in memory and uploaded from there. Three rules let a restart recover
+//! them from the write-ahead log:
+//!
+//! - A flush, after which the log may discard entries, first [writes the backlog to disk](Backlog::prepare_flush).
+//! - Files are written in order, so the content on disk has no holes.
+//! - The last file on disk is never deleted, because it records the position at which the replay continues.
+//!
+//! The backlog is *lost* if it exceeds its limit, if space runs out while uploads are stalled, or after any other I/O
+//! error. The archive then has a gap until its next base backup.
 
 mod commits;
+mod file;
 
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufReader, BufWriter, ErrorKind, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::sync::Notify;
 
 use super::directory::BACKLOG_DIR;
 use super::log_entry;
 use crate::domain::dot::Time;
 use crate::support::receipt::watermark::LogPosition;
+use crate::support::receipt::{FailureKind, StoreError};
 
 pub(crate) use self::commits::Commit;
+pub(crate) use self::file::BacklogFile;
 
 /// A file ends with the commit that reaches this size.
 const FILE_BYTES: u64 = 8 * 1024 * 1024;
 /// A larger frame becomes several commits.
 const COMMIT_BYTES: usize = 1024 * 1024;
-const EXTENSION: &str = "log";
-/// That of the first file after a loss.
-const FIRST_EXTENSION: &str = "first";
+/// The size that is tolerated on a full disk. With more in memory, the store refuses writes. With more in total, the
+/// backlog is dropped once uploads are stalled.
+const TOLERATED_BYTES: u64 = 2 * FILE_BYTES;
+/// Uploads count as stalled when a sealed file has been next in line for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(30);
+const NO_SPACE: &str = "disk space ran out while uploads to the archive were stalled";
 
 /// Files with the entries of consecutive positions.
 pub(crate) struct Backlog {
     dir: PathBuf,
     bytes_max: u64,
     state: Mutex<State>,
+    upload_due: Notify,
 }
 
 #[derive(Default)]
 struct State {
     sealed: VecDeque<BacklogFile>,
-    /// The file that takes entries. There is none while the backlog is lost.
-    open: Option<(BacklogFile, BufWriter<File>)>,
+    /// The file that receives new entries. There is none while the backlog is lost.
+    open: Option<BacklogFile>,
+    /// Appends to the open file. It exists only while all files are completely on disk.
+    writer: Option<BufWriter<File>>,
+    /// An archived file that stays on disk until a later file can be created.
+    retained: Option<PathBuf>,
+    /// When the oldest sealed file became the next one to upload.
+    waiting_since: Option<Instant>,
+    /// The argument of a `skip_through` call that has not been applied yet.
+    archived: Option<u64>,
     /// The position of the last entry that the store has made durable.
     position: u64,
-    /// The time of the last commit. It never goes back.
+    /// The time of the last commit. It never decreases, even if the clock does: a restore selects the commits of a
+    /// segment by their times, and they must form a prefix.
     time_us: u64,
     bytes: u64,
     losses: u64,
     loss: Option<String>,
-}
-
-/// A file of the backlog.
-#[derive(Clone, Debug)]
-pub(crate) struct BacklogFile {
-    pub(crate) path: PathBuf,
-    pub(crate) first: u64,
-    pub(crate) count: u64,
-    /// Whether the entries before it were lost.
-    pub(crate) follows_loss: bool,
-    bytes: u64,
-    /// The time of its first entry that a restore needs.
-    data_since_us: Option<u64>,
 }
 
 /// The state of a backlog at one moment.
@@ -80,7 +94,7 @@ pub(crate) struct BacklogState {
 impl Backlog {
     /// It does nothing until a store is opened with it.
     pub(crate) fn new(data_dir: &Path, bytes_max: u64) -> Self {
-        Self { dir: data_dir.join(BACKLOG_DIR), bytes_max, state: Mutex::default() }
+        Self { dir: data_dir.join(BACKLOG_DIR), bytes_max, state: Mutex::default(), upload_due: Notify::new() }
     }
 
     /// Its directory. Files with other extensions than its own may be there too.
@@ -97,8 +111,10 @@ impl Backlog {
     pub(super) fn recover(&self) {
         let mut state = self.lock();
         if let Err(error) = self.read_files(&mut state) {
-            state.lose(format!("it cannot be read: {error}"));
+            state.lose(format!("reading its files failed: {error}"));
         }
+        state.waiting_since = Some(Instant::now());
+        drop(self.write_to_disk(&mut state));
     }
 
     fn read_files(&self, state: &mut State) -> io::Result<()> {
@@ -108,7 +124,7 @@ impl Backlog {
         };
         let mut files = Vec::new();
         for entry in entries {
-            files.extend(BacklogFile::found(&entry?)?);
+            files.extend(BacklogFile::found(&self.dir, &entry?)?);
         }
         files.sort_by_key(|file| file.first);
         remove_aside(files.drain(..files.iter().rposition(|file| file.follows_loss).unwrap_or(0)).collect());
@@ -116,94 +132,135 @@ impl Backlog {
             if let Some(before) = state.sealed.back_mut() {
                 before.count = file.first - before.first;
             }
-            state.bytes += file.bytes;
             state.sealed.push_back(file);
         }
         let Some(last) = state.sealed.back_mut() else { return Ok(()) };
-        let mut input = BufReader::new(File::options().read(true).append(true).open(&last.path)?);
-        state.bytes -= std::mem::take(&mut last.bytes);
-        while let Ok(Some(commit)) = Commit::check(&mut input) {
-            (last.count, last.bytes) = (last.count + commit.count, last.bytes + commit.size_bytes);
-            state.time_us = commit.time_us;
-        }
-        let file = input.into_inner();
-        file.set_len(last.bytes)?;
-        last.data_since_us = last.data_since_us.filter(|_| last.count > 0);
-        (state.position, state.bytes) = (last.last(), state.bytes + last.bytes);
-        state.open = state.sealed.pop_back().map(|last| (last, BufWriter::new(file)));
+        state.time_us = last.recover()?;
+        state.position = last.last();
+        state.open = state.sealed.pop_back();
+        state.bytes = state.files().map(BacklogFile::size_bytes).sum();
         Ok(())
     }
 
-    /// Adds an entry that a start has found in the write-ahead log, if it is the next one.
+    /// Adds an entry from the write-ahead log at startup, if it is the next one. Each entry becomes a separate commit, so
+    /// that [`skip_through`](Self::skip_through) can cut wherever an archived segment ends.
     pub(super) fn replay(&self, position: LogPosition, entry: &[u8]) {
         if position.0 == self.lock().position + 1 {
             self.append(position, &[&(entry.len() as u32).to_be_bytes(), entry].concat(), || true);
         }
     }
 
-    /// Goes on after the replay, with a new file.
+    /// Continues after the replay, with a new file.
     pub(super) fn resume(&self, position: LogPosition) {
         let mut state = self.lock();
         if state.position != position.0 {
-            state.lose("the store has changed without it, or the power has failed".to_owned());
+            state.lose("it does not match the store, after a power failure or a start without archive_url".to_owned());
         }
         state.position = position.0;
         self.seal_open(&mut state);
+        state.waiting_since = Some(Instant::now());
     }
 
     /// Adds the entries of a frame, each after its length. `has_room` tells whether the disk can spare another file.
-    pub(super) fn append(&self, first: LogPosition, entries: &[u8], has_room: impl Fn() -> bool) {
+    /// Returns whether the caller must [check the memory](Self::check_memory).
+    pub(super) fn append(&self, first: LogPosition, entries: &[u8], has_room: impl Fn() -> bool) -> bool {
         let mut guard = self.lock();
         let state = &mut *guard;
         (state.position, state.time_us) = (first.0 - 1, state.time_us.max(Time::of(SystemTime::now()).0));
         for part in commits::parts(entries, COMMIT_BYTES) {
-            let count = commits::split(part).count() as u64;
-            state.position += count;
-            let Some((file, out)) = &mut state.open else { continue };
-            match commits::write(state.time_us, part, out).and_then(|bytes| out.flush().map(|()| bytes)) {
-                Ok(bytes) => {
-                    (file.count, file.bytes, state.bytes) =
-                        (file.count + count, file.bytes + bytes, state.bytes + bytes)
-                }
-                Err(error) => {
-                    state.lose(format!("it cannot be written: {error}"));
-                    continue;
-                }
+            if let Err(error) = state.add_commit(part) {
+                state.lose_after_write(&error);
             }
-            if file.data_since_us.is_none() && commits::split(part).any(log_entry::is_data) {
-                file.data_since_us = Some(state.time_us);
-            }
+            let Some(file) = &state.open else { continue };
             match () {
                 () if state.bytes > self.bytes_max => state.lose("it has reached archive_backlog_bytes_max".to_owned()),
-                () if file.bytes < FILE_BYTES => {}
-                () if !state.sealed.is_empty() && !has_room() => state.lose(NO_ROOM.to_owned()),
-                () => self.seal_open(state),
+                () if file.size_bytes() < FILE_BYTES => {}
+                () if state.is_stalled() && !has_room() => state.lose(NO_SPACE.to_owned()),
+                () => self.request_upload(state),
             }
+        }
+        state.writer.is_none() && state.bytes > TOLERATED_BYTES
+    }
+
+    /// # Errors
+    /// When too much is held in memory and the disk is still full. The store must refuse writes until this succeeds.
+    pub(super) fn check_memory(&self) -> io::Result<()> {
+        let mut state = self.lock();
+        let memory_bytes: u64 = state.files().map(|file| file.tail.len() as u64).sum();
+        if memory_bytes > TOLERATED_BYTES { self.write_to_disk(&mut state) } else { Ok(()) }
+    }
+
+    /// Ensures that a restart will not need the write-ahead log to recover the present entries.
+    ///
+    /// # Errors
+    /// When the disk is full. The flush must be retried later, when there is space or the entries are archived.
+    pub(super) fn prepare_flush(&self) -> Result<(), StoreError> {
+        let mut state = self.lock();
+        match self.write_to_disk(&mut state) {
+            Ok(()) => {}
+            Err(_) if state.is_stalled() => state.lose(NO_SPACE.to_owned()),
+            Err(error) => {
+                self.request_upload(&mut state);
+                let reason = format!("the archive backlog: {error}");
+                return Err(StoreError::Failed { kind: FailureKind::DiskFull, reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Frees its space for the store, unless it is small or uploads are about to free it.
+    pub(super) fn give_way(&self) {
+        let mut state = self.lock();
+        if state.bytes > TOLERATED_BYTES && state.is_stalled() {
+            state.lose(NO_SPACE.to_owned());
         }
     }
 
-    /// Frees its disk space for the store, unless that is little.
-    pub(super) fn give_way(&self) {
-        let mut state = self.lock();
-        if state.bytes > 2 * FILE_BYTES {
-            state.lose(NO_ROOM.to_owned());
-        }
+    fn request_upload(&self, state: &mut State) {
+        self.seal_open(state);
+        self.upload_due.notify_one();
+    }
+
+    /// Waits until a file must be uploaded before the interval ends. Otherwise a long interval would look like a stall.
+    pub(crate) async fn upload_due(&self) {
+        self.upload_due.notified().await;
     }
 
     fn seal_open(&self, state: &mut State) {
-        if let Some((file, _)) = state.open.take_if(|(file, _)| file.count > 0) {
-            state.sealed.push_back(file);
-            if let Err(error) = self.begin_file(state, false) {
-                state.lose(format!("it cannot be written: {error}"));
+        if let Some(mut file) = state.open.take_if(|file| file.count > 0) {
+            if state.sealed.is_empty() {
+                state.waiting_since = Some(Instant::now());
             }
+            Arc::make_mut(&mut file.tail).shrink_to_fit();
+            state.sealed.push_back(file);
+            (state.open, state.writer) = (Some(BacklogFile::new(&self.dir, state.position + 1, false)), None);
+            drop(self.write_to_disk(state));
         }
     }
 
-    fn begin_file(&self, state: &mut State, follows_loss: bool) -> io::Result<()> {
-        let (first, extension) = (state.position + 1, if follows_loss { FIRST_EXTENSION } else { EXTENSION });
-        let path = self.dir.join(format!("{first:016x}.{extension}"));
-        let out = BufWriter::new(File::create(&path)?);
-        state.open = Some((BacklogFile { path, first, count: 0, follows_loss, bytes: 0, data_since_us: None }, out));
+    /// Moves everything from memory to disk. This fails only if the disk is full: any other error loses the backlog.
+    fn write_to_disk(&self, state: &mut State) -> io::Result<()> {
+        let written = self.write_tails(state);
+        state.take_obsolete().into_iter().for_each(remove_file);
+        match written {
+            Err(error) if !is_disk_full(&error) => {
+                state.lose_after_write(&error);
+                Ok(())
+            }
+            written => written,
+        }
+    }
+
+    fn write_tails(&self, state: &mut State) -> io::Result<()> {
+        let (Some(open), None) = (&mut state.open, &state.writer) else { return Ok(()) };
+        if !state.sealed.front().unwrap_or(open).is_created {
+            self.make_dir()?;
+        }
+        let on_disk = state.sealed.partition_point(BacklogFile::is_on_disk);
+        for file in state.sealed.range_mut(on_disk..) {
+            file.write_tail()?;
+        }
+        state.writer = Some(BufWriter::new(open.write_tail()?));
         Ok(())
     }
 
@@ -215,15 +272,21 @@ impl Backlog {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)
     }
 
-    /// Drops all entries, and takes those from now on.
+    /// Drops all entries, and accepts new ones from now on.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// When its directory cannot be written. A full disk is not an error.
     pub(crate) fn begin(&self) -> io::Result<()> {
-        self.make_dir()?;
         let mut state = self.lock();
         state.drop_files();
-        self.begin_file(&mut state, true)
+        state.open = Some(BacklogFile::new(&self.dir, state.position + 1, true));
+        match self.write_tails(&mut state) {
+            Err(error) if !is_disk_full(&error) => {
+                state.drop_files();
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Drops all entries, and takes none until it [begins](Self::begin) again.
@@ -236,20 +299,54 @@ impl Backlog {
         self.seal_open(&mut self.lock());
     }
 
-    /// The oldest file that takes no more entries.
+    /// Notes that the archive has all entries up to `position`. A restart may have recovered some of them into files with
+    /// different boundaries, and uploading those would produce overlapping segments.
+    ///
+    /// The next call of [`oldest`](Self::oldest) drops the entries, so that an upload in progress keeps its file.
+    pub(crate) fn skip_through(&self, position: u64) {
+        self.lock().archived = Some(position);
+    }
+
+    /// The sealed file to upload next.
     pub(crate) fn oldest(&self) -> Option<BacklogFile> {
-        self.lock().sealed.front().cloned()
+        let mut guard = self.lock();
+        let state = &mut *guard;
+        if let Some(archived) = state.archived.take() {
+            while state.sealed.front().is_some_and(|file| file.last() <= archived) {
+                self.pop_oldest(state).into_iter().for_each(remove_file);
+            }
+            if let Some(file) = state.sealed.front_mut().filter(|file| file.first <= archived) {
+                let bytes_before = file.size_bytes();
+                match file.skip_through(archived) {
+                    Ok(()) => state.bytes -= bytes_before - file.size_bytes(),
+                    Err(error) => state.lose(format!("reading its files failed: {error}")),
+                }
+            }
+        }
+        state.sealed.front().cloned()
     }
 
     /// Removes the oldest file, if it is still this one.
     pub(crate) fn remove(&self, file: &BacklogFile) {
         let mut state = self.lock();
-        if let Some(file) = state.sealed.pop_front_if(|oldest| oldest.path == file.path) {
-            state.bytes -= file.bytes;
+        if state.sealed.front().is_some_and(|oldest| oldest.path == file.path) {
+            let obsolete = self.pop_oldest(&mut state);
             drop(state);
-            // If it stays, the next start ships it again.
-            let _ = fs::remove_file(file.path);
+            obsolete.into_iter().for_each(remove_file);
         }
+    }
+
+    /// Forgets the oldest sealed file. Returns a path that the caller must delete.
+    fn pop_oldest(&self, state: &mut State) -> Option<PathBuf> {
+        let file = state.sealed.pop_front()?;
+        state.bytes -= file.size_bytes();
+        state.waiting_since = Some(Instant::now());
+        if file.is_created {
+            state.retained = Some(file.path);
+        }
+        let obsolete = state.take_obsolete();
+        drop(self.write_to_disk(state));
+        obsolete
     }
 
     /// A time that no commit so far is after, and that no later one is before.
@@ -261,21 +358,63 @@ impl Backlog {
 
     pub(crate) fn state(&self) -> BacklogState {
         let state = self.lock();
-        let files = || state.sealed.iter().chain(state.open.as_ref().map(|(file, _)| file));
         BacklogState {
-            shipped: files().next().map(|file| file.first - 1),
+            shipped: state.files().next().map(|file| file.first - 1),
             position: state.position,
             bytes: state.bytes,
-            data_since_us: files().find_map(|file| file.data_since_us),
+            data_since_us: state.files().find_map(|file| file.data_since_us),
             losses: state.losses,
             loss: state.loss.clone(),
         }
     }
 }
 
-const NO_ROOM: &str = "the store needs its disk space";
-
 impl State {
+    fn files(&self) -> impl Iterator<Item = &BacklogFile> {
+        self.sealed.iter().chain(&self.open)
+    }
+
+    /// Appends entries to the open file, in memory if the disk is full.
+    fn add_commit(&mut self, entries: &[u8]) -> io::Result<()> {
+        let count = commits::split(entries).count() as u64;
+        self.position += count;
+        let Some(file) = &mut self.open else { return Ok(()) };
+        let written = self.writer.as_mut().map(|out| {
+            let bytes = commits::write(self.time_us, entries, out)?;
+            out.flush().map(|()| bytes)
+        });
+        self.bytes += match written {
+            Some(Ok(bytes)) => {
+                file.disk_bytes += bytes;
+                bytes
+            }
+            Some(Err(error)) if !is_disk_full(&error) => return Err(error),
+            _ => {
+                self.writer = None;
+                commits::write(self.time_us, entries, Arc::make_mut(&mut file.tail))?
+            }
+        };
+        file.count += count;
+        if file.data_since_us.is_none() && commits::split(entries).any(log_entry::is_data) {
+            file.data_since_us = Some(self.time_us);
+        }
+        Ok(())
+    }
+
+    fn is_stalled(&self) -> bool {
+        !self.sealed.is_empty() && self.waiting_since.is_some_and(|since| since.elapsed() >= STALLED_AFTER)
+    }
+
+    /// Releases the retained file once a later file exists on disk.
+    fn take_obsolete(&mut self) -> Option<PathBuf> {
+        let has_later_file = self.files().next().is_some_and(|file| file.is_created);
+        self.retained.take_if(|_| has_later_file)
+    }
+
+    fn lose_after_write(&mut self, error: &io::Error) {
+        self.lose(format!("writing its files failed: {error}"));
+    }
+
     fn lose(&mut self, reason: String) {
         if self.open.is_some() || !self.sealed.is_empty() {
             (self.losses, self.loss) = (self.losses + 1, Some(reason));
@@ -284,38 +423,27 @@ impl State {
     }
 
     fn drop_files(&mut self) {
+        (self.writer, self.archived, self.bytes) = (None, None, 0);
         // The next file may have the name of an empty one.
-        if let Some((file, _)) = self.open.take_if(|(file, _)| file.count == 0) {
-            let _ = fs::remove_file(file.path);
-        }
-        remove_aside(self.sealed.drain(..).chain(self.open.take().map(|(file, _)| file)).collect());
-        self.bytes = 0;
+        let empty = self.open.take_if(|file| file.count == 0).map(|file| file.path);
+        self.retained.take().into_iter().chain(empty).for_each(remove_file);
+        remove_aside(self.sealed.drain(..).chain(self.open.take()).collect());
     }
 }
 
-impl BacklogFile {
-    /// `None` for a file that is none of these. Its entries are not counted.
-    fn found(entry: &fs::DirEntry) -> io::Result<Option<Self>> {
-        let name = entry.file_name();
-        let Some((first, extension @ (EXTENSION | FIRST_EXTENSION))) = name.to_str().and_then(|it| it.split_once('.'))
-        else {
-            return Ok(None);
-        };
-        let Ok(first @ 1..) = u64::from_str_radix(first, 16) else { return Ok(None) };
-        let (metadata, follows_loss) = (entry.metadata()?, extension == FIRST_EXTENSION);
-        let data_since_us = Some(Time::of(metadata.modified()?).0);
-        Ok(Some(Self { path: entry.path(), first, count: 0, follows_loss, bytes: metadata.len(), data_since_us }))
-    }
-
-    pub(crate) fn last(&self) -> u64 {
-        self.first + self.count - 1
-    }
+fn is_disk_full(error: &io::Error) -> bool {
+    FailureKind::of(error) == FailureKind::DiskFull
 }
 
-/// Removes files without holding up a write. The next start removes those that stay.
+/// Errors are ignored, because the next start removes or skips a file that remains.
+fn remove_file(path: PathBuf) {
+    drop(fs::remove_file(path));
+}
+
+/// Removes files without delaying writes.
 fn remove_aside(files: Vec<BacklogFile>) {
     if !files.is_empty() {
-        let remove = move || files.into_iter().for_each(|file| drop(fs::remove_file(file.path)));
+        let remove = move || files.into_iter().for_each(|file| remove_file(file.path));
         drop(thread::Builder::new().name("backlog".to_owned()).spawn(remove));
     }
 }
