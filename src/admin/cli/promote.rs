@@ -6,19 +6,26 @@ use clap::Args;
 
 use super::call::call;
 use super::{CliError, Outcome};
-use crate::admin::control::{Promoted, Request};
+use crate::admin::control::{Promoted, Request, explain_unsupported};
 
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
-    /// Take writes even if the archive fails or lacks writes, or another server has taken over
+    /// Fail unless the primary hands over or has stopped cleanly. Use this for a planned failover
+    #[arg(long, conflicts_with = "force")]
+    lossless: bool,
+    /// Accept writes even if the archive is unreachable, writes are missing, or another server has taken over
     #[arg(long)]
     force: bool,
 }
 
 pub(crate) async fn run(args: &PromoteArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let Promoted { text, warning } = match call(data_dir, &Request::Promote { is_forced: args.force }).await {
+    let request = if args.lossless { Request::PromoteLossless } else { Request::Promote { is_forced: args.force } };
+    let Promoted { text, warning } = match call(data_dir, &request).await {
         Err(CliError::Control(error)) if error.is_cut_off() => {
             return Err(CliError::failed("the server has stopped: start it, and run `ombak promote` again".to_owned()));
+        }
+        Err(CliError::Failed { reason }) => {
+            return Err(CliError::Failed { reason: explain_unsupported(reason, "--lossless") });
         }
         promoted => promoted?,
     };

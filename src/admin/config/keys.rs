@@ -384,8 +384,12 @@ config_keys! {
         "How often the archive gets a new base, if there were writes. It gets one sooner when its log has outgrown the last one. At least 1000.";
     archive_backlog_bytes_max: u64 = 1024 * 1024 * 1024,
         "Disk space in data_dir for writes that the archive still lacks, in bytes. Beyond that they are dropped, and the archive gets a gap and a new base. At least 1 MiB.";
+    archive_restore_if_empty: bool = false,
+        "Whether an empty store is restored from archive_url at startup. Such a server does not start while the archive is unreachable.";
+    archive_allow_empty_start: bool = false,
+        "Whether the server may start with an empty store although the archive has data from the same host and path. Set it for one start only.";
     archive_s3_endpoint: String = String::new(),
-        "URL of the S3 server, such as `http://127.0.0.1:3900`. Empty means that in AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, or else Amazon's.";
+        "URL of the S3 server, such as `http://127.0.0.1:3900`. For virtual-hosted addressing, put `{bucket}` in the host name. Empty means that in AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, or else Amazon's.";
     archive_s3_region: String = String::new(),
         "Region of the bucket. Empty means that in AWS_REGION or AWS_DEFAULT_REGION, or else us-east-1.";
     archive_s3_credentials_file: PathBuf = PathBuf::new(),

@@ -1,24 +1,39 @@
-//! `ombak archive`: tells what an archive can restore, and reads all of it. This needs no server.
+//! `ombak archive`: inspects an archive. These commands need no server.
 
 use std::fmt::Write as _;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
 
+use super::archive_log::ArchiveLogArgs;
+use super::archive_url::open;
 use super::directory::failed;
 use super::{DAMAGED, terminal};
 use crate::admin::cli::{CliError, Outcome};
 use crate::admin::config::{Settings, parse_history};
-use crate::admin::server::archive::storage;
 use crate::admin::server::restore::block_bytes_max;
-use crate::backup::archive::{ArchiveError, History, Survey, choose_history, verify};
+use crate::backup::archive::{ArchiveError, Survey, dismiss, verify};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ArchiveCommand {
-    /// Show the times that can be restored: exit code 0, or 3 if the names show that a piece is missing
+    /// List the histories and the times that can be restored. Exits with 3 if a file is missing
     Status(ArchiveArgs),
-    /// Read every base and segment: exit code 0 if all are sound, 3 if one is missing or damaged
+    /// Read every base backup and segment. Exits with 3 if one is missing or damaged
     Verify(ArchiveArgs),
+    /// List the archived writes to a bucket, with their times
+    Log(ArchiveLogArgs),
+    /// Stop reporting a history's stranded writes, or that it is a side branch. Deletes nothing
+    Dismiss(DismissArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DismissArgs {
+    /// The archive, as `s3://BUCKET/PREFIX` or `file:///DIR` [default: archive_url, or else standby_of_archive]
+    #[arg(long)]
+    url: Option<String>,
+    /// The history that `ombak status` names
+    #[arg(long, value_name = "NAME", value_parser = parse_history)]
+    history: u64,
 }
 
 #[derive(Debug, Args)]
@@ -36,17 +51,16 @@ pub(crate) struct ArchiveArgs {
 
 impl ArchiveCommand {
     pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
-        let (Self::Status(args) | Self::Verify(args)) = self;
-        let configured = [&settings.extra.archive_url, &settings.extra.standby_of_archive];
-        let mistake = |reason| CliError::Argument { argument: "--url", reason };
-        let url = args.url.as_ref().or(configured.into_iter().find(|url| !url.is_empty()));
-        let url = url.ok_or_else(|| mistake("is needed, because the configuration has no archive_url".to_owned()))?;
-        let storage = storage(settings, url).map_err(mistake)?;
-        let histories = match args.history {
-            Some(_) => choose_history(&storage, args.history, "--history").await.map(|history| vec![history]),
-            None => History::all(&storage).await,
+        let args = match self {
+            Self::Status(args) | Self::Verify(args) => args,
+            Self::Log(args) => return args.run(settings).await,
+            Self::Dismiss(DismissArgs { url, history }) => {
+                dismiss(&open(settings, url.as_ref())?, *history).await.map_err(failed)?;
+                return Ok(Outcome::done(format!("Servers stop reporting history {history:016x} within a minute\n")));
+            }
         };
-        let mut surveys = Survey::of_all(&histories.map_err(failed)?).await.map_err(failed)?;
+        let storage = open(settings, args.url.as_ref())?;
+        let mut surveys = Survey::of_archive(&storage, args.history).await.map_err(failed)?;
         if !surveys.iter().any(|survey| survey.is_restorable() || !survey.faults.is_empty()) {
             return Err(failed(ArchiveError::Empty(storage.url().to_owned())));
         }

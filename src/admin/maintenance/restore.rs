@@ -12,8 +12,8 @@ use super::terminal;
 use crate::admin::cli::{CliError, Outcome};
 use crate::admin::config::{Config, Settings, StoreKind, parse_history, parse_partitions};
 use crate::admin::server::archive::storage;
-use crate::admin::server::restore::{MapChoice, Restore, Restored, ahead_of_clock, block_bytes_max};
-use crate::backup::archive::{Moment, Plan, choose_history};
+use crate::admin::server::restore::{MapChoice, Purpose, Restore, Restored, ahead_of_clock, block_bytes_max};
+use crate::backup::archive::{Choice, Moment, Plan};
 use crate::backup::dump;
 use crate::domain::atomix::PartitionSet;
 
@@ -21,25 +21,25 @@ use crate::domain::atomix::PartitionSet;
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("source").required(true))]
 pub struct RestoreArgs {
-    /// The dump, or - for standard input
+    /// Dump file to restore, or - for standard input
     #[arg(long, value_name = "FILE", group = "source")]
     from: Option<PathBuf>,
-    /// An archive, as `s3://BUCKET/PREFIX` or `file:///DIR`
+    /// Archive to restore, as `s3://BUCKET/PREFIX` or `file:///DIR`
     #[arg(long, value_name = "URL", group = "source", conflicts_with = "verify")]
     from_archive: Option<String>,
-    /// The moment to restore from the archive, such as 2030-01-31T14:05:00Z [default: its last write]
+    /// Point in time to restore, such as 2030-01-31T14:05:00Z [default: the last archived write]
     #[arg(long, value_name = "TIME", conflicts_with = "from")]
     at: Option<Moment>,
-    /// The history to restore, if the archive has several
+    /// History to restore, as listed by `ombak archive status` [default: the current one]
     #[arg(long, value_name = "NAME", conflicts_with = "from", value_parser = parse_history)]
     history: Option<u64>,
-    /// Only read the whole dump, and say what is in it
+    /// Check the whole dump and summarize its contents, without restoring it
     #[arg(long)]
     verify: bool,
     /// Leave out the Atomix maps, which Cassandra cannot hold
     #[arg(long, conflicts_with = "verify")]
     without_atomix_maps: bool,
-    /// Of the Atomix maps, take only these partitions, such as 1-4: for a group with these group_partitions
+    /// Restore only these partitions of the Atomix maps, such as 1-4, to match group_partitions
     #[arg(long, value_name = "RANGES", conflicts_with_all = ["verify", "without_atomix_maps"])]
     only_partitions: Option<String>,
 }
@@ -59,7 +59,7 @@ impl RestoreArgs {
                     return Ok(Outcome::done(format!("The dump is sound\n{summary}")));
                 }
                 let restored =
-                    Restore { dump, plan: None, maps, is_standby: false }.run(settings).await.map_err(failed)?;
+                    Restore { dump, plan: None, maps, purpose: Purpose::Command }.run(settings).await.map_err(failed)?;
                 let text = format!("The dump is restored\n{}", restored.summary);
                 (restored, Outcome::done(text))
             }
@@ -78,8 +78,7 @@ impl RestoreArgs {
     ) -> Result<(Restored, Outcome), CliError> {
         let storage =
             storage(settings, url).map_err(|reason| CliError::Argument { argument: "--from-archive", reason })?;
-        let history = choose_history(&storage, self.history, "--history").await.map_err(failed)?;
-        let plan = Plan::of(history, self.at).await.map_err(failed)?;
+        let plan = Plan::of(&storage.patient(), Choice::Command(self.history), self.at).await.map_err(failed)?;
         let (of_base, of_log) =
             (terminal::bytes_bar(Some(plan.dump_bytes())), terminal::bar("replaying", plan.writes()));
         let dump = Box::new(of_base.wrap_read(plan.dump()));
@@ -87,17 +86,15 @@ impl RestoreArgs {
             of_base.finish_and_clear();
             of_log.set_position(writes);
         };
-        let restored = Restore { dump, plan: Some((&plan, &advance)), maps, is_standby: false };
+        let restored = Restore { dump, plan: Some((&plan, &advance)), maps, purpose: Purpose::Command };
         let restored = restored.run(settings).await.map_err(failed)?;
-        let (name, until) = (plan.history().name(), restored.until.unwrap_or_default());
+        let (name, until) = (plan.history().name(), restored.until.unwrap_or_default().time);
         let text = format!(
             "The history {name} is restored, with its writes up to {until}\nbase: {}\nwrites after the base: {}\n",
             plan.base_time(),
             of_log.position()
         );
-        let warning = plan.early_end.map(|end| {
-            format!("the history ends at {end}, before --at: if its server has taken later writes, they are missing")
-        });
+        let warning = (!plan.warnings.is_empty()).then(|| plan.warnings.join("; "));
         Ok((restored, Outcome { warning, ..Outcome::done(text) }))
     }
 

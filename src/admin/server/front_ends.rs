@@ -93,7 +93,7 @@ impl FrontEnds {
             archive: archive.clone(),
             search: search.clone(),
         };
-        let report = parts.into_report(config, limits);
+        let report = parts.into_report(config, limits, !settings.extra.archive_url.is_empty());
         // This comes first, so that commands work as soon as a port takes connections.
         let mut control = ControlServer::bind(&config.data_dir)?;
         (control.connections_max, control.group.0, control.archive.0) = (limits.control, group.clone(), archive);

@@ -31,7 +31,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use self::archive::Archives;
+use self::archive::{Archives, Opening, Running};
 use self::declared_types::DeclaredTypes;
 use self::front_ends::FrontEnds;
 use self::guard::Guard;
@@ -107,12 +107,14 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     let (etcd, archives) = (group::etcd_options(effective)?, Archives::of(effective)?);
     let Preflight { files, sockets, limits } = Preflight::run(effective).await?;
     guard::check_data_dir(&config.data_dir);
+    let (opening, is_embedded) = (Opening::new(&archives, effective), matches!(host, Host::Program { .. }));
     let store = tokio::select! {
         biased;
-        store = archives.open_store(effective, &idleness) => store?,
-        // A standby may wait long for its archive.
-        () = host.stop(), if archives.has_followed() => return Ok(()),
+        store = opening.open(&idleness, is_embedded) => store?,
+        // Restoring an empty store may take long.
+        () = host.stop(), if !archives.is_empty() => return Ok(()),
     };
+    let archiving = Running::start(archives, effective, &store).await?;
     // The ready-made types come with the declared ones.
     let options = EngineOptions { create_default_types: false, ..engine_options(config) };
     let (expiry, key_limits) = (options::expiry_options(effective), options::key_limits(effective));
@@ -124,6 +126,9 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
         store.close().await;
         return Err(error);
     }
+    if !is_fenced {
+        drop(archiving.roles.types_made.set(None));
+    }
     let maps = start_maps(store.maps(), config).await?;
     let guard = Guard::new(effective, files, store.objects()).await?;
     if sockets.grpc.is_some() {
@@ -131,7 +136,7 @@ async fn serve_for(mut host: Host, effective: &Settings, idleness: Arc<Idleness>
     }
     let group = group::open(effective, maps.as_ref(), etcd, sockets.grpc.as_ref().map(|grpc| grpc.address)).await?;
     let logins = guard.logins.clone();
-    let archiving = archives.run(effective, &store, (&engine, maps.as_ref(), &guard.security)).await;
+    archiving.attach(effective, &store, (&engine, maps.as_ref(), &guard.security)).await;
     let parts = (maps.clone(), group.clone(), archiving.roles.clone(), search.clone());
     let mut front_ends = FrontEnds::open(effective, sockets, limits, engine.clone(), parts, guard)?;
     let following = search.map(|search| search.follow());

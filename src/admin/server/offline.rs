@@ -1,7 +1,9 @@
 //! An engine without listeners, for commands that also work while no server runs.
 
+use std::io::Write;
 use std::sync::Arc;
 
+use super::archive::storage;
 use super::error::ServerError;
 use super::options::{budget, engine_options, expiry_options, key_limits};
 use super::stores::OpenStore;
@@ -19,6 +21,7 @@ pub(crate) async fn with_engine<T>(
 ) -> Result<T, ServerError> {
     let config = &settings.config;
     let store = OpenStore::open(settings, Arc::new(Idleness::new(0)), false).await?;
+    let opened = store.shipped().map(|(store, backlog)| (store.position(), backlog));
     // The server decides about these, and may have another configuration.
     let options =
         EngineOptions { delete_mode: DeleteMode::Keep, create_default_types: false, ..engine_options(config) };
@@ -29,5 +32,12 @@ pub(crate) async fn with_engine<T>(
         Err(cause) => Err(ServerError::Engine { data_dir: config.data_dir.clone(), cause }),
     };
     store.close().await;
+    if opened.is_some_and(|(position, it)| it.state().position > position && it.state().data_since_us.is_some())
+        && let Ok(storage) = storage(settings, &settings.extra.archive_url)
+        && let Err(error) = store.lineage.withdraw_clean_stop(&storage).await
+    {
+        let advice = "the archive does not know of these writes, so start this server before you promote a standby";
+        let _ = writeln!(std::io::stderr(), "ombak: warning: {advice}: {error}");
+    }
     done
 }

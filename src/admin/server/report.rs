@@ -33,23 +33,28 @@ pub(super) struct Parts {
 
 impl Parts {
     /// The report on these parts.
-    pub(super) fn into_report(self, config: &Config, limits: ConnectionLimits) -> Report {
+    pub(super) fn into_report(self, config: &Config, limits: ConnectionLimits, writes_archive: bool) -> Report {
         let (engine, maps) = (self.engine.clone(), self.maps.clone());
         let store = move || engine.problem().or_else(|| Some(maps.as_ref()?.failure()?.to_string()));
         let mut checks: Vec<(_, Look)> = vec![("store", Box::new(store))];
         if let Some(group) = self.group.clone() {
             checks.push(("group", Box::new(move || group.status().problem)));
         }
-        if let Some(shipper) = self.archive.shipper.clone() {
+        if writes_archive {
+            let archive = self.archive.clone();
             checks.push((
                 "primary",
-                Box::new(move || shipper.is_replaced().then(|| Cause::Replaced.error().to_string())),
+                Box::new(move || archive.is_replaced().then(|| Cause::Replaced.error().to_string())),
             ));
         }
         let (group, archive, search) = (self.group.clone(), self.archive.clone(), self.search.clone());
         let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));
         health.notice_with(move || {
             archive.notices().into_iter().chain(search.iter().flat_map(Search::notices)).collect()
+        });
+        let (group, archive) = (self.group.clone(), self.archive.clone());
+        health.set_write_check(move || {
+            archive.write_refusal().is_none() && group.as_ref().is_none_or(|group| group.status().role == "primary")
         });
         let data_dir = config.data_dir.clone();
         let connections_max = [(Door::Pbc, limits.riak), (Door::Http, limits.riak), (Door::Grpc, limits.grpc)];

@@ -10,14 +10,14 @@ use tokio::time::sleep;
 use super::cassandra::{connect, create_missing, slots};
 use super::options::{cassandra_options, map_options, offline_store_options};
 use crate::admin::config::{Config, Settings, StoreKind};
-use crate::backup::archive::{Following, MapTarget, Moment, Plan, Replay};
+use crate::backup::archive::{Following, MapTarget, Plan, Point, Replay, RestoredStore};
 use crate::backup::dump::{self, Reader, Summary, Target};
 use crate::domain::atomix::{PartitionSet, Partitions};
 use crate::engine::Loader;
 use crate::store::cassandra::slots::Usage;
 use crate::store::embedded::offline::Staging;
 use crate::store::embedded::{OpenError, without_space_needed};
-use crate::store::{Store, records};
+use crate::store::{Store, StoreBase, records};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::task::spawn_blocking;
 
@@ -36,8 +36,17 @@ pub(crate) struct Restore<'a> {
     /// The plan whose base the dump is, and who hears how many of its further writes are made.
     pub(crate) plan: Option<(&'a Plan, &'a (dyn Fn(u64) + Sync))>,
     pub(crate) maps: MapChoice,
-    /// Whether the store goes on following the plan's history.
-    pub(crate) is_standby: bool,
+    pub(crate) purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// `ombak restore`
+    Command,
+    /// `archive_restore_if_empty`
+    Recovery,
+    /// The store continues to follow the plan's history.
+    Standby,
 }
 
 /// Which Atomix maps a store gets.
@@ -53,8 +62,8 @@ pub(crate) struct Restored {
     pub(crate) summary: Summary,
     /// The names of the Atomix maps that were left out.
     pub(crate) left_out: Option<String>,
-    /// The time of the last write from an archive.
-    pub(crate) until: Option<Moment>,
+    /// The last write from an archive.
+    pub(crate) until: Option<Point>,
 }
 
 /// The size of the largest block that a dump may have.
@@ -118,11 +127,10 @@ impl Restore<'_> {
 
     /// The directory is marked before the first read, since a dump may be cut off there too.
     async fn into_directory(self, config: &Config) -> Result<Restored, String> {
-        let Self { dump, plan, maps, is_standby } = self;
+        let (is_standby, Self { dump, plan, maps, purpose }) = (self.purpose == Purpose::Standby, self);
         let staging = Staging::claim(offline_store_options(config).map_err(text)?).map_err(not_opened)?;
         if let Some(present) = staging.present().map_err(not_opened)? {
-            let advice = if is_standby { ": use an empty directory, or remove standby_of_archive" } else { "" };
-            dump::check_empty(present).await.map_err(|error| format!("{error}{advice}"))?;
+            dump::check_empty(present).await.map_err(text)?;
         }
         let (choice, bytes_max, partitions) = (maps.clone(), block_bytes_max(config), map_options(config).partitions);
         let loading = spawn_blocking("a restore", move || {
@@ -141,12 +149,24 @@ impl Restore<'_> {
         let mut replay = Replay::new(target, maps.target(Some(store.clone()), config), false);
         restored.replay(&mut replay, plan, is_standby).await?;
         dump::note_copy(&*store).await.map_err(unfinished)?;
+        if let Some(((plan, _), at)) = plan.zip(restored.until).filter(|_| !is_standby) {
+            let restored = RestoredStore {
+                backlog_dir: &staging.backlog_dir(),
+                actor: store.identity(),
+                position: store.position(),
+                at,
+                is_complete: restored.left_out.is_none() && maps.only.is_none(),
+                is_automatic: purpose == Purpose::Recovery,
+            };
+            plan.record_source(&restored).map_err(unfinished)?;
+        }
         staging.commit(&store).map_err(|error| unfinished(not_opened(error)))?;
         Ok(restored)
     }
 
     async fn into_keyspace(self, settings: &Settings) -> Result<Restored, String> {
-        let (Self { dump, plan, maps, is_standby }, config) = (self, &settings.config);
+        let (Self { dump, plan, maps, purpose }, config) = (self, &settings.config);
+        let is_standby = purpose == Purpose::Standby;
         let (choice, bytes_max) = (maps.clone(), block_bytes_max(config));
         let opening = spawn_blocking("a restore", move || choice.open(dump, bytes_max, None));
         let (dump, left_out) = opening.await.map_err(text)??;
@@ -199,12 +219,12 @@ impl Restored {
         is_standby: bool,
     ) -> Result<(), String> {
         let Some((plan, advance)) = plan else { return Ok(()) };
-        self.until = Some(replay.of_plan(plan, advance).await.map_err(unfinished)?);
+        let at = *self.until.insert(replay.of_plan(plan, advance).await.map_err(unfinished)?);
         if replay.has_left_out_maps {
             self.left_out.get_or_insert("those that were written after the base".to_owned());
         }
         if is_standby {
-            let record = Following::of_plan(plan).map_err(unfinished)?;
+            let record = plan.standby_record(at).map_err(unfinished)?;
             replay.loader().put_record(records::STANDBY.as_bytes(), Some(&record)).await.map_err(unfinished)?;
         }
         Ok(())

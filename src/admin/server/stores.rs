@@ -8,7 +8,7 @@ use super::error::ServerError;
 use super::machine::random;
 use super::options::{map_options, store_options};
 use crate::admin::config::{Config, Settings, StoreKind};
-use crate::backup::archive::{Following, is_replaced};
+use crate::backup::archive::{Following, LineageFile};
 use crate::domain::dot::ActorId;
 use crate::store::cassandra::CassandraStore;
 use crate::store::embedded::{Backlog, Durability, EmbeddedStore, Idleness};
@@ -20,8 +20,8 @@ use crate::support::receipt::Cause;
 /// An open store.
 pub(super) struct OpenStore {
     kind: Kind,
-    /// The backlog of the archive, and the position at which the store was opened.
-    backlog: Option<(Arc<Backlog>, u64)>,
+    backlog: Option<Arc<Backlog>>,
+    pub(super) lineage: Arc<LineageFile>,
     /// What it has noted as a standby, by the time that it was opened.
     pub(super) following: Option<Following>,
     /// It is closed while clients may not write.
@@ -48,8 +48,13 @@ impl OpenStore {
             }
             StoreKind::Cassandra => Kind::Cassandra(Arc::new(open_cassandra(settings, serves).await?.behind(needed))),
         };
-        let backlog = backlog.map(|backlog| (backlog.clone(), backlog.state().position));
-        let mut store = Self { kind, backlog, following: None, fence };
+        let lineage = match &kind {
+            Kind::Embedded(store) => {
+                LineageFile::open(of_directory.dir(), store.identity(), store.position(), backlog.is_some(), random()? as u64)
+            }
+            Kind::Cassandra(_) => LineageFile::absent(of_directory.dir()),
+        };
+        let mut store = Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence };
         let objects = store.objects();
         let following = objects.records().await.and_then(|stored| Following::find(&stored.records));
         store.following = following
@@ -57,8 +62,15 @@ impl OpenStore {
         store.following.take_if(|following| !following.holds_for(objects.identity()));
         if store.following.as_ref().is_some_and(|following| !following.is_promoted) {
             store.fence.close(Cause::Standby);
-        } else if is_replaced(&of_directory, objects.identity()) {
+            return Ok(store);
+        }
+        if store.lineage.is_replaced() {
             store.fence.close(Cause::Replaced);
+        }
+        // The log of a restored store must start at its branch point. If this fails, the shipper reports it.
+        let is_unstarted = |it: &&Arc<Backlog>| it.state().shipped.is_none() && store.lineage.is_new_history();
+        if let Some(backlog) = store.backlog.as_ref().filter(is_unstarted) {
+            drop(backlog.begin());
         }
         Ok(store)
     }
@@ -79,9 +91,9 @@ impl OpenStore {
     }
 
     /// What the shipper of an archive needs.
-    pub(super) fn shipped(&self) -> Option<(Arc<EmbeddedStore>, Arc<Backlog>, u64)> {
-        let (Kind::Embedded(store), Some((backlog, position))) = (&self.kind, &self.backlog) else { return None };
-        Some((store.clone(), backlog.clone(), *position))
+    pub(super) fn shipped(&self) -> Option<(Arc<EmbeddedStore>, Arc<Backlog>)> {
+        let (Kind::Embedded(store), Some(backlog)) = (&self.kind, &self.backlog) else { return None };
+        Some((store.clone(), backlog.clone()))
     }
 
     pub(super) async fn close(&self) {

@@ -6,7 +6,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::history::End;
 use super::names::{NO_RUN, Point, Segment};
 use super::time::Moment;
 
@@ -22,6 +21,12 @@ pub(super) struct Chain {
 /// The runs that have lost against another one.
 #[derive(Default)]
 pub(super) struct Clones(BTreeSet<u64>);
+
+impl Clones {
+    pub(super) fn contains(&self, run: u64) -> bool {
+        self.0.contains(&run)
+    }
+}
 
 impl Chain {
     pub(super) fn follow(from: Point, mut listed: Vec<Segment>, clones: &mut Clones) -> Self {
@@ -77,15 +82,15 @@ impl Chain {
     }
 
     /// The gap before the `end` of a history, if no piece follows that.
-    pub(super) fn gap_before(&self, end: Option<End>) -> Option<Interruption> {
-        end.is_some_and(|end| end.position > self.tip.position).then_some(Interruption::Gap(self.tip.time))
+    pub(super) fn gap_before(&self, end: u64) -> Option<Interruption> {
+        (end > self.tip.position).then_some(Interruption::Gap(self.tip.time))
     }
 }
 
 /// Why the writes after a time cannot be restored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Interruption {
-    #[error("two servers have written the history after {0}, and this is the later one's")]
+    #[error("two servers have written this history after {0}, and their writes conflict")]
     Fork(Moment),
     /// Its server has reported this.
     #[error("the archive has a gap after {0}")]
@@ -109,6 +114,7 @@ mod tests {
             parent,
             more: 0,
             missing: None,
+            size_bytes: 0,
         });
         let chain = Chain::follow(point(position, run), listed.rev().collect(), &mut Clones::default());
         (

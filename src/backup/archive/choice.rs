@@ -3,30 +3,68 @@
 use std::fmt::Write as _;
 
 use super::error::ArchiveError;
-use super::history::History;
 use super::storage::Storage;
 use super::survey::Survey;
+use super::time::Moment;
+use super::tree::{Node, Tree};
 
-/// The wanted history, or else the only one with a base. `how` tells the user how to choose.
-///
-/// # Errors
-/// When there is none, or several.
-pub(crate) async fn choose_history(storage: &Storage, wanted: Option<u64>, how: &str) -> Result<History, ArchiveError> {
-    let mut usable = Vec::new();
-    for history in History::all(storage).await? {
-        if !history.bases().await?.is_empty() {
-            usable.push(history);
-        }
+/// How a user has chosen a history.
+#[derive(Clone, Copy)]
+pub(crate) enum Choice<'a> {
+    /// `--history`: exactly this history, or else the current one.
+    Command(Option<u64>),
+    /// `standby_of_history`: the current history of this one's line.
+    Standby(Option<u64>),
+    /// The current history, preferably of the line that a server with this origin writes.
+    Recovery(&'a str),
+}
+
+/// The chosen history. Without a name, that is the one that was current at `at`.
+pub(super) async fn choose<'a>(
+    storage: &Storage,
+    tree: &'a Tree,
+    choice: Choice<'_>,
+    at: Option<Moment>,
+) -> Result<&'a Node, ArchiveError> {
+    let url = storage.url();
+    if !tree.nodes().any(Node::may_have_data) {
+        return Err(ArchiveError::Empty(url.to_owned()));
     }
-    let (url, found) = (storage.url(), usable.iter().find(|history| Some(history.id) == wanted));
-    let mut text = match (found, wanted, &usable[..]) {
-        (Some(history), ..) | (_, None, [history]) => return Ok(history.clone()),
-        (.., []) => return Err(ArchiveError::Empty(url.to_owned())),
-        (_, Some(id), _) => format!("the archive {url} has no base in a history {id:016x}. It has these:"),
-        (_, None, _) => format!("the archive {url} has several histories. Name one with {how}:"),
+    let mut text = match (choice, &candidates(tree, choice, at)[..]) {
+        (_, &[only]) => return Ok(only),
+        (Choice::Command(Some(id)) | Choice::Standby(Some(id)), []) => {
+            format!("the archive {url} has no history {id:016x}. It has these:")
+        }
+        (Choice::Standby(_), _) => format!("the archive {url} has several histories. Name one with standby_of_history:"),
+        (Choice::Command(_), _) => format!("the archive {url} has several histories. Name one with --history:"),
+        (Choice::Recovery(_), _) => {
+            format!("the archive {url} has several histories. Restore one with `ombak restore --history`:")
+        }
     };
-    for survey in Survey::of_all(&usable).await? {
+    for survey in Survey::of_tree(storage, tree, None).await? {
         let _ = write!(text, "\n{}", survey.to_string().trim_end());
     }
     Err(ArchiveError::Refused(text))
+}
+
+fn candidates<'a>(tree: &'a Tree, choice: Choice<'_>, at: Option<Moment>) -> Vec<&'a Node> {
+    let narrowed = match choice {
+        Choice::Command(Some(id)) => return Vec::from_iter(tree.node(id)),
+        Choice::Standby(Some(id)) => {
+            return match tree.node(id) {
+                Some(node) if !tree.is_current(node) => tree.current(node.place().line),
+                node => Vec::from_iter(node),
+            };
+        }
+        Choice::Recovery(origin) => {
+            let own = tree.candidates().into_iter().filter(|node| node.record.origin == origin);
+            own.flat_map(|node| tree.current(node.place().line)).collect()
+        }
+        Choice::Command(None) | Choice::Standby(None) => {
+            let earlier = at.map(|at| tree.as_of(at)).unwrap_or_default();
+            let earlier = earlier.candidates().into_iter().filter_map(|node| tree.node(node.id));
+            earlier.filter(|node| node.place().side_of.is_none() || tree.challenged_by(node).is_some()).collect()
+        }
+    };
+    if Vec::is_empty(&narrowed) { tree.candidates() } else { narrowed }
 }

@@ -1,14 +1,13 @@
 //! A history: the bases and the log of one data directory, in a folder of the archive.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
 use super::error::ArchiveError;
+use super::marks::{MARKS, Mark, Marks};
 use super::names::{BASES, LOG, Point, Segment};
 use super::storage::Storage;
 use super::time::Moment;
@@ -19,9 +18,10 @@ pub(super) const PROMOTED: &str = "promoted";
 pub(super) const ENDING: &str = "ending";
 /// The key of an [`End`].
 pub(super) const ENDED: &str = "ended";
-
-/// The pauses between the attempts at a piece, in seconds.
-const PAUSES: [u64; 5] = [1, 2, 4, 8, 16];
+/// The key of the history's record.
+pub(super) const RECORD: &str = "marks/history";
+/// The key of the claim of its successor.
+pub(super) const SUCCESSOR: &str = "marks/successor";
 
 #[derive(Clone)]
 pub(crate) struct History {
@@ -30,9 +30,9 @@ pub(crate) struct History {
 }
 
 /// A standby writes this when it takes over.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Promotion {
-    /// A random number of the standby.
+    /// The history that begins with the promotion. 0.3.0 writes a random number of the standby instead.
     pub(super) standby: u64,
     pub(super) time: Moment,
 }
@@ -42,11 +42,11 @@ pub(super) struct Promotion {
 pub(super) struct Ending {}
 
 /// It writes this once the archive has all its writes.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct End {
     /// That of its last write.
     pub(super) position: u64,
-    /// The one that it has seen. Another standby may have replaced the note since.
+    /// The promotion that it has seen. A standby of 0.3.0 may have overwritten the marker since.
     pub(super) promotion: Option<Promotion>,
 }
 
@@ -61,6 +61,11 @@ impl History {
             Some(Self::new(storage.clone(), u64::from_str_radix(name, 16).ok()?)).filter(|it| it.name() == *name)
         };
         Ok(storage.folders().await?.iter().filter_map(of_name).collect())
+    }
+
+    /// Another history in the same archive.
+    pub(super) fn sibling(&self, id: u64) -> Self {
+        Self::new(self.storage.clone(), id)
     }
 
     pub(crate) fn name(&self) -> String {
@@ -103,7 +108,8 @@ impl History {
         let listed = self.list(LOG, Some(&Segment::key_after(after)), parse).await?;
         let size_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
         let further: BTreeSet<_> = listed.iter().map(|(piece, _)| *piece).filter(|(_, number)| *number > 0).collect();
-        let segments = listed.into_iter().filter(|((_, number), _)| *number == 0).map(|((segment, _), _)| Segment {
+        let segments = listed.into_iter().filter(|((_, number), _)| *number == 0).map(|((segment, _), size_bytes)| Segment {
+            size_bytes,
             missing: (1..=segment.more).find(|number| !further.contains(&(segment, *number))),
             ..segment
         });
@@ -129,18 +135,50 @@ impl History {
 
     /// Writes one of many pieces, all of which a failure would waste.
     pub(super) async fn put_patiently(&self, key: &str, content: Bytes) -> Result<(), ArchiveError> {
-        patiently(|| self.put(key, content.clone())).await
+        self.storage.patient().put(&self.key(key), content).await
     }
 
     /// Reads one of many pieces, which must be there.
     pub(super) async fn get(&self, key: &str) -> Result<Bytes, ArchiveError> {
-        let whole_key = self.key(key);
-        patiently(|| self.storage.get(&whole_key)).await?.ok_or_else(|| self.fault(key, "is missing"))
+        self.storage.patient().get(&self.key(key)).await?.ok_or_else(|| self.fault(key, "is missing"))
     }
 
     pub(super) async fn put_json(&self, key: &str, content: &impl Serialize) -> Result<(), ArchiveError> {
         let content = serde_json::to_vec(content).map_err(|error| self.fault(key, error))?;
         self.put(key, content.into()).await
+    }
+
+    /// Writes a file unless it exists, and returns what the file then contains.
+    pub(super) async fn create_json<T: Serialize + DeserializeOwned>(&self, key: &str, content: &T) -> Result<T, ArchiveError> {
+        let content = serde_json::to_vec(content).map_err(|error| self.fault(key, error))?;
+        let stored = self.storage.create(&self.key(key), content.into()).await?;
+        serde_json::from_slice(&stored).map_err(|_| self.fault(key, "is damaged"))
+    }
+
+    /// Whether a small file exists.
+    pub(super) async fn has(&self, key: &str) -> Result<bool, ArchiveError> {
+        Ok(self.storage.get(&self.key(key)).await?.is_some())
+    }
+
+    pub(super) async fn mark(&self, mark: Mark) -> Result<(), ArchiveError> {
+        self.put(&mark.key(), Bytes::new()).await
+    }
+
+    /// Writes the start mark that follows these marks, and returns its number.
+    pub(super) async fn mark_start(&self, marks: Marks) -> Result<u64, ArchiveError> {
+        let marked = self.mark(Mark::Start(marks.starts + 1)).await;
+        if let (Err(_), Some(position)) = (&marked, marks.stopped_at()) {
+            // A full archive still allows deletes, and standbys must not trust the earlier stop.
+            drop(self.delete([Mark::Stop { start: marks.starts, position }.key()]).await);
+        }
+        marked.map(|()| marks.starts + 1)
+    }
+
+    pub(super) async fn delete_outdated_marks(&self) -> Result<(), ArchiveError> {
+        let all = self.list(MARKS, None, |key, _| Mark::parse(key)).await?;
+        let latest = Marks::of(&all);
+        let outdated: Vec<_> = all.into_iter().filter(|mark| latest.outdate(*mark)).map(Mark::key).collect();
+        self.delete(outdated).await
     }
 
     pub(super) async fn get_json<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, ArchiveError> {
@@ -156,14 +194,4 @@ impl History {
     pub(super) fn fault(&self, key: &str, fault: impl ToString) -> ArchiveError {
         ArchiveError::Piece { url: format!("{}/{}", self.storage.url(), self.key(key)), fault: fault.to_string() }
     }
-}
-
-async fn patiently<T, F: Future<Output = Result<T, ArchiveError>>>(attempt: impl Fn() -> F) -> Result<T, ArchiveError> {
-    for pause in PAUSES {
-        match attempt().await {
-            Err(_) => sleep(Duration::from_secs(pause)).await,
-            done => return done,
-        }
-    }
-    attempt().await
 }

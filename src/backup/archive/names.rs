@@ -11,10 +11,10 @@ pub(super) const LOG: &str = "log";
 pub(super) const NO_RUN: u64 = 0;
 
 /// The state after a write: that of a base, or that at the end of a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Point {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Point {
     pub(super) position: u64,
-    pub(super) time: Moment,
+    pub(crate) time: Moment,
     /// The process that has made the write. A later start has a greater number.
     pub(super) run: u64,
 }
@@ -30,6 +30,8 @@ pub(super) struct Segment {
     pub(super) more: u64,
     /// The number of one of those, if a listing lacks it.
     pub(super) missing: Option<u64>,
+    /// The size of its first piece, or 0 if that is not known.
+    pub(super) size_bytes: u64,
 }
 
 impl Point {
@@ -68,7 +70,7 @@ impl Segment {
         let name = key.rsplit('/').next()?;
         let (name, of_piece) = name.split_once('.').unwrap_or((name, "0-0"));
         let ([position, time, run, first, parent], [more, piece]) = (numbers(name)?, numbers(of_piece)?);
-        let segment = Self { first, end: Point { position, time: Moment(time), run }, parent, more, missing: None };
+        let segment = Self { first, end: Point { position, time: Moment(time), run }, parent, more, missing: None, size_bytes: 0 };
         (segment.key(piece) == key && (1..=position).contains(&first) && piece <= more).then_some((segment, piece))
     }
 

@@ -1,23 +1,34 @@
-//! What a server does with archives, as commands and metrics see it.
+//! The handle through which startup, commands and metrics reach a server's failover role.
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, mpsc, oneshot, watch};
+use tokio::time::timeout;
 
+use super::decide::promotion::PromotionMode;
 use super::error::ArchiveError;
-use super::shipper::Shipper;
-use super::standby::{Promoted, Standby};
+use super::failover::{self, Local, Options, Order, Promoted, Server};
+use super::following::Following;
+use super::record::Reason;
+use super::replica::{Applier, Replica};
+use super::report;
+use super::storage::Storage;
+use crate::support::receipt::Cause;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
 
+/// How long a server waits for a primary's first check of the archive. An archive that takes longer counts as
+/// unreachable.
+const PRIMARY_CHECK_TIME: Duration = Duration::from_secs(12);
+/// How long a starting standby waits to catch up before it serves reads.
+const STANDBY_CHECK_TIME: Duration = Duration::from_secs(3);
+
 #[derive(Clone, Default)]
 pub(crate) struct Roles {
-    pub(crate) shipper: Option<Arc<Shipper>>,
-    pub(crate) standby: Option<Arc<Standby>>,
-    /// Whether the store was a standby before this start.
-    pub(crate) was_promoted: bool,
-    /// It is set once a promoted standby has made its declared bucket types, and has the reason if it cannot.
+    running: Option<(Arc<Server<Replica>>, mpsc::Sender<Order>)>,
+    /// Set once the server has created its declared bucket types. Contains the reason if that has failed.
     pub(crate) types_made: Arc<SetOnce<Option<String>>>,
 }
 
@@ -28,45 +39,96 @@ impl fmt::Debug for Roles {
 }
 
 impl Roles {
+    /// Returns the handle, and the task that runs the role.
+    pub(crate) fn new(
+        local: Replica,
+        (written, followed): (Option<Storage>, Option<Storage>),
+        options: Options,
+        following: Option<Following>,
+    ) -> (Self, impl Future<Output = ()> + Send + 'static) {
+        let server = Arc::new(Server { local, written, followed, options, status: watch::Sender::default() });
+        server.begin_role(following.as_ref().filter(|following| !following.is_promoted));
+        let (orders, received) = mpsc::channel(1);
+        let roles = Self { running: Some((server.clone(), orders)), types_made: Arc::default() };
+        (roles, Box::pin(async move { match failover::run(&*server, following, received).await {} }))
+    }
+
+    fn server(&self) -> Option<&Server<Replica>> {
+        self.running.as_ref().map(|(server, _)| &**server)
+    }
+
+    /// Waits until a primary knows whether it was replaced, or the archive turns out to be unreachable.
+    ///
+    /// # Errors
+    /// When the store was restored automatically, and it is not known whether another primary is running.
+    pub(crate) async fn check_before_writing(&self) -> Result<(), ArchiveError> {
+        let Some(server) = self.server().filter(|it| it.written.is_some() && it.local.fence().cause().is_none()) else {
+            return Ok(());
+        };
+        drop(timeout(PRIMARY_CHECK_TIME, server.wait_for(|status| status.has_checked)).await);
+        match server.local.lineage().and_then(|lineage| lineage.source) {
+            Some(source) if source.reason == Reason::Recovery => Err(ArchiveError::Refused(
+                "the store was restored from the archive, but cannot be registered there: start the server again when \
+                 the archive accepts writes"
+                    .to_owned(),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets the role upload and apply writes, and gives a standby a moment to catch up.
+    pub(crate) async fn attach(&self, applier: Applier) {
+        let Some(server) = self.server() else { return };
+        server.local.attach(applier);
+        drop(timeout(STANDBY_CHECK_TIME, server.wait_for(|it| it.has_checked || it.followed.is_none())).await);
+    }
+
+    /// Waits until the archive can restore all of a primary's writes, and knows that it has stopped.
+    pub(crate) async fn stop(&self) {
+        if let Some((server, orders)) = &self.running
+            && let Some(shipper) = &server.local.shipper
+            && self.write_refusal() != Some(Cause::Standby)
+        {
+            let (reply, replied) = oneshot::channel();
+            drop(orders.send(Order::Stop(reply)).await);
+            if replied.await.is_ok() {
+                shipper.wait_until_restorable().await;
+            }
+        }
+    }
+
     pub(crate) fn measures(&self) -> Vec<Measure> {
-        let of_standby = self.standby.iter().flat_map(|standby| standby.measures());
-        of_standby.chain(self.shipper.iter().flat_map(|shipper| shipper.measures())).collect()
+        self.server().map(report::measures).unwrap_or_default()
     }
 
     pub(crate) fn notices(&self) -> Vec<Notice> {
-        let of_standby = self.standby.as_ref().and_then(|standby| standby.notice());
-        of_standby.into_iter().chain(self.shipper.as_ref().map(|shipper| shipper.notice())).collect()
+        self.server().map(report::notices).unwrap_or_default()
     }
 
-    /// Waits until a standby has caught up, and a primary knows whether it was replaced, or until that has failed.
-    pub(crate) async fn have_looked(&self) {
-        match (&self.standby, &self.shipper) {
-            (Some(standby), _) => standby.has_looked().await,
-            (None, Some(shipper)) => shipper.has_looked().await,
-            (None, None) => {}
-        }
+    /// Why the data of a standby or a former primary is out of date, if it is.
+    pub(crate) fn staleness(&self) -> Option<String> {
+        report::staleness(self.server()?)
     }
 
-    /// Makes the server take writes.
-    pub(crate) async fn promote(&self, is_forced: bool) -> Result<Promoted, ArchiveError> {
-        let refused = |reason: &str| Err(ArchiveError::Refused(reason.to_owned()));
-        match (self.shipper.as_ref().filter(|shipper| shipper.is_replaced()), &self.standby) {
-            (Some(_), _) if !is_forced => refused(
-                "a standby has taken over from this server, and may have later writes. --force makes this one take writes \
-                 too, in a history of its own",
-            ),
-            (Some(shipper), _) => {
-                shipper.take_back()?;
-                let warning = "it lacks the writes of the standby that had taken over, and does not stop that one";
-                Ok(Promoted { text: "This server takes writes again".to_owned(), warning: Some(warning.to_owned()) })
-            }
-            (None, Some(standby)) => {
-                let Promoted { text, warning } = standby.promote(is_forced).await?;
-                let warnings = warning.into_iter().chain(self.types_made.wait().await.clone());
-                Ok(Promoted { text, warning: warnings.reduce(|first, second| format!("{first}; {second}")) })
-            }
-            (None, None) if self.was_promoted => Ok(Promoted::already()),
-            (None, None) => refused("this server is no standby: see standby_of_archive"),
-        }
+    pub(crate) fn write_refusal(&self) -> Option<Cause> {
+        self.server()?.local.fence().cause()
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.write_refusal() == Some(Cause::Replaced)
+    }
+
+    /// Makes the server accept writes.
+    pub(crate) async fn promote(&self, mode: PromotionMode) -> Result<Promoted, ArchiveError> {
+        let Some((server, orders)) = &self.running else { return Promoted::needless(false) };
+        let followed = server.status.borrow().followed;
+        let (reply, replied) = oneshot::channel();
+        drop(orders.send(Order::Promote { mode, followed, reply }).await);
+        let interrupted = |_| ArchiveError::Refused("the promotion was interrupted: run `ombak promote` again".into());
+        let Promoted { text, warning } = replied.await.map_err(interrupted)??;
+        // Restores and other standbys should find the new history by the time the command returns.
+        drop(timeout(PRIMARY_CHECK_TIME, server.wait_for(|status| status.has_checked)).await);
+        let types = timeout(PRIMARY_CHECK_TIME, self.types_made.wait()).await.ok().cloned().flatten();
+        Ok(Promoted { text, warning: warning.into_iter().chain(types).reduce(|all, next| format!("{all}; {next}")) })
     }
 }

@@ -9,11 +9,15 @@ use serde_json::{Value as Json, json};
 
 use super::base::Manifest;
 use super::chain::{Chain, Clones, Interruption};
-use super::error::ArchiveError;
-use super::history::{End, History};
+use super::error::{ArchiveError, collect_fault};
+use super::decide::standing::cut_off;
+use super::record::Record;
+use super::tree::{Node, Tree, TreeReader};
+use super::write_count::WriteCounter;
+use super::history::History;
 use super::names::{Point, Segment};
 use super::segment::download;
-use super::storage::blocking;
+use super::storage::{Storage, blocking};
 use super::time::Moment;
 use crate::backup::dump;
 use crate::domain::printable;
@@ -21,7 +25,10 @@ use crate::domain::printable;
 /// What the names of a history's pieces say, and its manifests.
 pub(crate) struct Survey {
     history: History,
-    origin: String,
+    record: Record,
+    standing: &'static str,
+    /// The number of its writes that the current history lacks.
+    stranded: u64,
     bases: Vec<(Point, Manifest)>,
     /// All bases that are listed, also those that lack a piece.
     listed_bases: Vec<Point>,
@@ -37,49 +44,76 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// Those with the latest writes come last.
-    pub(crate) async fn of_all(histories: &[History]) -> Result<Vec<Self>, ArchiveError> {
+    /// Surveys one history, or all of them. Those with the latest writes come last.
+    pub(crate) async fn of_archive(storage: &Storage, only: Option<u64>) -> Result<Vec<Self>, ArchiveError> {
+        let mut reader = TreeReader::new(storage);
+        let surveys = Self::of_tree(storage, &reader.read_all().await?, only).await?;
+        match only {
+            Some(id) if surveys.is_empty() => Err(ArchiveError::NoHistory { url: storage.url().to_owned(), id }),
+            _ if surveys.iter().all(|survey| survey.faults.is_empty()) => Ok(surveys),
+            // The server may have added or withdrawn files in the meantime.
+            _ => Self::of_tree(storage, &reader.read_all().await?, only).await,
+        }
+    }
+
+    pub(super) async fn of_tree(storage: &Storage, tree: &Tree, only: Option<u64>) -> Result<Vec<Self>, ArchiveError> {
+        let cuts: Vec<_> = tree.candidates().into_iter().flat_map(|current| cut_off(tree, current)).collect();
+        let nodes: Vec<_> = tree.nodes().filter(|it| it.is_archived() && only.is_none_or(|id| id == it.id)).collect();
         let mut surveys = Vec::new();
-        for history in histories {
-            let mut survey = Self::of(history).await?;
-            if !survey.faults.is_empty() {
-                // The server may have added or withdrawn pieces meanwhile.
-                survey = Self::of(history).await?;
+        for node in nodes {
+            let mut survey = Self::of(&History::new(storage.clone(), node.id), tree, node).await?;
+            if let Some(&(_, cut)) = cuts.iter().find(|(superseded, _)| superseded.id == node.id) {
+                survey.stranded = WriteCounter::default().after(storage, node, cut).await?.count;
             }
             surveys.push(survey);
         }
-        surveys.sort_by_key(|survey| survey.spans.last().map(|(_, last)| *last));
+        surveys.sort_by_key(|survey| (survey.spans.last().map(|(_, last)| *last), survey.record.began));
         Ok(surveys)
     }
 
-    async fn of(history: &History) -> Result<Self, ArchiveError> {
-        let (origin, bases, segments, spans, gaps, mut faults) = Default::default();
-        let (end, listed_bases) = (noted(history.end().await, &mut faults)?.flatten(), history.bases().await?);
+    async fn of(history: &History, tree: &Tree, node: &Node) -> Result<Self, ArchiveError> {
+        let (bases, segments, spans, gaps) = Default::default();
+        let (end, listed_bases) = (node.known_end(), node.folder.bases.clone());
         let mut survey = Self {
             history: history.clone(),
-            origin,
+            record: node.record.clone(),
+            standing: match (tree.is_current(node), node.place().side_of) {
+                (_, Some(_)) => "side branch",
+                (true, None) => "current",
+                (false, None) => "superseded",
+            },
+            stranded: 0,
             bases,
             listed_bases: listed_bases.clone(),
             segments,
             log_bytes: 0,
             spans,
             gaps,
-            faults,
-            promoted_at: None,
+            faults: node.folder.faults.clone(),
+            promoted_at: node.folder.promotion.map(|promotion| promotion.time),
         };
         let mut broken = Vec::new();
         for &base in &listed_bases {
-            match noted(Manifest::get_with_parts(history, base).await, &mut survey.faults)? {
+            match collect_fault(Manifest::get_with_parts(history, base).await, &mut survey.faults)? {
                 Some(manifest) => survey.bases.push((base, manifest)),
                 None => broken.push(base),
             }
         }
-        survey.origin = survey.bases.last().map(|(_, manifest)| printable::line(&manifest.origin)).unwrap_or_default();
-        let promotion = noted(history.promotion().await, &mut survey.faults)?;
-        survey.promoted_at = promotion.flatten().map(|promotion| promotion.time);
+        if let Some(&(base, _)) = survey.bases.last()
+            && collect_fault(Manifest::check_readable(history, base).await, &mut survey.faults)?.is_none()
+        {
+            broken.push(base);
+        }
         let (listed, log_bytes) = history.sized_segments(0).await?;
         survey.log_bytes = log_bytes;
-        let mut next = survey.bases.first().map(|(base, _)| *base);
+        // Until its first base backup, a history is restored through its parent.
+        let parent = node.record.parent.filter(|it| it.is_complete).and_then(|it| tree.node(it.history));
+        let has_base = parent.is_some_and(|parent| tree.ancestry(parent).any(|it| !it.folder.bases.is_empty()));
+        let start = node.record.start.filter(|_| has_base && listed_bases.is_empty());
+        if listed_bases.is_empty() && start.is_none() && node.may_have_data() && survey.standing == "current" {
+            survey.faults.push("the current history has no complete base backup yet".to_owned());
+        }
+        let mut next = survey.bases.first().map(|(base, _)| *base).or(start);
         while let Some(base) = next {
             let mut chain = Chain::follow(base, listed.clone(), &mut Clones::default());
             chain.extend_to(&listed_bases);
@@ -90,7 +124,7 @@ impl Survey {
         Ok(survey)
     }
 
-    fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>, end: Option<End>) {
+    fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>, end: u64) {
         self.spans.push((base.time, chain.tip.time));
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
         match chain.interruption(next.map(|next| (next.position, follows_gap))).or(chain.gap_before(end)) {
@@ -140,7 +174,13 @@ impl Survey {
         let span = |(from, until): &(Moment, Moment)| json!({ "from": from.to_string(), "until": until.to_string() });
         json!({
             "history": self.history.name(),
-            "origin": self.origin,
+            "origin": printable::line(&self.record.origin),
+            "state": self.standing,
+            "reason": self.record.reason,
+            "began_at": self.record.began.to_string(),
+            "parent": self.record.parent.map(|parent| format!("{:016x}", parent.history)),
+            "branch_position": self.record.parent.map(|parent| parent.point.position),
+            "stranded_writes": self.stranded,
             "restorable": self.spans.iter().map(span).collect::<Json>(),
             "gaps_after": self.gaps.iter().map(Moment::to_string).collect::<Json>(),
             "bases": self.bases.iter().map(|(base, _)| base.time.to_string()).collect::<Json>(),
@@ -159,7 +199,10 @@ impl fmt::Display for Survey {
             writeln!(f, "history {}: it {state}", self.history.name())?;
             return self.write_faults(f);
         };
-        writeln!(f, "history {}, of {}", self.history.name(), self.origin)?;
+        writeln!(f, "history {}, of {}", self.history.name(), printable::line(&self.record.origin))?;
+        let Record { reason, parent, .. } = &self.record;
+        let parent = parent.map(|it| format!(", branching from {:016x} at {}", it.history, it.point.time));
+        writeln!(f, "  {}; began with {reason}{}", self.standing, parent.unwrap_or_default())?;
         for (from, until) in &self.spans {
             writeln!(f, "  restores from {from} to {until}")?;
         }
@@ -170,6 +213,9 @@ impl fmt::Display for Survey {
         writeln!(f, "  last write {} ago; bases: {bases}, segments: {segments}, size: {size}", last.age_text())?;
         if let Some(time) = self.promoted_at {
             writeln!(f, "  a standby was promoted at {time}")?;
+        }
+        if self.stranded > 0 {
+            writeln!(f, "  up to {} writes are stranded: the current history lacks them", self.stranded)?;
         }
         self.write_faults(f)
     }
@@ -205,21 +251,10 @@ pub(crate) async fn verify(
             while reader.read(&mut Vec::new())?.is_some() {}
             Ok(())
         });
-        if noted(read, &mut survey.faults)?.is_none() {
+        if collect_fault(read, &mut survey.faults)?.is_none() {
             survey.leave_out(from, |base| base.position >= segment.end.position);
         }
         advance();
     }
     Ok(())
-}
-
-/// Notes the fault of a piece, and passes other errors on.
-fn noted<T>(result: Result<T, ArchiveError>, faults: &mut Vec<String>) -> Result<Option<T>, ArchiveError> {
-    match result {
-        Err(fault @ ArchiveError::Piece { .. }) => {
-            faults.push(fault.to_string());
-            Ok(None)
-        }
-        result => result.map(Some),
-    }
 }

@@ -14,6 +14,8 @@ use crate::domain::dot::Time;
 pub(crate) struct Moment(pub(super) u64);
 
 impl Moment {
+    pub(super) const MAX: Self = Self(u64::MAX);
+
     pub(crate) fn now() -> Self {
         Self::of(SystemTime::now())
     }
@@ -23,7 +25,16 @@ impl Moment {
     }
 
     pub(crate) fn age(self) -> Duration {
-        Duration::from_micros(Self::now().0.saturating_sub(self.0))
+        Self::now().since(self)
+    }
+
+    pub(super) fn since(self, earlier: Self) -> Duration {
+        Duration::from_micros(self.0.saturating_sub(earlier.0))
+    }
+
+    /// Whether this is later than now, by more than the clocks of two hosts usually differ.
+    pub(super) fn is_in_future(self) -> bool {
+        self.since(Self::now()) > Duration::from_secs(10)
     }
 
     /// The age for people, such as `3m 2s`.

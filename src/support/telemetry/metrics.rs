@@ -188,6 +188,9 @@ pub(crate) static {
     SEARCH_BYTES: Gauge, "ombak_search_index_bytes", ["index"], "bytes of a search index on the disk";
     SEARCH_REJECTED: Counter, "ombak_search_rejected_total", ["index"], "times that a search index has rejected an object";
     SEARCH_BUILDS: Counter, "ombak_search_builds_total", ["index"], "times that a search index was begun from nothing";
+    ARCHIVE_STALE: Gauge, "ombak_archive_stale", [], "1 while a standby has not caught up, or the server is a former primary";
+    ARCHIVE_STRANDED_WRITES: Gauge, "ombak_archive_stranded_writes", [], "writes in superseded histories that this primary lacks";
+    ARCHIVE_CONFLICT: Gauge, "ombak_archive_conflict", [], "1 if the database has forked, or this server writes a side branch or started empty although the archive has data";
 }}
 
 #[cfg(test)]

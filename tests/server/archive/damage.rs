@@ -15,7 +15,7 @@ use crate::support::{Server, serve, text, wait_until};
 #[test]
 fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
     let site = Site::in_directory();
-    expect_refusal(site.archive(&["status"]), "has no complete base");
+    expect_refusal(site.archive(&["status"]), "mount");
     let server = site.primary("data", &[]);
     wait_until_shipped(&server);
     let mut moments = Vec::new();
@@ -81,7 +81,8 @@ fn whichever_piece_is_damaged_verify_prints_just_the_moments_that_can_be_restore
         humantime::format_rfc3339_micros(time + Duration::from_micros((micros + 1).try_into().unwrap())).to_string()
     };
     let last = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
-    for piece in files(&site.pieces) {
+    let history = site.pieces.join(site.histories()[0]["history"].as_str().unwrap());
+    for piece in files(&history).into_iter().filter(|file| file.metadata().unwrap().len() > 0) {
         let sound = fs::read(&piece).unwrap();
         fs::write(&piece, vec![0; sound.len()]).unwrap();
         let verified: Json = serde_json::from_slice(&site.archive(&["verify", "--json"]).stdout).unwrap();
@@ -129,8 +130,10 @@ fn a_large_segment_counts_from_its_first_piece_on_and_then_needs_all() {
     let last = site.histories()[0]["restorable"][0]["until"].as_str().unwrap().to_owned();
     assert_eq!(site.restored(&["--at", &last]), State::after(10));
 
-    // This is what an interrupted upload leaves.
+    // The mark of the clean stop reveals that the last segment is gone. Without it, this is an interrupted upload.
     fs::rename(first, site.path("first")).unwrap();
+    assert_eq!(site.archive(&["verify"]).status.code(), Some(3));
+    fs::remove_file(files(&history.join("marks")).pop().unwrap()).unwrap();
     succeeded(site.archive(&["verify"]));
     fs::rename(site.path("first"), first).unwrap();
 
@@ -169,7 +172,7 @@ fn a_backlog_that_a_power_failure_has_torn_is_mended_from_the_log_or_is_a_gap() 
         make(&server, 0..40);
         has_flushed.then(|| server.printed(&["compact"]));
         drop(server);
-        let file = files(&site.path("data/backlog")).into_iter().rfind(|file| file.extension().is_some()).unwrap();
+        let file = files(&site.path("data/backlog")).into_iter().rfind(|file| file.extension().is_some_and(|it| it != "new")).unwrap();
         fs::File::options().write(true).open(&file).unwrap().set_len(file.metadata().unwrap().len() / 2).unwrap();
         let mut server = site.primary("data", &env);
         wait_until_shipped(&server);

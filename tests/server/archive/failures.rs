@@ -58,12 +58,13 @@ fn a_restored_or_copied_directory_is_archived_in_a_history_of_its_own() {
         wait_until_shipped(server);
     }
     assert_eq!(servers.each_ref().map(|server| site.restored_of(server)), [40, 50, 60].map(State::after));
-    let refusal = site.restore("which", &[]);
+    assert_eq!(site.restored(&[]), State::after(40));
+    let refusal = site.restore("which", &["--history", "0123456789abcdef"]);
     assert!(
         servers.iter().all(|server| text(&refusal.stderr).contains(&format!("history {}, of ", history_of(server))))
     );
-    expect_refusal(refusal, "has several histories. Name one with --history");
-    expect_refusal(site.restore("which", &["--history", "0123456789abcdef"]), "no base in a history 0123456789abcdef");
+    expect_refusal(refusal, "has no history 0123456789abcdef");
+    servers.into_iter().skip(1).for_each(|mut server| server.expect_warning("side branch"));
 }
 
 #[test]
@@ -91,7 +92,7 @@ fn a_clone_that_passes_for_its_original_does_not_spoil_its_history() {
         wait_until("the clone has its own history", || history_of(clone) != history);
         wait_until_shipped(clone);
         assert_eq!(site.restored_of(clone), State::of(clone));
-        clone.expect_warning("another data directory writes this history");
+        assert!(clone.warnings()[0].contains("another data directory writes this history"));
     }
     make(&original, 40..200);
     wait_until_shipped(&original);
@@ -112,7 +113,7 @@ fn writes_wait_for_an_absent_archive_over_flushes_crashes_and_imports() {
     let (_, status) = http_get(server.http.unwrap(), "/v1/status", &[]);
     assert!(status.contains(r#""ready":true"#) && status.contains("SlowDown"), "{status}");
     make(&server, 30..60);
-    server.expect_warning("work for the archive fails");
+    server.expect_warning("archiving has failed");
     server.kill();
     let lines = site.path("lines");
     std::fs::write(&lines, r#"{"bucket_type":"counters","bucket":"b","key":"imported","type":"counter","value":5}"#)
@@ -218,7 +219,7 @@ fn a_large_value_is_in_memory_in_pieces_for_a_segment_and_twice_for_a_base() {
 }
 
 #[test]
-fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval_without_conditions() {
+fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval() {
     let site = Site::new();
     let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000"), ("OMBAK_DELETE_MODE", "keep")]);
     wait_until_shipped(&server);
@@ -237,7 +238,7 @@ fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval_without_con
     let (puts, looks) = (site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/promoted"]).len());
     State::of(&server);
     wait_until("fifty intervals have passed", || site.s3.requests(&["/promoted"]).len() > looks + 50);
-    assert_eq!((site.s3.requests(&["PUT"]).len(), site.s3.requests(&["\"if-"]).len()), (puts, 0));
+    assert_eq!((site.s3.requests(&["PUT"]).len(), site.s3.requests(&["/log/", "\"if-"]).len()), (puts, 0));
     assert!(metric(&server, "lag_seconds") == Some(0.0) && metric(&server, "restorable_age_seconds") > Some(1.0));
     assert!(server.printed(&["status"]).contains("restores all writes; the last was "));
 }
@@ -252,7 +253,7 @@ fn a_server_notices_that_its_archive_has_lost_a_piece() {
     std::fs::remove_file(files(&site.pieces.join(history_of(&server)).join("log")).pop().unwrap()).unwrap();
     wait_until("the gap is counted", || metric(&server, "gaps_total") == Some(1.0));
     wait_until_shipped(&server);
-    server.expect_warning("writes are missing there");
+    server.expect_warning("files are missing from the archive");
     assert_eq!(site.restored(&[]), State::after(30));
 }
 
@@ -344,7 +345,7 @@ fn a_moment_after_the_end_of_the_archive_is_restored_with_a_warning() {
     wait_until_shipped(&server);
     make(&server, 0..5);
     let moment = now();
-    assert!(succeeded(site.restore("early", &["--at", &moment])).contains("before --at: if its server has taken"));
+    assert!(succeeded(site.restore("early", &["--at", &moment])).contains("before --at: if its server accepted"));
     assert_eq!(text(&site.restore("last", &[]).stderr), "");
     make(&server, 5..10);
     stop(server);

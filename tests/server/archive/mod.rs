@@ -3,11 +3,20 @@
 //! `OMBAK_TEST_S3` names another server, as `ENDPOINT BUCKET REGION KEY SECRET`, for the tests in `any_server`.
 
 mod any_server;
+#[cfg(target_os = "linux")]
+mod clock;
 mod damage;
 mod failures;
+#[cfg(target_os = "linux")]
+mod full_disk;
+mod health;
+mod lines;
 mod mounts;
+mod resync;
 mod s3;
 mod standby;
+mod storage;
+mod undo;
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -16,9 +25,9 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use self::s3::{BUCKET, KEY_ID, S3, SECRET};
-use crate::archives::{State, history_of};
+use crate::archives::{State, files, history_of, stop};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{Env, Server};
+use crate::support::{Env, Server, serve, text, wait_until};
 
 /// An archive, and a place for data directories.
 struct Site {
@@ -82,6 +91,26 @@ impl Site {
         standby
     }
 
+    /// A standby that archives its own writes after a promotion.
+    fn archiving_standby(&self, name: &str) -> Server {
+        self.standby(name, &[("OMBAK_ARCHIVE_URL", &self.url)])
+    }
+
+    fn refusal_to_start(&self, name: &str, env: Env) -> String {
+        let mut command = serve(&self.path(name));
+        command.envs(self.env.iter().cloned()).envs(env.iter().copied());
+        Server::try_spawn(command, &self.path(name), &self.path(&format!("{}.log", fastrand::u32(..)))).err().unwrap()
+    }
+
+    fn damage_and_repair(&self, name: &str, server: Server) {
+        server.printed(&["compact"]);
+        stop(server);
+        let tables = files(&self.path(name).join("rows/tables"));
+        let table = tables.iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+        std::fs::write(table, [&[0; 64], &std::fs::read(table).unwrap()[64..]].concat()).unwrap();
+        succeeded(self.command(name).arg("repair").output().unwrap());
+    }
+
     fn command(&self, name: &str) -> Command {
         let mut command = embedded(&self.path(name));
         command.envs(self.env.iter().cloned());
@@ -118,4 +147,17 @@ impl Site {
     fn times_of_bases(&self) -> Vec<String> {
         serde_json::from_value(self.histories()[0]["bases"].clone()).unwrap()
     }
+}
+
+/// What `ombak status` prints, whatever its exit code.
+fn status(server: &Server) -> String {
+    text(&server.ombak(&["status"]).stdout)
+}
+
+#[track_caller]
+fn wait_for_status(server: &Server, expected: &str) {
+    wait_until(expected, || match status(server) {
+        found if found.contains(expected) => Ok(()),
+        found => Err(found),
+    });
 }

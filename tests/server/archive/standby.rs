@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
-use super::Site;
 use super::s3::Fault;
+use super::{Site, status, wait_for_status};
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, done, expect_contents, expect_refusal, fill, members, succeeded};
 use crate::requests::{set, update, update_with};
-use crate::support::{Env, Server, http_get, serve, text, wait_until};
+use crate::support::{Server, http_get, serve, text, wait_until};
 use crate::{grpc_client, v1};
 
 const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
@@ -32,12 +32,6 @@ fn expect_writes_refused(server: &Server, reason: &str) {
     assert_eq!((status.code(), status.message()), (tonic::Code::Unavailable, reason));
 }
 
-fn refusal_to_start(site: &Site, name: &str, env: Env) -> String {
-    let mut command = serve(&site.path(name));
-    command.envs(site.env.iter().cloned()).envs(env.iter().copied());
-    Server::try_spawn(command, &site.path(name), &site.path(&format!("{}.log", fastrand::u32(..)))).err().unwrap()
-}
-
 #[test]
 fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     let site = Site::new();
@@ -50,7 +44,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     expect_contents(&standby, &contents(&primary));
     expect_writes_refused(&standby, STANDBY);
     assert!(standby.printed(&["status"]).contains("with a lag of ") && site.histories().len() == 1);
-    expect_refusal(primary.ombak(&["promote"]), "this server is no standby");
+    expect_refusal(primary.ombak(&["promote"]), "this server is not a standby");
 
     for round in 0..4 {
         make(&primary, 50 * round..50 * round + 25);
@@ -100,7 +94,7 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
         (503, Some(3))
     );
     primary.kill();
-    assert!(refusal_to_start(&site, "primary", &[]).contains("a standby has taken over"));
+    assert!(site.refusal_to_start("primary", &[]).contains("a standby has taken over"));
     site.s3.set(Fault::Refuses);
     let mut primary = site.primary("primary", &[]);
     primary.warnings();
@@ -111,7 +105,8 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     make(&primary, count..count + 5);
     wait_until("it has another history", || history_of(&primary) != history);
     wait_until_shipped(&primary);
-    assert_eq!(site.restored_of(&primary), State::after(count + 5));
+    assert_eq!(site.restored(&[]), State::after(count + 5));
+    wait_until("the forced promotion stops the other server", || metric(&standby, "replaced") == Some(1.0));
 }
 
 #[test]
@@ -145,20 +140,19 @@ fn a_standby_that_lacks_writes_says_so_and_stops_no_primary() {
     let unarchived = site.start("primary", &[]);
     make(&unarchived, 20..30);
     stop(unarchived);
+    site.s3.set(Fault::HangsFor("PUT", "/parts/"));
     let mut primary = site.primary("primary", &[]);
+    wait_until("the primary begins a base backup", || site.s3.requests(&["PUT", "/parts/"]).len() > 1);
     make(&primary, 30..40);
-    wait_until_shipped(&primary);
     primary.warnings();
-    wait_until("it tells of the gap", || {
-        standby.printed(&["status"]).contains("standby: PROBLEM: the archive has a gap")
-    });
+    wait_for_status(&standby, "standby: PROBLEM: the archive has a gap");
     assert!(metric(&standby, "failing") == Some(1.0) && State::of(&standby) == State::after(20));
     expect_refusal(standby.ombak(&["promote"]), "--force promotes this server with the writes that it has");
     assert!(site.s3.requests(&["PUT", "promoted"]).is_empty());
     site.s3.set(Fault::Refuses);
     assert!(text(&standby.ombak(&["promote", "--force"]).stderr).contains("SlowDown"));
     make(&standby, 20..25);
-    wait_until("it warns", || !standby.logged("may lack the note of this promotion").is_empty());
+    wait_until("it warns", || !standby.logged("cannot check that the former primary has stopped").is_empty());
     site.s3.set(Fault::None);
     wait_until("the primary hears of it", || metric(&primary, "replaced") == Some(1.0));
     let warning = text(&other.ombak(&["promote", "--force"]).stderr);
@@ -172,11 +166,11 @@ fn only_an_empty_store_becomes_a_standby_and_only_a_promotion_ends_that() {
     make(&primary, 0..20);
     wait_until_shipped(&primary);
     make(&site.start("used", &[]), 0..1);
-    assert!(refusal_to_start(&site, "used", &[follow]).contains("or remove standby_of_archive"));
+    assert!(site.refusal_to_start("used", &[follow]).contains("or remove standby_of_archive"));
     stop(site.standby("standby", &[]));
-    assert!(refusal_to_start(&site, "standby", &[]).contains("this store is a standby"));
+    assert!(site.refusal_to_start("standby", &[]).contains("this store is a standby"));
     let mistyped = site.standby("standby", &[(follow.0, &format!("{}-typo", site.url))]);
-    assert!(mistyped.printed(&["status"]).contains("check the URL"));
+    assert!(status(&mistyped).contains("PROBLEM"));
     drop(mistyped);
     let lines = site.command("standby").arg("export").output().unwrap().stdout;
     std::fs::write(site.path("lines"), lines).unwrap();
@@ -185,9 +179,9 @@ fn only_an_empty_store_becomes_a_standby_and_only_a_promotion_ends_that() {
 
     let second = site.primary("used", &[]);
     wait_until_shipped(&second);
-    assert!(refusal_to_start(&site, "new", &[follow]).contains("Name one with standby_of_history"));
+    assert!(site.refusal_to_start("new", &[follow]).contains("Name one with standby_of_history"));
     let chosen = [("OMBAK_STANDBY_OF_HISTORY", &history_of(&second)[..])];
-    assert!(refusal_to_start(&site, "standby", &[follow, chosen[0]]).contains("needs an empty store"));
+    assert!(site.refusal_to_start("standby", &[follow, chosen[0]]).contains("needs an empty store"));
     let standbys = [site.standby("standby", &[]), site.standby("new", &chosen)];
     wait_until_followed(&second, &standbys[1]);
     assert_eq!(standbys.each_ref().map(State::of), [20, 1].map(State::after));
@@ -224,24 +218,16 @@ fn a_standby_that_applies_its_segments_again_ends_with_the_same_data() {
 }
 
 #[test]
-fn a_copy_or_a_repair_of_a_standby_is_none_and_a_restored_primary_is_noticed() {
+fn a_copy_or_a_repair_of_a_standby_is_none_and_a_restored_primary_is_followed() {
     let site = Site::in_directory();
     let (primary, follow) = (site.primary("primary", &[]), ("OMBAK_STANDBY_OF_ARCHIVE", &site.url[..]));
     let (standby, damaged) = (site.standby("standby", &[]), site.standby("damaged", &[]));
     make(&primary, 0..20);
     wait_until_followed(&primary, &standby);
     standby.printed(&["backup", "--checkpoint", site.path("copy").to_str().unwrap()]);
-    damaged.printed(&["compact"]);
-    stop(damaged);
-    let table = files(&site.path("damaged/rows/tables")).into_iter().max_by_key(|file| file.metadata().unwrap().len());
-    std::fs::write(
-        table.as_ref().unwrap(),
-        [&[0; 64], &std::fs::read(table.as_ref().unwrap()).unwrap()[64..]].concat(),
-    )
-    .unwrap();
-    succeeded(site.command("damaged").arg("repair").output().unwrap());
+    site.damage_and_repair("damaged", damaged);
     for name in ["copy", "damaged"] {
-        assert!(refusal_to_start(&site, name, &[follow]).contains("the store is not empty"), "{name}");
+        assert!(site.refusal_to_start(name, &[follow]).contains("the store is not empty"), "{name}");
     }
     let copy = site.start("copy", &[]);
     make(&copy, 20..30);
@@ -252,9 +238,8 @@ fn a_copy_or_a_repair_of_a_standby_is_none_and_a_restored_primary_is_noticed() {
     succeeded(site.restore("primary", &[]));
     let primary = site.primary("primary", &[]);
     wait_until_shipped(&primary);
-    let told = format!("writes the history {} now", history_of(&primary));
-    expect_refusal(standby.ombak(&["promote"]), &told);
-    wait_until("its status says so", || standby.printed(&["status"]).contains(&told));
+    make(&primary, 20..30);
+    wait_until("the standby follows the restored primary", || State::of(&standby) == State::after(30));
 }
 
 #[test]
@@ -272,7 +257,7 @@ fn a_promotion_that_was_cut_off_is_told_and_can_be_repeated() {
     );
     site.s3.set(Fault::None);
     let standby = site.standby("standby", &[]);
-    wait_until("its status says so", || standby.printed(&["status"]).contains("run `ombak promote` again"));
+    wait_for_status(&standby, "run `ombak promote` again");
     standby.printed(&["promote"]);
     make(&standby, 0..6);
     primary.warnings();
@@ -336,7 +321,7 @@ fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
     site.s3.set(Fault::HangsFor("PUT", "/log/"));
     make(&primary, 0..10);
     let promote = || site.command("standby").arg("promote").output().unwrap();
-    expect_refusal(promote(), "its last writes have not arrived yet");
+    expect_refusal(promote(), "last writes have not arrived yet");
     expect_writes_refused(&standby, STANDBY);
     primary.signal("TERM");
     assert!(
@@ -392,30 +377,25 @@ fn a_promotion_that_ends_during_a_stop_is_answered() {
 }
 
 #[test]
-fn the_writes_of_a_gap_during_a_promotion_reach_a_standby_that_begins_anew() {
+fn the_writes_of_a_gap_during_a_promotion_reach_the_standby_with_the_next_base() {
     let site = Site::new();
     let mut primary = site.primary("data", &[("OMBAK_ARCHIVE_BACKLOG_BYTES_MAX", "1MiB")]);
     wait_until_shipped(&primary);
     let standby = site.standby("standby", &[]);
     site.s3.set(Fault::HangsFor("PUT", "/parts/"));
     put_bytes(&primary, ("default", "large", "k"), noise(0, 2 << 20));
-    // The text differs if a write of the store itself has followed the gap.
-    expect_refusal(standby.ombak(&["promote"]), "anew");
-    wait_until("its status has a problem", || standby.printed(&["status"]).contains("PROBLEM"));
-    assert!(standby.printed(&["status"]).contains("anew"), "{}", standby.printed(&["status"]));
+    expect_refusal(standby.ombak(&["promote"]), "recovers from the next base backup");
+    wait_for_status(&standby, "PROBLEM: the archive has a gap");
     primary.signal("TERM");
     assert!(primary.wait().success() && primary.warnings().iter().any(|line| line.contains("until the next start")));
     site.s3.set(Fault::None);
     assert_eq!(site.archive(&["verify"]).status.code(), Some(3));
-    let too_early = refusal_to_start(&site, "anew", &[("OMBAK_STANDBY_OF_ARCHIVE", &site.url)]);
-    assert!(too_early.contains("has a gap after") && too_early.contains("need a new base"), "{too_early}");
+    expect_refusal(site.restore("early", &[]), "need a new base");
     let mut primary = site.primary("data", &[]);
-    wait_until("a base follows the gap", || site.times_of_bases().len() > 1);
-    let anew = site.standby("anew", &[]);
-    anew.printed(&["promote", "--force"]);
-    assert_eq!(anew.printed(&["keys", "large"]), "k\n");
-    make(&anew, 0..6);
-    assert!(!anew.printed(&["status"]).contains("PROBLEM"));
+    standby.printed(&["promote", "--lossless"]);
+    assert_eq!(standby.printed(&["keys", "large"]), "k\n");
+    make(&standby, 0..6);
+    assert!(!standby.printed(&["status"]).contains("PROBLEM"));
     primary.warnings();
 }
 
@@ -433,7 +413,7 @@ fn the_snapshot_of_a_former_primary_takes_no_writes_in_its_own_history_either() 
     site.standby("standby", &[]).printed(&["promote"]);
     primary.warnings();
     // It sees the promotion before the later writes of its original.
-    site.s3.set(Fault::HangsFor("GET", "list-type"));
+    site.s3.set(Fault::HangsFor("GET", "log"));
     let mut clone = site.primary("snapshot", &[]);
     wait_until("it sees the promotion", || metric(&clone, "replaced") == Some(1.0));
     site.s3.set(Fault::None);
@@ -454,9 +434,9 @@ fn of_two_standbys_that_are_promoted_at_once_only_one_takes_writes() {
         if !primary_runs {
             primary.kill();
         }
-        site.s3.set(Fault::HangsFor("PUT", "/promoted"));
+        site.s3.set(Fault::HangsFor("PUT", "/successor"));
         let promotions = ["first", "second"].map(|name| site.command(name).arg("promote").spawn().unwrap());
-        wait_until("neither has seen the other", || site.s3.requests(&["PUT", "/promoted"]).len() >= 2);
+        wait_until("neither has seen the other", || site.s3.requests(&["PUT", "/successor"]).len() >= 2);
         site.s3.set(Fault::None);
         let promoted = promotions.map(|mut promotion| promotion.wait().unwrap().success());
         assert_eq!(promoted.iter().filter(|is_promoted| **is_promoted).count(), 1, "{primary_runs}");

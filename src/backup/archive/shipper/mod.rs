@@ -1,5 +1,5 @@
-//! Keeps the archive of a running server. Three loops share a history, and none waits for another's request: one ships
-//! the backlog, one [tends](tend) the bases, and one looks for a promotion.
+//! Uploads a primary's history. Three loops run concurrently, so that none waits for another's request: one uploads the
+//! backlog, one makes [base backups](tend), and one applies the retention.
 
 mod progress;
 mod report;
@@ -11,20 +11,23 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use self::progress::{Job, Progress};
-use super::error::ArchiveError;
-use super::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion};
+use self::progress::Progress;
+use super::error::{ArchiveError, Job};
+use super::history::History;
 use super::lineage::Lineage;
+use super::lineage_file::LineageFile;
 use super::names::Segment;
 use super::segment;
-use super::storage::{Storage, blocking};
+use super::storage::blocking;
+use crate::store::Fence;
 use crate::store::embedded::{Backlog, BacklogFile, EmbeddedStore};
-use crate::store::{Fence, StoreBase};
 use crate::support::budget::MemoryBudget;
 use crate::support::receipt::Cause;
+
+pub(super) use self::report::lag_max;
 
 /// The pause after a failure doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -41,86 +44,103 @@ pub(crate) struct ShipperOptions {
     pub(crate) data_dir: PathBuf,
     /// The host and the data directory, for people.
     pub(crate) origin: String,
-    pub(crate) budget: MemoryBudget,
+    pub(crate) url: String,
 }
 
 pub(crate) struct Shipper {
-    storage: Storage,
     store: Arc<EmbeddedStore>,
-    backlog: Arc<Backlog>,
+    pub(super) backlog: Arc<Backlog>,
     fence: Arc<Fence>,
+    lineage: Arc<LineageFile>,
     options: ShipperOptions,
-    /// `None` until the directory has a history.
-    lineage: Mutex<Option<Lineage>>,
     progress: Mutex<Progress>,
-    /// Asks for the backlog to be shipped now.
+    /// Asks for the backlog to be uploaded now.
     hurry: Notify,
-    /// Whether this process has looked for a promotion.
-    has_looked: watch::Sender<bool>,
 }
 
 impl Shipper {
-    /// `started_at` is the position of the store when it was opened.
     pub(crate) fn new(
-        storage: Storage,
-        (store, backlog, started_at): (Arc<EmbeddedStore>, Arc<Backlog>, u64),
+        store: Arc<EmbeddedStore>,
+        backlog: Arc<Backlog>,
         fence: Arc<Fence>,
+        lineage: Arc<LineageFile>,
         options: ShipperOptions,
     ) -> Self {
-        let lineage = Lineage::read(backlog.dir(), store.identity()).map(|lineage| lineage.restarted(started_at));
-        let (has_looked, lineage) = (watch::Sender::new(lineage.is_none()), Mutex::new(lineage));
-        let (progress, hurry) = Default::default();
-        Self { storage, store, backlog, fence, options, lineage, progress, hurry, has_looked }
-    }
-
-    fn lineage(&self) -> MutexGuard<'_, Option<Lineage>> {
-        self.lineage.lock().unwrap_or_else(PoisonError::into_inner)
+        Self { store, backlog, fence, lineage, options, progress: Mutex::default(), hurry: Notify::new() }
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs until it is dropped. In a standby, it begins with the promotion.
-    pub(crate) async fn run(&self) -> Infallible {
-        // It still holds if a clone has to begin a history of its own.
-        let mut promotion = self.lineage().as_ref().and_then(|lineage| lineage.promotion);
-        loop {
-            if self.fence.cause() == Some(Cause::Standby) {
-                self.fence.opened().await;
-            }
-            let lineage = self.repeat(Job::Base, || self.settle_lineage()).await;
-            let (history, is_checked) = (History::new(self.storage.clone(), lineage.history), Notify::new());
-            let ship = async {
-                // A clone must notice that the history is not its own before it adds to it.
-                is_checked.notified().await;
-                self.ship(&history, &lineage).await
-            };
+    /// Returns only if another directory turns out to write this history.
+    pub(super) async fn run(&self, history: &History, lineage: &Lineage, budget: &MemoryBudget) {
+        let _reset = ResetOnDrop(self);
+        // The next start must recognise the segments of this run.
+        self.repeat(Job::Base, || async { self.remember(|_| ()) }).await;
+        tracing::info!(
+            target: "ombak::archive::shipper",
+            url = self.options.url, history = %history.name(),
+            "writes go to an archive"
+        );
+        let is_checked = Notify::new();
+        let write = async {
+            // A disk snapshot must notice that the history is not its own before it changes anything there.
+            is_checked.notified().await;
+            self.progress().is_checked = true;
             tokio::select! {
-                never = ship => match never {},
-                () = self.tend(&history, &lineage, &is_checked) => {}
-                () = self.watch(&history, &mut promotion) => {}
+                never = self.ship(history, lineage) => never,
+                never = self.apply_retention(history) => never,
             }
-            *self.lineage() = None;
+        };
+        tokio::select! {
+            never = write => match never {},
+            () = self.tend(history, lineage, budget, &is_checked) => {}
         }
     }
 
-    /// Waits until the first look for a promotion has ended.
-    pub(crate) async fn has_looked(&self) {
-        drop(self.has_looked.subscribe().wait_for(|has_looked| *has_looked).await);
+    /// Stops collecting writes, because the server is a standby.
+    pub(super) fn suspend(&self) {
+        self.backlog.lose("the server has become a standby".to_owned());
+        self.progress().failures.clear();
     }
 
-    /// Waits until the archive can restore all writes, and has the end of a former primary.
-    pub(crate) async fn finish(&self) {
-        if self.fence.cause() != Some(Cause::Standby) {
-            // A store that has failed needs its archive most.
-            drop(self.store.sync().await);
-            self.look_for_base().await;
-            self.ship_while(|| self.is_behind() || (self.is_replaced() && !self.progress().has_ended)).await;
+    /// Starts collecting the writes of a promoted standby, and returns the position before the first one.
+    pub(super) async fn begin_log(&self) -> Result<u64, ArchiveError> {
+        self.store.sync().await?;
+        self.backlog.begin().map_err(ArchiveError::Backlog)?;
+        let backlog = self.backlog.state();
+        self.progress().begin_history();
+        Ok(backlog.shipped.unwrap_or(backlog.position))
+    }
+
+    /// Uploads all writes that have passed the closed fence, and returns the position at which they end.
+    pub(super) async fn flush(&self) -> Result<u64, ArchiveError> {
+        self.fence.drain().await;
+        self.store.settle_writes().await;
+        self.ship_while(|| !self.progress().is_checked).await;
+        // The rest of the log may be bookkeeping, which only a pending base backup needs.
+        if self.is_behind() {
+            self.ship_through(self.backlog.state().position).await;
         }
+        let backlog = self.backlog.state();
+        Ok(backlog.shipped.unwrap_or(backlog.position))
     }
 
-    pub(crate) fn is_replaced(&self) -> bool {
+    pub(super) async fn wait_until_restorable(&self) {
+        self.ship_while(|| self.is_behind() && self.fence.cause() != Some(Cause::Standby)).await;
+    }
+
+    /// Makes a comparison with the archive due.
+    pub(super) fn recheck(&self) {
+        self.progress().whole = None;
+    }
+
+    pub(super) fn note_result(&self, job: Job, error: Option<&ArchiveError>) {
+        self.progress().note(job, error);
+    }
+
+    fn is_replaced(&self) -> bool {
         self.fence.cause() == Some(Cause::Replaced)
     }
 
@@ -133,7 +153,7 @@ impl Shipper {
 
     /// Tries until the work succeeds, and reports its failures meanwhile.
     async fn repeat<T, F: Future<Output = Result<T, ArchiveError>>>(&self, job: Job, work: impl Fn() -> F) -> T {
-        let mut pause = self.options.interval;
+        let mut pause = self.options.interval.min(DUE_TIME_MAX);
         loop {
             let done = work().await;
             self.progress().note(job, done.as_ref().err());
@@ -148,44 +168,23 @@ impl Shipper {
         }
     }
 
-    /// Makes this run durable, in a new history if the directory has none.
-    async fn settle_lineage(&self) -> Result<Lineage, ArchiveError> {
-        let known = self.lineage().clone();
-        let lineage = match known {
-            Some(lineage) => lineage,
-            None => {
-                self.backlog.begin().map_err(local)?;
-                self.progress().begin_history();
-                Lineage::new(self.store.identity()).map_err(local)?
-            }
-        };
-        self.backlog.make_dir().and_then(|()| lineage.write(self.backlog.dir())).map_err(local)?;
-        tracing::info!(
-            target: "ombak::archive::shipper",
-            url = self.storage.url(), history = %format!("{:016x}", lineage.history),
-            "writes go to an archive"
-        );
-        *self.lineage() = Some(lineage.clone());
-        Ok(lineage)
-    }
-
     /// Changes what the directory remembers.
     fn remember(&self, change: impl FnOnce(&mut Lineage)) -> Result<(), ArchiveError> {
-        let mut lineage = self.lineage();
-        let Some(lineage) = &mut *lineage else { return Ok(()) };
-        change(lineage);
-        lineage.write(self.backlog.dir()).map_err(local)
+        self.lineage.update(|lineage| lineage.as_mut().map_or((), change))
     }
 
     async fn ship(&self, history: &History, lineage: &Lineage) -> Infallible {
         loop {
             let next = Instant::now() + self.options.interval;
-            match self.backlog.state().data_since_us {
-                Some(_) => self.backlog.seal(),
-                None => self.look_for_base().await,
+            if self.backlog.state().data_since_us.is_some() {
+                self.backlog.seal();
             }
             while self.repeat(Job::Segment, || self.ship_oldest(history, lineage)).await {}
-            drop(timeout_at(next, self.hurry.notified()).await);
+            tokio::select! {
+                () = sleep_until(next) => {}
+                () = self.hurry.notified() => {}
+                () = self.backlog.upload_due() => {}
+            }
         }
     }
 
@@ -194,7 +193,6 @@ impl Shipper {
         let losses = self.backlog.state().losses;
         let Some(file) = self.backlog.oldest() else { return Ok(false) };
         self.store.synced(file.last()).await?;
-        self.look_for_base().await;
         match upload(history, lineage, &file).await {
             Ok(uploaded) => {
                 let (segment, bytes) = uploaded?;
@@ -205,7 +203,7 @@ impl Shipper {
             Err(error) if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {
                 self.backlog.lose(format!("it cannot be read: {error}"));
             }
-            Err(error) => return Err(local(error)),
+            Err(error) => return Err(ArchiveError::Backlog(error)),
         }
         Ok(true)
     }
@@ -215,76 +213,14 @@ impl Shipper {
         self.backlog.seal();
         self.ship_while(|| self.backlog.state().shipped.is_some_and(|shipped| shipped < position)).await;
     }
+}
 
-    /// Stops the writes once a standby has taken over, and ships the last ones. Returns if the server takes writes again.
-    async fn watch(&self, history: &History, seen: &mut Option<Promotion>) {
-        let promotion = match seen.filter(|_| self.is_replaced()) {
-            Some(promotion) => promotion,
-            None => *seen.insert(self.wait_for_promotion(history).await),
-        };
-        self.has_looked.send_replace(true);
-        let keep_ended = async {
-            loop {
-                self.repeat(Job::Look, || self.end(history, promotion)).await;
-                while self.progress().has_ended {
-                    sleep(self.options.interval.min(DUE_TIME_MAX)).await;
-                }
-            }
-        };
-        tokio::select! {
-            () = keep_ended => {}
-            () = self.fence.opened() => {}
-        }
-    }
+/// What is known about one history says nothing about the next.
+struct ResetOnDrop<'a>(&'a Shipper);
 
-    async fn wait_for_promotion(&self, history: &History) -> Promotion {
-        loop {
-            let next = Instant::now() + self.options.interval;
-            let promotion = history.promotion().await;
-            self.progress().note(Job::Look, promotion.as_ref().err());
-            if let Ok(Some(promotion)) = promotion {
-                self.fence.close(Cause::Replaced);
-                tracing::error!(
-                    target: "ombak::archive::shipper",
-                    at = %promotion.time,
-                    "a standby was promoted: this server takes no more writes"
-                );
-                return promotion;
-            }
-            self.has_looked.send_replace(true);
-            tokio::time::sleep_until(next).await;
-        }
-    }
-
-    async fn end(&self, history: &History, promotion: Promotion) -> Result<(), ArchiveError> {
-        // Its disk may be full, and the standby waits all the same.
-        let remembered = self.remember(|lineage| lineage.promotion = Some(promotion));
-        // The standby may have left it below a mount point, where no other one finds it.
-        if history.promotion().await?.is_none() {
-            history.put_json(PROMOTED, &promotion).await?;
-        }
-        if history.end().await?.is_none() {
-            history.put_json(ENDING, &Ending {}).await?;
-            self.fence.drain().await;
-            self.store.sync().await?;
-            let position = self.backlog.state().position;
-            self.ship_through(position).await;
-            history.put_json(ENDED, &End { position, promotion: Some(promotion) }).await?;
-        }
-        self.progress().has_ended = true;
-        remembered
-    }
-
-    /// Takes writes again after a promotion, in a new history.
-    ///
-    /// # Errors
-    /// When the directory cannot be written.
-    pub(crate) fn take_back(&self) -> Result<(), ArchiveError> {
-        // If the process ends before the next history has begun, the next start begins one.
-        Lineage::forget(self.backlog.dir()).map_err(local)?;
-        *self.lineage() = None;
-        self.fence.open();
-        Ok(())
+impl Drop for ResetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.progress().begin_history();
     }
 }
 
@@ -306,8 +242,4 @@ async fn upload(
         }
     }
     Ok(Ok((segment, size_bytes)))
-}
-
-fn local(error: io::Error) -> ArchiveError {
-    ArchiveError::Refused(format!("the backlog in the data directory cannot be used: {error}"))
 }

@@ -2,18 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::names::Point;
 use crate::backup::archive::time::Moment;
-
-/// The kinds of work that can fail, the most important first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Job {
-    Segment,
-    Base,
-    Look,
-    Retention,
-}
 
 /// A base after which the archive has every segment.
 #[derive(Clone, Copy)]
@@ -30,10 +21,10 @@ pub(super) struct Whole {
 pub(super) enum Gap {
     #[error("the backlog was dropped: {0}")]
     Backlog(String),
-    #[error("its last base is gone, as when a mount fails or returns: check that the directory is mounted")]
-    Mount,
-    #[error("writes are missing there")]
+    #[error("files are missing from the archive")]
     Pieces,
+    #[error("{0}")]
+    Base(ArchiveError),
 }
 
 pub(super) struct Progress {
@@ -48,8 +39,8 @@ pub(super) struct Progress {
     pub(super) complete_at: Moment,
     /// Whether a gap was reported, and no base has followed.
     pub(super) has_gap: bool,
-    /// Whether the archive tells a promoted standby that no more writes come.
-    pub(super) has_ended: bool,
+    /// Whether the history is known to be this directory's own.
+    pub(super) is_checked: bool,
     pub(super) gaps: u64,
     pub(super) uploaded_bytes: u64,
     pub(super) failures: BTreeMap<Job, String>,
@@ -57,7 +48,7 @@ pub(super) struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        let (whole, restorable, last_shipped, has_gap, has_ended, gaps, uploaded_bytes, failures) = Default::default();
+        let (whole, restorable, last_shipped, has_gap, is_checked, gaps, uploaded_bytes, failures) = Default::default();
         Self {
             whole,
             mended_losses: 0,
@@ -65,7 +56,7 @@ impl Default for Progress {
             last_shipped,
             complete_at: Moment::now(),
             has_gap,
-            has_ended,
+            is_checked,
             gaps,
             uploaded_bytes,
             failures,
@@ -90,7 +81,7 @@ impl Progress {
                 tracing::warn!(
                     target: "ombak::archive::shipper::progress",
                     %error,
-                    "work for the archive fails, and is tried again"
+                    "archiving has failed, and will be retried"
                 );
             }
             None if self.failures.remove(&job).is_some() && self.failures.is_empty() => {
@@ -115,9 +106,8 @@ impl Progress {
         (self.restorable, self.has_gap) = (Some(until.max(self.last_shipped)), false);
     }
 
-    /// The notes of a promotion may be missing too.
     pub(super) fn note_lack(&mut self, restorable: Option<Moment>) {
-        (self.whole, self.restorable, self.has_ended) = (None, restorable, false);
+        (self.whole, self.restorable) = (None, restorable);
     }
 
     pub(super) fn note_gap(&mut self, gap: &Gap) {
@@ -127,7 +117,7 @@ impl Progress {
             tracing::error!(
                 target: "ombak::archive::shipper::progress",
                 reason, after,
-                "the archive has a gap, which ends with its next base"
+                "the archive has a gap, which ends with the next base backup"
             );
         }
     }

@@ -1,5 +1,7 @@
 //! Tells what the archive can restore, and what fails: in metrics, `ombak status` and the console.
 
+use std::time::Duration;
+
 use super::Shipper;
 use super::progress::Gap;
 use crate::backup::archive::time::Moment;
@@ -8,8 +10,10 @@ use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 
-/// A lag of so many intervals, and of ten seconds at least, is a problem even if no request has failed.
-const LAG_INTERVALS_MAX: u32 = 10;
+/// A longer lag is a problem even if no request has failed.
+pub(in crate::backup::archive) fn lag_max(interval: Duration) -> Duration {
+    10 * interval.max(Duration::from_secs(1))
+}
 
 impl Shipper {
     /// Since when there are writes that the archive cannot restore.
@@ -32,9 +36,6 @@ impl Shipper {
     }
 
     pub(crate) fn measures(&self) -> Vec<Measure> {
-        if self.fence.cause() == Some(Cause::Standby) {
-            return Vec::new();
-        }
         let lag = self.behind_since().map_or(0.0, |since| since.age().as_secs_f64());
         let (backlog_bytes, progress) = (self.backlog.state().bytes, self.progress());
         let age = progress.restorable.map(|time| Measure::new(&metrics::ARCHIVE_WRITE_AGE, time.age().as_secs_f64()));
@@ -50,7 +51,7 @@ impl Shipper {
     }
 
     pub(crate) fn notice(&self) -> Notice {
-        let (name, url) = ("archive".to_owned(), self.storage.url());
+        let (name, url) = ("archive".to_owned(), &self.options.url);
         if self.fence.cause() == Some(Cause::Standby) {
             return Notice {
                 name,
@@ -58,20 +59,23 @@ impl Shipper {
                 problem: None,
             };
         }
-        let history = self.lineage().as_ref().map(|lineage| format!(", history {:016x},", lineage.history));
+        let history = self.lineage.get().map(|lineage| format!(", history {:016x},", lineage.history));
         let (behind_since, progress) = (self.behind_since(), self.progress());
         let state = match (progress.restorable, behind_since) {
             (None, _) => "is not known to restore anything yet".to_owned(),
             (Some(time), None) => format!("restores all writes; the last was {} ago", time.age_text()),
             (Some(time), Some(_)) => format!("restores the writes up to {time}, {} ago", time.age_text()),
         };
-        let lag_max = self.options.interval.max(std::time::Duration::from_secs(1)) * LAG_INTERVALS_MAX;
+        let lag_max = lag_max(self.options.interval);
         let lag = behind_since
             .filter(|since| since.age() > lag_max)
             .map(|since| format!("it is {} behind", since.age_text()));
         let gap = progress.has_gap.then(|| "it has a gap until its next base is complete".to_owned());
         let replaced = self.is_replaced().then(|| Cause::Replaced.error().to_string());
-        let problems = replaced.or(gap).or(lag).into_iter().chain(progress.failures.values().next().cloned());
+        let clock = progress.restorable.filter(|time| time.is_in_future()).map(|time| {
+            format!("the last write is dated {time}, which is in the future: until then, `restore --at` may omit writes")
+        });
+        let problems = replaced.or(gap).or(lag).or(clock).into_iter().chain(progress.failures.values().next().cloned());
         let problem = problems.reduce(|first, second| format!("{first}: {second}"));
         Notice { name, text: format!("{url}{} {state}", history.unwrap_or_default()), problem }
     }

@@ -1,23 +1,23 @@
 //! Compares the archive with what the server has shipped, makes bases, and applies the retention.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use serde::de::IgnoredAny;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::progress::{Gap, Job, Whole};
-use super::{DUE_TIME_MAX, Shipper, local};
+use super::progress::{Gap, Whole};
+use super::{DUE_TIME_MAX, PAUSE_MAX, Shipper};
 use crate::backup::archive::base::Manifest;
 use crate::backup::archive::chain::{Chain, Clones};
-use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::history::History;
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::names::Point;
 use crate::backup::archive::retention::{delete_parts, prune};
 use crate::backup::archive::time::Moment;
 use crate::backup::dump::Backup;
-use crate::support::budget::Allowance;
+use crate::support::budget::{Allowance, MemoryBudget};
 use crate::support::spill::Spill;
 
 /// The longest time between two comparisons.
@@ -36,96 +36,90 @@ enum Found {
 
 impl Shipper {
     /// Returns when the directory needs a history of its own. `is_checked` hears that it may add to this one.
-    pub(super) async fn tend(&self, history: &History, lineage: &Lineage, is_checked: &Notify) {
-        let base_interval = self.options.base_interval.min(self.options.retention);
-        let check_interval = (base_interval / 4).min(CHECK_INTERVAL_MAX);
-        while let Some(bases) =
-            self.repeat(Job::Base, || self.make_whole(history, lineage, base_interval, is_checked)).await
-        {
-            let withdrawn = self.lineage().as_ref().and_then(|lineage| lineage.withdrawn);
-            let pruned = prune(history, &bases, self.options.retention, withdrawn).await.and_then(|now| {
-                if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
-            });
-            self.progress().note(Job::Retention, pruned.as_ref().err());
+    pub(super) async fn tend(&self, history: &History, lineage: &Lineage, budget: &MemoryBudget, is_checked: &Notify) {
+        while self.repeat(Job::Base, || self.make_whole(history, lineage, budget, is_checked)).await {
             let checked_at = Instant::now();
             loop {
                 sleep(self.options.interval.min(DUE_TIME_MAX)).await;
-                if checked_at.elapsed() >= check_interval || self.is_base_due(base_interval) {
+                if checked_at.elapsed() >= self.check_interval() || self.is_base_due() {
                     break;
                 }
             }
         }
-        tracing::warn!(
-            target: "ombak::archive::shipper::tend",
-            history = history.name(),
-            "another data directory writes this history, so this one begins its own"
-        );
     }
 
-    /// Makes a comparison due unless a directory shows the last base, which it lacks when its mount fails or returns. The
-    /// comparison reports what is wrong. At S3 a look costs money.
-    pub(super) async fn look_for_base(&self) {
-        let history = self.lineage().as_ref().map(|lineage| History::new(self.storage.clone(), lineage.history));
-        let base = self.progress().whole.map(|whole| whole.base);
-        if let Some((history, base)) = history.zip(base).filter(|_| self.storage.is_directory())
-            && !matches!(history.get_json::<IgnoredAny>(&base.manifest_key()).await, Ok(Some(_)))
-        {
-            self.progress().whole.take_if(|whole| whole.base == base);
+    /// This does not depend on base backups, because they fail while the archive is full.
+    pub(super) async fn apply_retention(&self, history: &History) -> Infallible {
+        loop {
+            let withdrawn = self.lineage.get().and_then(|lineage| lineage.withdrawn);
+            let pruned = prune(history, self.options.retention, withdrawn).await.and_then(|now| {
+                if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
+            });
+            self.progress().note(Job::Retention, pruned.as_ref().err());
+            // Marks are empty, so it does not matter if a locked bucket keeps them.
+            drop(history.delete_outdated_marks().await);
+            let retry_time = if pruned.is_ok() { Duration::MAX } else { PAUSE_MAX.min(10 * self.options.interval) };
+            sleep(self.check_interval().min(retry_time)).await;
         }
+    }
+
+    fn base_interval(&self) -> Duration {
+        self.options.base_interval.min(self.options.retention)
+    }
+
+    fn check_interval(&self) -> Duration {
+        (self.base_interval() / 4).min(CHECK_INTERVAL_MAX)
     }
 
     /// The time of the last base that this archive has had, also in an earlier run.
     pub(super) fn last_base_time(&self) -> Option<Moment> {
-        let (url, time) = self.lineage().as_ref()?.last_base.clone()?;
-        (url == self.storage.url()).then_some(time)
+        let (url, time) = self.lineage.get()?.last_base?;
+        (url == self.options.url).then_some(time)
     }
 
-    fn has_lost_last_base(&self, bases: &[Point]) -> bool {
-        bases.last().map(|base| base.time) < self.last_base_time()
-    }
-
-    /// Reports that an archive with these bases lacks writes, and why.
-    fn note_gap(&self, bases: &[Point]) {
+    /// Reports that the archive lacks writes, and why.
+    fn note_gap(&self) {
         let (backlog, mended_losses) = (self.backlog.state(), self.progress().mended_losses);
         let gap = match backlog.loss {
             Some(loss) if backlog.losses > mended_losses => Gap::Backlog(loss),
-            _ if self.storage.is_directory() && self.has_lost_last_base(bases) => Gap::Mount,
             _ => Gap::Pieces,
         };
         self.progress().note_gap(&gap);
     }
 
-    fn is_base_due(&self, base_interval: Duration) -> bool {
+    fn is_base_due(&self) -> bool {
         let whole = self.progress().whole(self.backlog.state().losses);
         whole.is_none_or(|Whole { base, base_bytes, log_bytes, .. }| {
-            log_bytes >= base_bytes.max(LOG_BYTES_MIN) || (log_bytes > 0 && base.time.age() >= base_interval)
+            let is_old = log_bytes > 0 && base.time.age() >= self.base_interval();
+            // The history of a former primary must not seem to continue after the promotion.
+            !self.is_replaced() && (is_old || log_bytes >= base_bytes.max(LOG_BYTES_MIN))
         })
     }
 
-    /// Makes a base if one is needed or due. Returns all bases, unless the history is foreign.
+    /// Makes a base if one is needed or due. Returns whether the history is this directory's own.
     async fn make_whole(
         &self,
         history: &History,
         lineage: &Lineage,
-        base_interval: Duration,
+        budget: &MemoryBudget,
         is_checked: &Notify,
-    ) -> Result<Option<Vec<Point>>, ArchiveError> {
+    ) -> Result<bool, ArchiveError> {
         let (bases, is_lacking) = match self.check(history, lineage).await? {
-            Found::Foreign => return Ok(None),
+            Found::Foreign => return Ok(false),
             Found::Whole(bases) => (bases, false),
             Found::Lacking(bases) => (bases, true),
         };
         is_checked.notify_one();
         if is_lacking && (self.last_base_time().is_some() || !bases.is_empty()) {
-            self.note_gap(&bases);
+            self.note_gap();
         }
-        if !is_lacking && !self.is_base_due(base_interval) {
-            return Ok(Some(bases));
+        if !is_lacking && !self.is_base_due() {
+            return Ok(true);
         }
-        self.make_base(history, lineage, &bases, is_lacking && !bases.is_empty()).await?;
+        self.make_base(history, lineage, budget, &bases, is_lacking && !bases.is_empty()).await?;
         match self.check(history, lineage).await? {
-            Found::Foreign => Ok(None),
-            Found::Whole(bases) => Ok(Some(bases)),
+            Found::Foreign => Ok(false),
+            Found::Whole(_) => Ok(true),
             Found::Lacking(_) => Err(ArchiveError::Refused("the archive lacks writes after its new base".to_owned())),
         }
     }
@@ -135,6 +129,10 @@ impl Shipper {
         let before = self.backlog.state();
         let bases = history.bases().await?;
         let Some(&base) = bases.last() else {
+            if let Some(start) = lineage.record.as_ref().and_then(|record| record.start) {
+                let tip = Chain::follow(start, history.segments(start.position).await?, &mut Clones::default()).tip;
+                self.backlog.skip_through(if lineage.owns(tip, before.position) { tip } else { start }.position);
+            }
             self.progress().note_lack(None);
             return Ok(Found::Lacking(bases));
         };
@@ -147,21 +145,23 @@ impl Shipper {
         }
         let own = [base].into_iter().chain(chain.segments.iter().map(|segment| segment.end)).take_while(is_own).last();
         let has_log = |tip: &Point| before.shipped.is_some_and(|shipped| tip.position >= shipped);
-        // With an earlier base, it may be the copy below a mount point.
-        let Some(tip) = own.filter(has_log).filter(|_| !self.has_lost_last_base(&bases)) else {
+        own.inspect(|tip| self.backlog.skip_through(tip.position));
+        let Some(tip) = own.filter(has_log) else {
             self.progress().note_lack(own.map(|tip| tip.time.max(base.time)));
             return Ok(Found::Lacking(bases));
         };
-        let base_bytes = match Manifest::get_with_parts(history, base).await {
-            Err(ArchiveError::Piece { .. }) => {
+        let manifest = async { Manifest::check_readable(history, base).await?; Manifest::get_with_parts(history, base).await };
+        let base_bytes = match manifest.await {
+            Err(fault @ ArchiveError::Piece { .. }) => {
                 self.progress().note_lack(None);
+                self.progress().note_gap(&Gap::Base(fault));
                 return Ok(Found::Lacking(bases));
             }
             manifest => manifest?.size_bytes,
         };
         if self.last_base_time() != Some(base.time)
             && let Err(error) =
-                self.remember(|lineage| lineage.last_base = Some((self.storage.url().to_owned(), base.time)))
+                self.remember(|lineage| lineage.last_base = Some((self.options.url.clone(), base.time)))
         {
             // A full disk must not keep the segments back.
             tracing::warn!(
@@ -179,34 +179,36 @@ impl Shipper {
         &self,
         history: &History,
         lineage: &Lineage,
+        budget: &MemoryBudget,
         bases: &[Point],
         follows_gap: bool,
     ) -> Result<(), ArchiveError> {
-        // These are left from attempts that have failed.
+        // These are left from failed attempts. If a locked bucket refuses to delete them, retention does so later.
         let (last, position) = (bases.last().map(|base| base.time), self.backlog.state().position);
-        delete_parts(history, |base| Some(base.time) > last && lineage.owns(base, position)).await?;
+        drop(delete_parts(history, |base| Some(base.time) > last && lineage.owns(base, position)).await);
         if self.backlog.state().shipped.is_none() {
-            self.backlog.begin().map_err(local)?;
+            self.backlog.begin().map_err(ArchiveError::Backlog)?;
         }
         let begun = Moment(self.backlog.now_us());
         let (snapshot, position, time) = self.store.snapshot_with_position().await?;
         // The clock may have gone back.
         let time = Moment::of(time).max(begun).max(Moment(last.max(self.last_base_time()).unwrap_or_default().0 + 1));
         let base = Point { position, time, run: lineage.run_of(position) };
-        let memory = Allowance::new(&self.options.budget.answers, Duration::MAX);
+        let memory = Allowance::new(&budget.answers, Duration::MAX);
         let backup = Backup::start(snapshot, false, memory, Spill::in_dir(&self.options.data_dir));
         let mut manifest =
             Manifest::of_upload(history, base, backup, |bytes| self.progress().uploaded_bytes += bytes).await?;
         (manifest.origin, manifest.follows_gap) = (self.options.origin.clone(), follows_gap);
         // So whoever sees a base, and no log up to it, knows that writes are missing.
         self.ship_through(position).await;
+        let start = lineage.record.as_ref().and_then(|record| record.start);
         // The backlog may have been lost during the upload.
-        if let Some(&last) = bases.last().filter(|_| !follows_gap)
+        if let Some(&last) = bases.last().or(start.as_ref()).filter(|_| !follows_gap)
             && Chain::follow(last, history.segments(last.position).await?, &mut Clones::default()).tip.position
                 < position
         {
             manifest.follows_gap = true;
-            self.note_gap(bases);
+            self.note_gap();
         }
         history.put_json(&base.manifest_key(), &manifest).await?;
         tracing::info!(

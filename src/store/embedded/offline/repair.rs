@@ -42,6 +42,9 @@ const UNFINISHED_DIR: &str = "repair.new";
 /// The old files, in a numbered directory for each repair.
 const ASIDE_DIR: &str = "damaged";
 const REPORT: &str = "REPORT";
+/// Files in the backlog directory. The first names the archive's history, and the second says that a repair has ended it.
+pub(crate) const LINEAGE_FILE: &str = "HISTORY";
+pub(crate) const REPAIRED_FILE: &str = "REPAIRED";
 /// Lost writes have used versions of Atomix keys. So many are skipped, and none is used twice.
 const SKIPPED_VERSIONS: u64 = 1 << 32;
 
@@ -103,14 +106,28 @@ pub(crate) fn repair(
     }
     report.close().and_then(|()| File::open(&unfinished)?.sync_all()).map_err(io)?;
     directory::write_format(dir, &*store.log_disk).map_err(io)?;
-    // The repaired data does not follow from the archive's, so it needs a history of its own.
-    remove_dir(&dir.join(directory::BACKLOG_DIR)).map_err(io)?;
+    end_history(&dir.join(directory::BACKLOG_DIR)).map_err(io)?;
     let is_original = !identity::is_copy(dir);
     let aside = rename(&unfinished, &finished).and_then(|()| install(dir)).map_err(io)?;
     if is_original {
         identity::adopt(dir);
     }
     Ok(Repaired::Done(aside))
+}
+
+/// The repaired data does not follow from the archived writes, so the next server must begin a new history.
+fn end_history(backlog_dir: &Path) -> io::Result<()> {
+    if !backlog_dir.join(LINEAGE_FILE).exists() {
+        return remove_dir(backlog_dir).map(drop);
+    }
+    for entry in fs::read_dir(backlog_dir)? {
+        let path = entry?.path();
+        if !path.ends_with(LINEAGE_FILE) {
+            fs::remove_file(path)?;
+        }
+    }
+    File::create(backlog_dir.join(REPAIRED_FILE))?;
+    File::open(backlog_dir)?.sync_all()
 }
 
 /// Writes the new tables.

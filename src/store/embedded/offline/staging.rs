@@ -4,7 +4,7 @@
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use super::bulk_load::TableLoad;
@@ -112,6 +112,11 @@ impl Staging {
         })
         .map(EmbeddedStore::without_clients)
         .inspect(|store| store.commits.is_unlogged.store(true, Ordering::Relaxed))
+    }
+
+    /// The backlog directory of the new store.
+    pub(crate) fn backlog_dir(&self) -> PathBuf {
+        self.options.dir.join(STAGING_DIR).join(BACKLOG_DIR)
     }
 
     /// Closes the new store, and makes it that of the directory.

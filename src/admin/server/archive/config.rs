@@ -1,0 +1,76 @@
+//! The archives that the configuration names.
+
+use std::time::Duration;
+
+use sysinfo::System;
+
+use crate::admin::config::{ArchiveUrl, Settings};
+use crate::admin::server::error::StartError;
+use crate::admin::server::guard::named;
+use crate::admin::server::restore::MapChoice;
+use crate::backup::archive::{S3Options, Storage};
+use crate::store::embedded::own_files;
+
+/// The place of an archive. This makes no request.
+///
+/// # Errors
+/// The text for the user.
+pub(crate) fn storage(settings: &Settings, url: &str) -> Result<Storage, String> {
+    let extra = &settings.extra;
+    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    match ArchiveUrl::parse(url)? {
+        ArchiveUrl::Directory(dir) => {
+            own_files::refuse(&settings.config.data_dir, &dir).map_err(|reason| format!("{url}: {reason}"))?;
+            Ok(Storage::directory(url, dir))
+        }
+        ArchiveUrl::S3 { bucket, prefix } => {
+            let options = S3Options {
+                bucket,
+                prefix,
+                endpoint: given(&extra.archive_s3_endpoint),
+                region: given(&extra.archive_s3_region),
+                credentials_file: named(&extra.archive_s3_credentials_file),
+                uses_instance_role: extra.archive_s3_instance_role,
+                ca_file: named(&extra.archive_s3_ca_file),
+            };
+            Storage::s3(url, &options)
+        }
+    }
+}
+
+/// The archives that a server writes and follows.
+pub(in crate::admin::server) struct Archives {
+    pub(super) written: Option<Storage>,
+    pub(super) followed: Option<Storage>,
+    /// The host and the data directory.
+    pub(super) origin: String,
+}
+
+impl Archives {
+    pub(in crate::admin::server) fn of(settings: &Settings) -> Result<Self, StartError> {
+        let open = |key, url: &String| {
+            let opened = (!url.is_empty()).then(|| storage(settings, url)).transpose();
+            opened.map_err(|reason| StartError::Archive(format!("cannot use {key}: {reason}")))
+        };
+        let (extra, data_dir) = (&settings.extra, &settings.config.data_dir);
+        let data_dir = std::path::absolute(data_dir).unwrap_or(data_dir.clone());
+        Ok(Self {
+            written: open("archive_url", &extra.archive_url)?,
+            followed: open("standby_of_archive", &extra.standby_of_archive)?,
+            origin: format!("{}:{}", System::host_name().unwrap_or_default(), data_dir.components().as_path().display()),
+        })
+    }
+
+    pub(in crate::admin::server) fn is_empty(&self) -> bool {
+        self.written.is_none() && self.followed.is_none()
+    }
+}
+
+pub(super) fn map_choice(settings: &Settings) -> MapChoice {
+    let is_left_out = settings.extra.standby_without_atomix_maps;
+    MapChoice { is_left_out, how: "standby_without_atomix_maps leaves them out", only: None }
+}
+
+pub(super) fn interval(settings: &Settings) -> Duration {
+    Duration::from_millis(settings.extra.archive_interval_ms.into())
+}

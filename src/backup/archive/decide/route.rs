@@ -1,0 +1,100 @@
+//! Decides which histories a standby applies to reach the current one.
+
+use super::standing::fork;
+use crate::backup::archive::following::Following;
+use crate::backup::archive::names::Point;
+use crate::backup::archive::tree::{Node, Tree};
+
+pub(in crate::backup::archive) struct Route {
+    /// The standby's own history comes first. Empty while the standby must not apply anything.
+    pub(in crate::backup::archive) stages: Vec<Stage>,
+    /// Why these stages do not lead to the current history.
+    pub(in crate::backup::archive) obstacle: Option<String>,
+}
+
+pub(in crate::backup::archive) struct Stage {
+    pub(in crate::backup::archive) history: u64,
+    pub(in crate::backup::archive) start: Option<Point>,
+    /// The position at which the next stage branches off.
+    pub(in crate::backup::archive) until: u64,
+    /// The base backups up to that position.
+    pub(in crate::backup::archive) bases: Vec<Point>,
+}
+
+impl Stage {
+    fn new(tree: &Tree, history: u64, until: u64) -> Self {
+        let node = tree.node(history);
+        let bases = node.iter().flat_map(|node| &node.folder.bases).filter(|base| base.position <= until);
+        Self { history, start: node.and_then(|node| node.record.start), until, bases: bases.copied().collect() }
+    }
+}
+
+/// The line that a standby of this history follows. A forced promotion can make a side branch part of the main line.
+pub(in crate::backup::archive) fn line_of(tree: &Tree, followed: &Node) -> u64 {
+    let has_adopted = |main: &u64| tree.members(*main).flat_map(|it| tree.ancestry(it)).any(|it| it.id == followed.id);
+    followed.place().side_of.filter(has_adopted).unwrap_or(followed.place().line)
+}
+
+impl Route {
+    /// `preferred` chooses a side at a fork.
+    pub(in crate::backup::archive) fn of(tree: &Tree, standby: &Following, preferred: Option<u64>) -> Self {
+        let own = standby.history;
+        let is_heir = |it: &&Node| it.place().side_of.is_none() && it.record.parent.is_some_and(|it| it.history == own);
+        let Some(line) = tree.node(own).or_else(|| tree.nodes().find(is_heir)).map(|it| line_of(tree, it)) else {
+            return Self::pause(format!("the archive does not contain history {own:016x}: check the URL"));
+        };
+        let (current, fork) = (tree.current(line), fork(tree, line));
+        let named = |id| current.iter().copied().find(|node| Some(node.id) == id);
+        let only = current.first().copied().filter(|_| fork.is_none());
+        let Some(tip) = only.or_else(|| named(preferred)).or_else(|| named(Some(own))) else {
+            return Self::pause(fork.unwrap_or_default());
+        };
+        if [own, standby.standby].contains(&tip.id) {
+            return Self::stay(tree, own, fork);
+        }
+        let target = tree.last_archived(tip);
+        if target.id == own {
+            // Writes that arrive from now on may be beyond the branch point, which is not known yet.
+            let event = if tip.record.reason.is_promotion() { "another standby was promoted" } else { "the primary moved" };
+            return Self::pause(format!("{event}, but {tip} is not being written to this archive yet"));
+        }
+        let (mut stages, mut until) = (Vec::new(), u64::MAX);
+        for node in tree.ancestry(target) {
+            let Some(branch) = node.record.parent.filter(|branch| branch.is_complete) else { break };
+            stages.push(Stage::new(tree, node.id, until));
+            until = branch.point.position;
+            if branch.history == own {
+                stages.push(Stage::new(tree, own, until));
+                stages.reverse();
+                return Self { stages, obstacle: fork };
+            }
+        }
+        Self::diverged(tree, own, target.id)
+    }
+
+    /// The route of a standby that has data which the current history may lack.
+    pub(in crate::backup::archive) fn diverged(tree: &Tree, own: u64, current: u64) -> Self {
+        let current = tree.node(current).map(Node::to_string).unwrap_or_default();
+        let obstacle = format!(
+            "this standby may have data that the current {current} lacks, so it does not follow that history. Compare \
+             the two servers. Then either export what is missing and empty this standby's store, or make this server \
+             the primary with `ombak promote --force`"
+        );
+        Self::stay(tree, own, Some(obstacle))
+    }
+
+    pub(in crate::backup::archive) fn stay(tree: &Tree, own: u64, obstacle: Option<String>) -> Self {
+        Self { stages: vec![Stage::new(tree, own, u64::MAX)], obstacle }
+    }
+
+    fn pause(obstacle: String) -> Self {
+        Self { stages: Vec::new(), obstacle: Some(obstacle) }
+    }
+
+    /// The newest base backup on the route that contains everything the standby has, and its history.
+    pub(in crate::backup::archive) fn base_after(&self, standby: &Following) -> Option<(u64, Point)> {
+        let first_useful = standby.at.position + u64::from(!standby.is_resyncing);
+        let last_bases = self.stages.iter().filter_map(|stage| Some((stage.history, *stage.bases.last()?)));
+        last_bases.rev().find(|(history, base)| *history != standby.history || base.position >= first_useful)
+    }
+}

@@ -1,0 +1,107 @@
+//! Decides whether a primary may go on writing, and what servers must report about other histories.
+
+use std::time::Duration;
+
+use crate::backup::archive::history::Promotion;
+use crate::backup::archive::record::Reason;
+use crate::backup::archive::time::Moment;
+use crate::backup::archive::tree::{Node, Tree};
+use crate::support::fault;
+
+/// The promotion that ends the writes of a history, if there is one.
+pub(in crate::backup::archive) fn replacement(tree: &Tree, own: &Node) -> Option<Promotion> {
+    let by = |node: &Node| Promotion { standby: node.id, time: node.record.began };
+    // Nobody has asked for a second database, so an automatic restore must not become a writable side branch.
+    if let (Reason::Recovery, Some(line), 0) = (own.record.reason, own.place().side_of, own.place().rank.step) {
+        return tree.top(line).map(by);
+    }
+    // The standby that has claimed this history may still lose to another one. The winner writes `promoted`.
+    let is_undecided = |it: &Node| it.is_pending() && own.folder.claim.as_ref().is_some_and(|own| own.history == it.id);
+    let top = tree.top(own.place().line).filter(|top| top.place().rank.term > own.place().rank.term);
+    own.folder.promotion.or(top.filter(|top| !is_undecided(top)).map(by))
+}
+
+/// The histories of earlier terms whose primaries have not been told to stop.
+pub(in crate::backup::archive) fn unfenced(tree: &Tree, own: &Node) -> Vec<u64> {
+    let term = own.place().rank.term.saturating_add(fault::is_planted("fence-on-move").into());
+    let earlier = tree.members(own.place().line).filter(|node| node.id != own.id && node.place().rank.term < term);
+    earlier.filter(|node| node.folder.promotion.is_none()).map(|node| node.id).collect()
+}
+
+/// The superseded histories of a line, each with the position after which its writes are missing from `own`.
+pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> Vec<(&'a Node, u64)> {
+    let ancestry: Vec<_> = tree.ancestry(own).collect();
+    // It is not known what the oldest recorded ancestor has inherited.
+    let in_line = ancestry.iter().map(|node| node.place()).filter(|place| place.line == own.place().line);
+    let known = in_line.map(|place| place.rank).min().unwrap_or_default()..own.place().rank;
+    let superseded = tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
+    let with_cut = |node: &'a Node| {
+        let mut branches = ancestry.iter().filter_map(|child| child.record.parent);
+        let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(node.record.start);
+        // Restoring an earlier point in time over the primary discards the later writes on purpose.
+        let deliberate = node.folder.claim.as_ref().filter(|claim| claim.record.reason != Reason::Recovery);
+        let rolled_back = deliberate.filter(|claim| ancestry.iter().any(|it| it.id == claim.history));
+        let accepted = rolled_back.and_then(|it| it.silent_since).map(|it| it.position).max(node.folder.marks.dismissed);
+        (node, inherited.map(|point| point.position).max(accepted).unwrap_or(0))
+    };
+    superseded.map(with_cut).collect()
+}
+
+/// The earliest branch point of a child that has no base backup, and is therefore restored through this history.
+/// Side branches older than `age_max` count as abandoned.
+pub(in crate::backup::archive) fn needed_from(tree: &Tree, history: u64, now: Moment, age_max: Duration) -> Option<u64> {
+    let is_alive = |node: &&Node| node.place().side_of.is_none() || now.since(node.record.began) < age_max;
+    let branches = tree.nodes().filter(is_alive).filter(|it| it.folder.bases.is_empty()).flat_map(|it| it.record.parent);
+    branches.filter(|branch| branch.history == history).map(|branch| branch.point.position).min()
+}
+
+/// Describes the fork of a line, if it has one.
+pub(in crate::backup::archive) fn fork(tree: &Tree, line: u64) -> Option<String> {
+    let current: Vec<_> = tree.current(line).into_iter().map(Node::to_string).collect();
+    (current.len() > 1).then(|| {
+        format!(
+            "the database has forked, and several servers may be accepting writes: {}. Run `ombak promote --force` on \
+             the server whose data you want to keep",
+            current.join(" and ")
+        )
+    })
+}
+
+/// Describes a promotion that has claimed a history, but has not fenced its primary.
+fn unfinished_promotion(tree: &Tree, own: &Node) -> Option<String> {
+    let successor = tree.top(own.place().line).filter(|top| top.place().rank.term > own.place().rank.term)?;
+    Some(format!(
+        "a standby has begun {successor}, and other standbys no longer follow this server. If that promotion was \
+         interrupted, run `ombak promote` on that standby again, or `ombak promote --force` here"
+    ))
+}
+
+/// Why a primary may not be serving the data that its operator expects.
+pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty_start: bool) -> Option<String> {
+    let Node { id, record, folder } = own;
+    let dismissal = format!("If that is intended, run `ombak archive dismiss --history {id:016x}`");
+    let other = tree.candidates().into_iter().find(|other| other.place().line != record.place.line);
+    match (fork(tree, record.place.line).or_else(|| unfinished_promotion(tree, own)), other) {
+        (rivalry @ Some(_), _) => rivalry,
+        _ if folder.marks.dismissed.is_some() => None,
+        (_, Some(other)) if record.reason == Reason::Empty && !allows_empty_start => Some(format!(
+            "this server started with an empty store, although the archive has data in {other}. To serve that data, \
+             restore it into an empty directory. To keep this separate database, run `ombak archive dismiss --history \
+             {id:016x}`"
+        )),
+        (_, Some(other)) if record.place.side_of.is_some() => Some(format!(
+            "this server writes a side branch: standbys and restores follow {other} instead. {dismissal}. To replace \
+             that primary with this server, run `ombak promote --force`"
+        )),
+        _ => None,
+    }
+}
+
+/// Why a standby that has applied all of a current history may still be out of date.
+pub(in crate::backup::archive) fn doubt(tree: &Tree, followed: u64) -> Option<String> {
+    let challenger = tree.nodes().find(|node| tree.challenged_by(node).is_some_and(|it| it.id == followed))?;
+    Some(format!(
+        "the primary is silent, and another server has begun {challenger}, which may lack data that this standby has. \
+         Start the primary, or run `ombak promote` here"
+    ))
+}

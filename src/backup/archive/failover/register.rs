@@ -1,0 +1,94 @@
+//! Writes the record of a new history.
+
+use tokio::time::{Instant, sleep};
+
+use super::server::{Local, Server, WAIT_INTERVAL};
+use crate::backup::archive::chain::{Chain, Clones};
+use crate::backup::archive::decide::placement::{Comparison, Placement, Step};
+use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::following::Following;
+use crate::backup::archive::history::{History, RECORD, SUCCESSOR};
+use crate::backup::archive::lineage::Lineage;
+use crate::backup::archive::marks::Mark;
+use crate::backup::archive::names::Point;
+use crate::backup::archive::record::{Branch, Place, Reason, Record, Source};
+use crate::backup::archive::tree::{Node, Tree, TreeReader};
+use crate::backup::archive::write_count::WriteCounter;
+
+/// Places a history in the tree. It can be repeated after a failure or a crash.
+pub(super) async fn register(
+    server: &Server<impl Local>,
+    history: &History,
+    reader: &mut TreeReader,
+    mut tree: Tree,
+    mut source: Source,
+) -> Result<Record, ArchiveError> {
+    let (storage, mut own_until) = (history.storage(), source.parent.map(|parent| parent.point.position));
+    if let Some((parent, lineage)) = source.continues.and_then(|id| tree.node(id)).zip(server.local.lineage()) {
+        own_until = Some(find_branch(&server.local, &history.sibling(parent.id), parent, &lineage, &mut source).await?);
+    }
+    let mut placement = Placement::new(history.id, source, &server.options.origin);
+    let (began, mut counter) = (Instant::now(), WriteCounter::default());
+    let mut read_at = began.elapsed();
+    loop {
+        let (incumbent, mut comparison) = (placement.incumbent(&tree), Comparison::default());
+        if let Some(incumbent) = incumbent {
+            let own_until = own_until.filter(|_| source.parent.is_some_and(|it| it.history == incumbent.id));
+            let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
+            let is_complete = own_until.is_some() && source.parent.is_some_and(|parent| parent.is_complete);
+            comparison = Comparison { has_all_writes: is_complete && written.count == 0, log_end: written.end };
+        }
+        match placement.next(read_at, &tree, comparison) {
+            Step::Ping { history: other, number } => {
+                history.sibling(other).mark(Mark::Ping(number)).await?;
+                placement.note_ping_sent(began.elapsed());
+            }
+            Step::Wait => sleep(WAIT_INTERVAL).await,
+            Step::Claim(other, claim) => drop(history.sibling(other).create_json(SUCCESSOR, &claim).await?),
+            Step::Record(record) => return history.create_json(RECORD, &record).await,
+        }
+        let incumbent = incumbent.map(|node| node.id);
+        read_at = began.elapsed();
+        tree = reader.read(|node| Some(node.id) == incumbent).await?;
+    }
+}
+
+/// Sets the branch point of a copied store to the last state that it shares with the archived log of its parent.
+/// Returns the position up to which the parent's writes are in the store, which is later if that log has a gap.
+async fn find_branch(
+    local: &impl Local,
+    history: &History,
+    parent: &Node,
+    lineage: &Lineage,
+    source: &mut Source,
+) -> Result<u64, ArchiveError> {
+    let (shipped, position) = local.backlog();
+    let is_own = |point: &Point| lineage.owns(*point, position);
+    let from = parent.folder.bases.iter().copied().rfind(is_own).or(parent.record.start.filter(is_own));
+    let listed = history.segments(from.map_or(0, |from| from.position)).await?;
+    let own_until = listed.iter().map(|segment| segment.end).filter(is_own).chain(from).map(|it| it.position).max();
+    let point = from.map(|from| {
+        let segments = Chain::follow(from, listed, &mut Clones::default()).segments;
+        segments.iter().map(|segment| segment.end).take_while(is_own).last().unwrap_or(from)
+    });
+    let is_complete = !source.is_damaged;
+    source.start = point.filter(|point| is_complete && shipped.is_some_and(|shipped| shipped <= point.position));
+    source.parent = Some(Branch { history: parent.id, point: point.unwrap_or_default(), is_complete });
+    Ok(own_until.unwrap_or(0))
+}
+
+/// The record for a history that 0.3.0 began. `former` is the store's record from its time as a standby.
+pub(super) fn upgraded_record(server: &Server<impl Local>, tree: &Tree, id: u64, former: Option<&Following>) -> Record {
+    let began = tree.node(id).map_or(server.local.now(), |node| node.record.began);
+    let root = Record::new(Reason::Existing, &server.options.origin, began, Place::root(id));
+    let promoted = former.filter(|former| former.store == Some(server.local.actor())).and_then(|former| {
+        let parent = tree.node(former.history)?;
+        let promotion = parent.folder.promotion.filter(|promotion| promotion.standby == former.standby)?;
+        let place = parent.place().next_term();
+        // An upgrade must not fence a primary because of a guess about earlier promotions.
+        let mut others = tree.members(place.line).filter(|other| other.id != id && !other.is_pending());
+        let record = Record::new(Reason::Promotion, &root.origin, promotion.time, place);
+        others.all(|other| other.place().rank < place.rank).then_some(Record { parent: Some(former.branch()), ..record })
+    });
+    promoted.unwrap_or(root)
+}

@@ -1,0 +1,162 @@
+//! What the roles of a server share: its archives, its store, its status, and the orders that it gets.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::{oneshot, watch};
+
+use crate::backup::archive::decide::POLL_INTERVAL_MAX;
+use crate::backup::archive::decide::promotion::PromotionMode;
+use crate::backup::archive::error::{ArchiveError, Job};
+use crate::backup::archive::following::Following;
+use crate::backup::archive::history::History;
+use crate::backup::archive::lineage::Lineage;
+use crate::backup::archive::names::Point;
+use crate::backup::archive::plan::Leg;
+use crate::backup::archive::storage::Storage;
+use crate::backup::archive::time::Moment;
+use crate::store::Fence;
+
+/// How often a server reads the archive while it waits for another server.
+pub(super) const WAIT_INTERVAL: Duration = Duration::from_millis(200);
+
+type Result<T> = std::result::Result<T, ArchiveError>;
+
+/// The server's own clock and store.
+pub(in crate::backup::archive) trait Local: Send + Sync {
+    fn now(&self) -> Moment;
+    fn random(&self) -> Result<u64>;
+    fn actor(&self) -> u64;
+    fn fence(&self) -> &Fence;
+
+    fn lineage(&self) -> Option<Lineage>;
+    /// The change takes effect in this process even if it cannot be saved.
+    fn update_lineage(&self, change: impl FnOnce(&mut Option<Lineage>)) -> Result<()>;
+    /// The position before the first write in the backlog, and the position of the store's last write.
+    fn backlog(&self) -> (Option<u64>, u64);
+    /// Uploads the backlog and base backups. Returns only if another directory turns out to write this history.
+    fn ship(&self, history: &History, lineage: &Lineage) -> impl Future<Output = ()> + Send;
+    /// Waits until the backlog is uploaded, and returns the position at which the store's writes end. The fence must be
+    /// closed.
+    fn flush(&self) -> impl Future<Output = Result<u64>> + Send;
+    /// Tells the shipper that the archive may have lost files.
+    fn recheck_archive(&self);
+    fn note_result(&self, job: Job, error: Option<&ArchiveError>);
+
+    /// Saves the record durably.
+    fn save_following(&self, following: &Following) -> impl Future<Output = Result<()>> + Send;
+    /// Applies segments. After each one, advances and saves `following`, and calls `applied`.
+    fn apply(
+        &self,
+        leg: Leg,
+        following: &mut Following,
+        applied: impl Fn(Point) + Send + Sync,
+    ) -> impl Future<Output = Result<()>> + Send;
+    /// Makes the store equal to a later base backup.
+    fn resync(&self, history: &History, base: Point) -> impl Future<Output = Result<()>> + Send;
+    /// Stops adding writes to the backlog.
+    fn become_standby(&self);
+    /// Prepares a standby's store for clients' writes, and starts the backlog. Returns the position before its first
+    /// write, or `None` if the server has no archive.
+    fn become_primary(&self, last_write: Moment) -> impl Future<Output = Result<Option<u64>>> + Send;
+}
+
+pub(in crate::backup::archive) struct Server<L> {
+    pub(in crate::backup::archive) local: L,
+    pub(in crate::backup::archive) written: Option<Storage>,
+    pub(in crate::backup::archive) followed: Option<Storage>,
+    pub(in crate::backup::archive) options: Options,
+    pub(in crate::backup::archive) status: watch::Sender<Status>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Options {
+    pub(crate) interval: Duration,
+    /// The host and the data directory.
+    pub(crate) origin: String,
+    /// The history that a standby follows at a fork.
+    pub(crate) preferred_history: Option<u64>,
+    pub(crate) allows_empty_start: bool,
+    /// Whether a standby leaves out the Atomix maps.
+    pub(crate) is_partial_standby: bool,
+}
+
+#[derive(Clone, Default)]
+pub(in crate::backup::archive) struct Status {
+    /// Whether the present role's first check of the archive has ended, successfully or not.
+    pub(in crate::backup::archive) has_checked: bool,
+    /// Whether that check has succeeded.
+    pub(in crate::backup::archive) is_verified: bool,
+    pub(in crate::backup::archive) lacks_exclusive_create: bool,
+    /// The history that a standby follows.
+    pub(in crate::backup::archive) followed: Option<u64>,
+    /// The time of a standby's last write.
+    pub(in crate::backup::archive) applied: Moment,
+    /// When a standby last had every archived write.
+    pub(in crate::backup::archive) complete_at: Moment,
+    /// Why a standby is not following, or a former primary is not becoming a standby.
+    pub(in crate::backup::archive) obstacle: Option<String>,
+    /// Why a primary may not be serving the data that its operator expects.
+    pub(in crate::backup::archive) conflict: Option<String>,
+    /// The number of writes in each superseded history that a primary lacks.
+    pub(in crate::backup::archive) stranded: BTreeMap<u64, u64>,
+}
+
+pub(in crate::backup::archive) enum Order {
+    /// `followed` is the history that the server was following when the operator gave the command.
+    Promote { mode: PromotionMode, followed: Option<u64>, reply: oneshot::Sender<Result<Promoted>> },
+    /// Archive the last writes, and mark the stop as clean.
+    Stop(oneshot::Sender<()>),
+}
+
+/// The result of a promotion.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Promoted {
+    pub(crate) text: String,
+    /// Why the server may lack acknowledged writes.
+    pub(crate) warning: Option<String>,
+}
+
+impl Promoted {
+    /// The response of a server that is already a primary.
+    pub(in crate::backup::archive) fn needless(was_standby: bool) -> Result<Self> {
+        match was_standby {
+            true => Ok(Self { text: "This server was promoted already".to_owned(), warning: None }),
+            false => Err(ArchiveError::Refused("this server is not a standby: see standby_of_archive".to_owned())),
+        }
+    }
+}
+
+impl<L: Local> Server<L> {
+    pub(super) fn poll_interval(&self) -> Duration {
+        self.options.interval.min(POLL_INTERVAL_MAX)
+    }
+
+    /// How often a server reads the tree of histories.
+    pub(super) fn survey_interval(&self) -> Duration {
+        10 * self.poll_interval()
+    }
+
+    /// Whether the server writes the archive that it follows as a standby.
+    pub(super) fn has_one_archive(&self) -> bool {
+        self.written.as_ref().map(Storage::url) == self.followed.as_ref().map(Storage::url)
+    }
+
+    /// Resets the status for a new role. `following` is set for a standby.
+    pub(in crate::backup::archive) fn begin_role(&self, following: Option<&Following>) {
+        let (followed, applied) = (following.map(|it| it.history), following.map(|it| it.at.time).unwrap_or_default());
+        self.status.send_modify(|status| {
+            let lacks_exclusive_create = status.lacks_exclusive_create;
+            *status = Status { lacks_exclusive_create, followed, applied, complete_at: applied, ..Status::default() };
+        });
+    }
+
+    pub(in crate::backup::archive) async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) {
+        drop(self.status.subscribe().wait_for(condition).await);
+    }
+
+    pub(super) fn change_lineage(&self, change: impl FnOnce(&mut Lineage)) -> Result<()> {
+        self.local.update_lineage(|lineage| lineage.as_mut().map_or((), change))
+    }
+}

@@ -1,0 +1,232 @@
+//! The role of a standby: it applies the log of the current history, across gaps and failovers.
+
+use tokio::time::Instant;
+
+use super::server::{Local, Server};
+use crate::backup::archive::base::interruption;
+use crate::backup::archive::chain::{Chain, Clones, Interruption};
+use crate::backup::archive::decide::route::{Route, Stage};
+use crate::backup::archive::decide::standing::doubt;
+use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::following::Following;
+use crate::backup::archive::history::{History, PROMOTED, SUCCESSOR};
+use crate::backup::archive::names::Point;
+use crate::backup::archive::plan::{Leg, Limit};
+use crate::backup::archive::storage::Storage;
+use crate::backup::archive::time::Moment;
+use crate::backup::archive::tree::{Node, Tree, TreeReader};
+use crate::backup::archive::write_count::WriteCounter;
+use crate::support::fault;
+use crate::support::receipt::Cause;
+
+pub(super) struct Standby<'a, L> {
+    pub(super) server: &'a Server<L>,
+    pub(super) storage: &'a Storage,
+    pub(super) following: Following,
+    /// As of the last survey.
+    pub(super) tree: Tree,
+    reader: TreeReader,
+    survey_at: Instant,
+    clones: Clones,
+    counter: WriteCounter,
+}
+
+/// How an attempt to apply one history has ended.
+enum Applied {
+    All,
+    /// The history has gained a successor, so the route is out of date.
+    Rerouted,
+}
+
+impl<'a, L: Local> Standby<'a, L> {
+    pub(super) fn new(server: &'a Server<L>, storage: &'a Storage, following: Following) -> Self {
+        server.local.fence().close(Cause::Standby);
+        server.local.become_standby();
+        // A lineage is left by a former primary, or by a promotion that was interrupted.
+        drop(server.local.update_lineage(|lineage| *lineage = None));
+        server.begin_role(Some(&following));
+        let (reader, (tree, clones, counter)) = (TreeReader::new(storage), Default::default());
+        Self { server, storage, following, tree, reader, survey_at: Instant::now(), clones, counter }
+    }
+
+    pub(super) fn history(&self) -> History {
+        History::new(self.storage.clone(), self.following.history)
+    }
+
+    /// Whether this standby has claimed the history that it follows.
+    pub(super) fn has_begun_promotion(&self) -> bool {
+        self.tree.node(self.following.standby).is_some()
+    }
+
+    /// Catches up, and publishes the result. Returns the time for the next round.
+    pub(super) async fn round(&mut self) -> Instant {
+        let began = Instant::now();
+        let surveyed = if began >= self.survey_at { self.survey().await } else { Ok(()) };
+        let obstacle = match async { surveyed?; self.catch_up().await }.await {
+            Ok(()) if self.has_begun_promotion() => {
+                Some("the promotion of this standby did not finish: run `ombak promote` again".to_owned())
+            }
+            Ok(()) => doubt(&self.tree, self.following.history),
+            Err(error) => Some(error.to_string()),
+        };
+        if obstacle.is_some() {
+            self.survey_at = began;
+        }
+        self.report(obstacle);
+        // A busy primary uploads once per interval, so the next round aims to follow its next segment closely.
+        let (interval, age) = (self.server.options.interval, self.server.local.now().since(self.following.at.time));
+        match (interval + interval / 5).checked_sub(age) {
+            Some(rest) => (began + interval).min(Instant::now() + rest),
+            None if age < 2 * interval => began + interval / 2,
+            None => began + interval,
+        }
+    }
+
+    fn report(&self, obstacle: Option<String>) {
+        match (&self.server.status.borrow().obstacle, &obstacle) {
+            (None, Some(reason)) => {
+                tracing::warn!(target: "ombak::archive::standby", reason, "the standby is not up to date");
+            }
+            (Some(_), None) => tracing::info!(target: "ombak::archive::standby", "the standby is up to date again"),
+            _ => {}
+        }
+        self.server.status.send_modify(|status| (status.obstacle, status.has_checked) = (obstacle, true));
+    }
+
+    /// Reads the histories that can affect this standby.
+    pub(super) async fn survey(&mut self) -> Result<(), ArchiveError> {
+        if self.following.store.is_none() {
+            self.save(Following { store: Some(self.server.local.actor()), ..self.following.clone() }).await?;
+        }
+        let (tree, own) = (&self.tree, self.tree.node(self.following.history).map(Node::place));
+        // The route from a side branch may lead into another line.
+        let own = own.filter(|own| own.side_of.is_none());
+        let is_wanted = |node: &Node| {
+            own.is_none_or(|own| node.place().line == own.line && node.place().rank.term >= own.rank.term)
+                || tree.challenged_by(node).is_some()
+        };
+        self.tree = self.reader.read(is_wanted).await?;
+        self.survey_at = Instant::now() + self.server.survey_interval();
+        Ok(())
+    }
+
+    /// Applies everything that the archive contains on the way to the current history.
+    pub(super) async fn catch_up(&mut self) -> Result<(), ArchiveError> {
+        loop {
+            let (preferred, listed_at) = (self.server.options.preferred_history, self.server.local.now());
+            let route = route(self.storage, &self.tree, &self.following, preferred, &mut self.counter).await?;
+            match (self.advance(&route).await, route.obstacle) {
+                (Ok(Applied::Rerouted), _) => {}
+                (_, Some(obstacle)) => return Err(ArchiveError::Refused(obstacle)),
+                (applied, None) => {
+                    return applied.map(|_| self.server.status.send_modify(|status| status.complete_at = listed_at));
+                }
+            }
+        }
+    }
+
+    /// Applies the rest of the standby's own history, whatever has replaced it.
+    pub(super) async fn finish_own_history(&mut self) -> Result<(), ArchiveError> {
+        while let Applied::Rerouted = self.advance(&Route::stay(&self.tree, self.following.history, None)).await? {}
+        Ok(())
+    }
+
+    /// Applies the first stage of a route, and moves on to the second.
+    async fn advance(&mut self, route: &Route) -> Result<Applied, ArchiveError> {
+        let Some(stage) = route.stages.first() else { return Ok(Applied::All) };
+        let gap = match (self.apply(stage).await, route.stages.get(1)) {
+            (Ok(Applied::All), Some(&Stage { history, start: Some(at), .. })) => {
+                self.move_to(history, at, false).await?;
+                return Ok(Applied::Rerouted);
+            }
+            (Ok(Applied::All), Some(next)) => format!("the log of history {:016x} begins with a gap", next.history),
+            (Err(gap @ (ArchiveError::Gap(_) | ArchiveError::Piece { .. })), _) => gap.to_string(),
+            (applied, _) => return applied,
+        };
+        let base = route.base_after(&self.following).filter(|(_, base)| !self.clones.contains(base.run));
+        let (history, base) =
+            base.ok_or_else(|| ArchiveError::Gap(format!("{gap}. The standby recovers from the next base backup")))?;
+        self.report(Some(format!("{gap}. The standby is recovering from the base backup of {}", base.time)));
+        self.move_to(history, base, true).await?;
+        self.server.local.resync(&self.history(), base).await?;
+        self.move_to(history, base, false).await?;
+        self.survey().await.map(|()| Applied::Rerouted)
+    }
+
+    async fn apply(&mut self, stage: &Stage) -> Result<Applied, ArchiveError> {
+        let (history, at) = (self.history(), self.following.at);
+        if self.following.is_resyncing {
+            return Err(ArchiveError::Gap("the recovery from a gap was interrupted".to_owned()));
+        }
+        let listed = history.segments(at.position).await?;
+        // A promoted standby applies every segment that was listed before its marker appeared. Later segments may be
+        // stranded, and applying them would keep this standby from following the new primary.
+        let folder = self.tree.node(history.id).map(|node| &node.folder).filter(|folder| folder.faults.is_empty());
+        let known = folder.map(|folder| (folder.promotion.is_some(), folder.claim.is_some()));
+        let found = tokio::try_join!(history.has(PROMOTED), history.has(SUCCESSOR))?;
+        if known.is_some_and(|known| known != found) {
+            tokio::time::sleep(self.server.poll_interval() / 10).await;
+            return self.survey().await.map(|()| Applied::Rerouted);
+        }
+        let chain = Chain::follow(at, listed, &mut self.clones);
+        let leg = Leg::new(&history, at, &chain, Limit { time: Moment::MAX, position: stage.until });
+        let status = &self.server.status;
+        let applied = |at: Point| status.send_modify(|it| (it.applied, it.complete_at) = (at.time, it.complete_at.max(at.time)));
+        self.server.local.apply(leg, &mut self.following, applied).await?;
+        if self.following.at.position >= stage.until {
+            return Ok(Applied::All);
+        }
+        let end = if stage.until < u64::MAX { stage.until } else { self.tree.node(history.id).map_or(0, Node::known_end) };
+        match interruption(&history, &stage.bases, &chain).await?.or(chain.gap_before(end)) {
+            None => Ok(Applied::All),
+            Some(fork @ Interruption::Fork(_)) => Err(ArchiveError::Refused(format!(
+                "{fork}. Export what you need from this standby, and then empty its store"
+            ))),
+            Some(gap) => Err(ArchiveError::Gap(gap.to_string())),
+        }
+    }
+
+    async fn move_to(&mut self, history: u64, at: Point, is_resyncing: bool) -> Result<(), ArchiveError> {
+        let mut following = Following { history, at, is_resyncing, ..self.following.clone() };
+        if history != self.following.history {
+            // An unsuccessful claim in the earlier history must not be mistaken for a later one.
+            (following.standby, self.clones) = (self.server.local.random()?, Clones::default());
+            let history = format!("{history:016x}");
+            tracing::info!(target: "ombak::archive::standby", history, "the standby follows a new history");
+        }
+        self.save(following).await?;
+        self.server.status.send_modify(|status| {
+            status.followed = Some(history);
+            status.applied = if is_resyncing { status.applied } else { at.time };
+        });
+        Ok(())
+    }
+
+    pub(super) async fn save(&mut self, following: Following) -> Result<(), ArchiveError> {
+        self.server.local.save_following(&following).await?;
+        self.following = following;
+        Ok(())
+    }
+}
+
+/// The route of a store, which stays in its own history if it has writes beyond the branch point.
+pub(super) async fn route(
+    storage: &Storage,
+    tree: &Tree,
+    following: &Following,
+    preferred: Option<u64>,
+    counter: &mut WriteCounter,
+) -> Result<Route, ArchiveError> {
+    let (route, position) = (Route::of(tree, following, preferred), following.at.position);
+    let [own, .., current] = &route.stages[..] else { return Ok(route) };
+    if position <= own.until || fault::is_planted("follow-when-ahead") {
+        return Ok(route);
+    }
+    if let Some(node) = tree.node(own.history) {
+        let written = counter.after(storage, node, own.until).await?;
+        if written.count == 0 && written.end >= position {
+            return Ok(route);
+        }
+    }
+    Ok(Route::diverged(tree, own.history, current.history))
+}

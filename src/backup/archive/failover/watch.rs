@@ -1,0 +1,138 @@
+//! Watches the histories that a primary has superseded: fences their servers, and reports the writes stranded in them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::register::register;
+use super::server::{Local, Server};
+use crate::backup::archive::decide::standing::{conflict, cut_off, replacement, unfenced};
+use crate::backup::archive::error::ArchiveError;
+use crate::backup::archive::following::Following;
+use crate::backup::archive::history::{History, PROMOTED, Promotion};
+use crate::backup::archive::record::Source;
+use crate::backup::archive::tree::{Node, Tree, TreeReader};
+use crate::backup::archive::write_count::WriteCounter;
+use crate::support::fault;
+
+/// Most changes follow soon after a start or a promotion. After this time, the tree is read less often.
+const EVENTFUL_TIME: Duration = Duration::from_secs(15 * 60);
+const QUIET_SURVEY_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Watch<'a, L> {
+    server: &'a Server<L>,
+    history: History,
+    pub(super) reader: TreeReader,
+    counter: WriteCounter,
+    /// The histories that have ended without stranded writes, and so need no further requests.
+    settled: BTreeSet<u64>,
+    /// What this watch last reported. A server with two archives has two watches.
+    conflict: Option<String>,
+    stranded: BTreeMap<u64, u64>,
+    began: Instant,
+}
+
+impl<'a, L: Local> Watch<'a, L> {
+    pub(super) fn new(server: &'a Server<L>, history: &History) -> Self {
+        let (reader, (counter, settled, conflict, stranded)) = (TreeReader::new(history.storage()), Default::default());
+        Self { server, history: history.clone(), reader, counter, settled, conflict, stranded, began: Instant::now() }
+    }
+
+    pub(super) async fn read(&mut self) -> Result<Tree, ArchiveError> {
+        let settled = &self.settled;
+        self.reader.read(|node| !settled.contains(&node.id)).await
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        if self.began.elapsed() < EVENTFUL_TIME { self.server.survey_interval() / 2 } else { QUIET_SURVEY_INTERVAL }
+    }
+
+    pub(super) async fn review(&mut self, tree: &Tree, own: &Node) -> Result<(), ArchiveError> {
+        self.report_conflict(conflict(tree, own, self.server.options.allows_empty_start));
+        self.settled.extend(tree.nodes().filter(|it| it.place().line != own.place().line).map(|it| it.id));
+        let mut fenced = Ok(());
+        for id in unfenced(tree, own) {
+            let promotion = Promotion { standby: own.id, time: own.record.began };
+            fenced = fenced.and(self.history.sibling(id).create_json(PROMOTED, &promotion).await.map(drop));
+        }
+        let mut stranded = BTreeMap::new();
+        for (node, cut) in cut_off(tree, own) {
+            if !self.settled.contains(&node.id) {
+                match self.counter.after(self.history.storage(), node, cut).await?.count {
+                    0 if fault::is_planted("miss-late-writes") => self.settled.extend([node.id]),
+                    0 => self.settled.extend(node.folder.end.map(|_| node.id)),
+                    count => stranded.extend([(node.id, count)]),
+                }
+            }
+        }
+        self.report_stranded(stranded);
+        fenced
+    }
+
+    pub(super) fn report_conflict(&mut self, conflict: Option<String>) {
+        if conflict != self.conflict {
+            conflict.iter().for_each(|conflict| tracing::warn!(target: "ombak::archive::failover", "{conflict}"));
+            self.server.status.send_modify(|status| status.conflict.clone_from(&conflict));
+            self.conflict = conflict;
+        }
+    }
+
+    pub(super) fn report_stranded(&mut self, stranded: BTreeMap<u64, u64>) {
+        for (id, writes) in stranded.iter().filter(|(id, _)| !self.stranded.contains_key(id)) {
+            tracing::error!(
+                target: "ombak::archive::failover",
+                history = %format!("{id:016x}"), writes,
+                "writes are stranded in an earlier history, and this server lacks them: see `ombak status`"
+            );
+        }
+        self.server.status.send_modify(|status| {
+            status.stranded.retain(|id, _| !self.stranded.contains_key(id));
+            status.stranded.extend(&stranded);
+        });
+        self.stranded = stranded;
+    }
+
+    async fn survey_former_archive(&mut self, source: Source) -> Result<(), ArchiveError> {
+        let mut tree = self.read().await?;
+        let has_parent = source.parent.is_some_and(|parent| tree.node(parent.history).is_some());
+        if has_parent && tree.node(self.history.id).is_none_or(Node::is_pending) {
+            register(self.server, &self.history, &mut self.reader, tree, source).await?;
+            tree = self.read().await?;
+        }
+        match tree.node(self.history.id).map(|own| (own, replacement(&tree, own))) {
+            Some((own, None)) => return self.review(&tree, own).await,
+            Some((_, Some(Promotion { time, .. }))) => self.report_conflict(Some(format!(
+                "another standby of {} was promoted at {time}, so two servers may be accepting writes: stop one of them",
+                self.history.archive_url()
+            ))),
+            None => self.report_stranded(BTreeMap::new()),
+        }
+        Ok(())
+    }
+}
+
+/// Watches the archive that a promoted standby used to follow, if the server does not write to that archive.
+pub(super) async fn former_archive(server: &Server<impl Local>, former: Option<&Following>) -> Infallible {
+    let storage = server.followed.clone().filter(|_| !server.has_one_archive());
+    let (Some(storage), Some(&Following { standby, source: Some(source), .. })) = (storage, former) else {
+        server.status.send_modify(|status| status.has_checked |= server.written.is_none());
+        return pending().await;
+    };
+    let (mut watch, mut has_failed) = (Watch::new(server, &History::new(storage, standby)), false);
+    loop {
+        let surveyed = watch.survey_former_archive(source).await;
+        if let (Err(error), false) = (&surveyed, has_failed) {
+            tracing::warn!(
+                target: "ombak::archive::failover",
+                %error,
+                "cannot check that the former primary has stopped, or whether it has stranded writes; retrying"
+            );
+        }
+        has_failed = surveyed.is_err();
+        server.status.send_modify(|status| status.has_checked |= server.written.is_none());
+        sleep(watch.interval()).await;
+    }
+}

@@ -1,0 +1,90 @@
+//! Marks are empty files through which servers signal each other (`archive-format.md#marks`). Each has its own name, so
+//! a delayed request cannot overwrite a later mark.
+
+pub(super) const MARKS: &str = "marks";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mark {
+    /// The primary has started for the nth time, and may be accepting writes.
+    Start(u64),
+    /// That run has stopped cleanly, and its writes end at the position.
+    Stop { start: u64, position: u64 },
+    /// Another server asks whether the primary is running.
+    Ping(u64),
+    Pong(u64),
+    /// An operator has dismissed the reports about this history, up to a position.
+    Dismissed(u64),
+}
+
+/// The latest marks of a history.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Marks {
+    /// 0 if no primary of this release or a later one has written the history.
+    pub(super) starts: u64,
+    pub(super) pongs: u64,
+    pub(super) dismissed: Option<u64>,
+    last_stop: Option<(u64, u64)>,
+}
+
+impl Mark {
+    pub(super) fn key(self) -> String {
+        match self {
+            Self::Start(start) => format!("{MARKS}/start-{start}"),
+            Self::Stop { start, position } => format!("{MARKS}/stop-{start}-{position}"),
+            Self::Ping(number) => format!("{MARKS}/ping-{number}"),
+            Self::Pong(number) => format!("{MARKS}/pong-{number}"),
+            Self::Dismissed(position) => format!("{MARKS}/dismissed-{position}"),
+        }
+    }
+
+    pub(super) fn parse(key: &str) -> Option<Self> {
+        let mut words = key.split_once('/')?.1.split('-');
+        let kind = words.next()?;
+        // Numbers are incremented, so the largest one is not valid.
+        let numbers: Option<Vec<u64>> = words.map(|word| word.parse().ok().filter(|it| *it < u64::MAX)).collect();
+        Some(match (kind, numbers?.as_slice()) {
+            ("start", &[start]) => Self::Start(start),
+            ("stop", &[start, position]) => Self::Stop { start, position },
+            ("ping", &[number]) => Self::Ping(number),
+            ("pong", &[number]) => Self::Pong(number),
+            ("dismissed", &[position]) => Self::Dismissed(position),
+            _ => return None,
+        })
+    }
+}
+
+impl Marks {
+    pub(super) fn of(all: &[Mark]) -> Self {
+        let mut marks = Self::default();
+        for mark in all {
+            match *mark {
+                Mark::Start(start) => marks.starts = marks.starts.max(start),
+                Mark::Stop { start, position } => marks.last_stop = marks.last_stop.max(Some((start, position))),
+                Mark::Pong(number) => marks.pongs = marks.pongs.max(number),
+                Mark::Dismissed(position) => marks.dismissed = marks.dismissed.max(Some(position)),
+                Mark::Ping(_) => {}
+            }
+        }
+        marks
+    }
+
+    /// The position of the primary's last write, if its latest run has stopped cleanly.
+    pub(super) fn stopped_at(self) -> Option<u64> {
+        self.last_stop.filter(|(start, _)| *start == self.starts).map(|(_, position)| position)
+    }
+
+    /// Whether the primary has started or answered a ping since the `earlier` marks.
+    pub(super) fn show_life_since(self, earlier: Self) -> bool {
+        self.starts > earlier.starts || self.pongs > earlier.pongs
+    }
+
+    /// Whether a mark is so old that no reader needs it.
+    pub(super) fn outdate(self, mark: Mark) -> bool {
+        const KEPT: u64 = 8;
+        match mark {
+            Mark::Start(start) | Mark::Stop { start, .. } => start < self.starts.saturating_sub(KEPT),
+            Mark::Ping(number) | Mark::Pong(number) => number < self.pongs.saturating_sub(KEPT),
+            Mark::Dismissed(_) => false,
+        }
+    }
+}

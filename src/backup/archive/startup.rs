@@ -1,0 +1,141 @@
+//! Relates a store to an archive outside a running role: before a server starts, and after a restore or an import.
+
+use std::path::Path;
+
+use bytes::Bytes;
+
+use super::error::ArchiveError;
+use super::following::Following;
+use super::history::History;
+use super::lineage::Lineage;
+use super::lineage_file::{self, LineageFile, random};
+use super::names::Point;
+use super::plan::Plan;
+use super::record::{Branch, Reason, Source};
+use super::storage::Storage;
+use super::time::Moment;
+use super::tree::{Node, Tree, TreeReader};
+
+/// An archive, as the server with one origin finds it.
+pub(crate) struct Overview {
+    tree: Tree,
+    origin: String,
+}
+
+impl Overview {
+    pub(crate) async fn read(storage: &Storage, origin: &str) -> Result<Self, ArchiveError> {
+        Ok(Self { tree: TreeReader::new(storage).read_all().await?, origin: origin.to_owned() })
+    }
+
+    pub(crate) fn has_data(&self) -> bool {
+        self.tree.nodes().any(Node::may_have_data)
+    }
+
+    /// The latest history with data that a server of this origin has written.
+    fn own(&self) -> Option<&Node> {
+        let own = self.tree.nodes().filter(|node| node.record.origin == self.origin && node.may_have_data());
+        own.max_by_key(|node| (node.place().side_of.is_none(), node.record.began, node.place().rank))
+    }
+
+    pub(crate) fn own_history(&self) -> Option<String> {
+        self.own().map(Node::to_string)
+    }
+
+    /// Whether the current primary ran on this host and path.
+    pub(crate) fn was_primary(&self) -> bool {
+        self.own().is_some_and(|own| self.tree.is_current(own) && own.is_archived() && own.place().side_of.is_none())
+    }
+
+    /// The history of the standby that took over from this origin, if one did.
+    pub(crate) fn promoted_successor(&self) -> Option<String> {
+        let own = self.own()?.place();
+        self.tree.top(own.line).filter(|top| top.place().rank.term > own.rank.term).map(Node::to_string)
+    }
+
+    /// Whether a promotion has ended the history that a directory writes.
+    pub(crate) fn has_replaced(&self, file: &LineageFile) -> bool {
+        let id = file.get().map(|it| it.source.and_then(|source| source.continues).unwrap_or(it.history));
+        id.and_then(|id| self.tree.node(id)).is_some_and(|node| node.folder.promotion.is_some())
+    }
+
+    pub(crate) fn are_unrelated(&self, first: u64, second: u64) -> bool {
+        self.tree.node(first).zip(self.tree.node(second)).is_some_and(|(a, b)| a.place().line != b.place().line)
+    }
+}
+
+/// What a store contains when it is first archived.
+#[derive(Clone, Copy)]
+pub(crate) enum Content {
+    Data,
+    Nothing { is_intended: bool },
+}
+
+impl LineageFile {
+    /// Gives a directory its first history.
+    pub(crate) fn begin(&self, actor: u64, content: Content) -> Result<(), ArchiveError> {
+        let reason = match content {
+            Content::Data => Reason::Existing,
+            Content::Nothing { is_intended: true } => Reason::New,
+            Content::Nothing { is_intended: false } => Reason::Empty,
+        };
+        let lineage = Lineage::new(actor, random()?, Moment::now(), Source::new(reason));
+        // The role saves it again before it writes to the archive.
+        drop(self.update(|saved| *saved = Some(lineage)));
+        Ok(())
+    }
+
+    /// Whether the store was restored, repaired or copied, and has not been archived since.
+    pub(crate) fn is_new_history(&self) -> bool {
+        self.get().is_some_and(|lineage| lineage.source.is_some())
+    }
+
+    /// Tells standbys that the store has changed since its server stopped cleanly.
+    pub(crate) async fn withdraw_clean_stop(&self, storage: &Storage) -> Result<(), ArchiveError> {
+        let Some(Lineage { history, record: Some(_), .. }) = self.get() else { return Ok(()) };
+        let tree = TreeReader::new(storage).read_all().await?;
+        match tree.node(history).map(|node| node.folder.marks).filter(|marks| marks.stopped_at().is_some()) {
+            Some(marks) => History::new(storage.clone(), history).mark_start(marks).await.map(drop),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Following {
+    /// The record of a primary that keeps `standby_of_archive` in its configuration.
+    pub(crate) fn of_primary() -> Self {
+        Self { is_promoted: true, ..Self::new(0, 0, Point::default()) }
+    }
+}
+
+impl Plan {
+    /// The standby's record for a store that is restored up to `at`.
+    pub(crate) fn standby_record(&self, at: Point) -> Result<Bytes, ArchiveError> {
+        Ok(Following::new(random()?, self.history.id, at).encode()?)
+    }
+
+    /// Records where a restored data directory comes from, so that its history gets a parent.
+    pub(crate) fn record_source(&self, restored: &RestoredStore<'_>) -> Result<(), ArchiveError> {
+        let &RestoredStore { backlog_dir, actor, position, at, is_complete, is_automatic } = restored;
+        let now = Moment::now();
+        let source = Source {
+            parent: Some(Branch { history: self.history.id, point: at, is_complete }),
+            start: Some(Point { position, time: at.time, run: now.0 }),
+            ..Source::new(if is_automatic { Reason::Recovery } else { Reason::Restore })
+        };
+        let mut lineage = Lineage::new(actor, random()?, now, source);
+        lineage.archive = Some(self.history.archive_url().to_owned());
+        lineage_file::write(backlog_dir, &lineage)
+    }
+}
+
+pub(crate) struct RestoredStore<'a> {
+    pub(crate) backlog_dir: &'a Path,
+    pub(crate) actor: u64,
+    /// The position of the new store's last write.
+    pub(crate) position: u64,
+    /// The same state in the restored history.
+    pub(crate) at: Point,
+    /// Whether nothing was left out.
+    pub(crate) is_complete: bool,
+    pub(crate) is_automatic: bool,
+}

@@ -1,0 +1,213 @@
+//! The histories of an archive, and which of them are current. This file does no I/O; [`reader`] loads the tree.
+
+mod reader;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::iter::successors;
+
+use super::history::{End, Promotion};
+use super::marks::Marks;
+use super::names::Point;
+use super::record::{Activity, Claim, Place, Reason, Record};
+use super::time::Moment;
+use crate::domain::printable;
+
+pub(super) use self::reader::TreeReader;
+
+/// A standby of 0.3.0 begins its history within this time of its promotion.
+const UNRECORDED_PROMOTION_US_MAX: u64 = 60_000_000;
+
+/// What the folder of a history contains, apart from the data.
+#[derive(Clone, Default)]
+pub(super) struct Folder {
+    pub(super) record: Option<Record>,
+    pub(super) claim: Option<Claim>,
+    pub(super) marks: Marks,
+    pub(super) promotion: Option<Promotion>,
+    /// Whether the primary has begun to hand over.
+    pub(super) is_ending: bool,
+    pub(super) end: Option<End>,
+    /// The oldest first.
+    pub(super) bases: Vec<Point>,
+    /// The files above that are damaged.
+    pub(super) faults: Vec<String>,
+    /// 0.3.0 writes no record and no marks. Its origin comes from a manifest, and its log is its only sign of life.
+    unrecorded_origin: Option<String>,
+    unrecorded_position: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct Node {
+    pub(super) id: u64,
+    /// The history's own record, or else what other files reveal about it.
+    pub(super) record: Record,
+    pub(super) folder: Folder,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Tree(BTreeMap<u64, Node>);
+
+impl Node {
+    pub(super) fn place(&self) -> Place {
+        self.record.place
+    }
+
+    /// Whether a server writes this history. A promoted standby may archive elsewhere, or nowhere.
+    pub(super) fn is_archived(&self) -> bool {
+        self.folder.marks.starts > 0 || !self.folder.bases.is_empty()
+    }
+
+    /// Whether the history is known only from its predecessor's folder.
+    pub(super) fn is_pending(&self) -> bool {
+        self.folder.record.is_none() && self.folder.bases.is_empty()
+    }
+
+    pub(super) fn may_have_data(&self) -> bool {
+        !self.folder.bases.is_empty() || !matches!(self.record.reason, Reason::New | Reason::Empty)
+    }
+
+    /// A position that the history's writes reach, even if its log does not.
+    pub(super) fn known_end(&self) -> u64 {
+        let Folder { bases, end, marks, .. } = &self.folder;
+        let ends = bases.iter().map(|base| base.position).chain(end.map(|end| end.position));
+        ends.chain(marks.stopped_at()).max().unwrap_or(0)
+    }
+
+    fn is_active_since(&self, activity: Activity) -> bool {
+        let Folder { marks, unrecorded_position, .. } = self.folder;
+        marks.starts > activity.starts || marks.pongs > activity.pongs || unrecorded_position > activity.position
+    }
+
+    /// Whether its primary has returned after a moved or restored directory took its place.
+    fn has_returned(&self) -> bool {
+        self.folder.claim.as_ref().and_then(|claim| claim.silent_since).is_some_and(|it| self.is_active_since(it))
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Record { reason, origin, began, .. } = &self.record;
+        let on = if origin.is_empty() { "" } else { " on " };
+        write!(f, "history {:016x} ({reason}{on}{} at {began})", self.id, printable::line(origin))
+    }
+}
+
+impl Tree {
+    fn new(folders: &BTreeMap<u64, Folder>) -> Self {
+        let mut tree = Self::default();
+        let claims = || folders.values().filter_map(|folder| folder.claim.as_ref().filter(|it| is_valid(it, folder)));
+        let recorded = folders.iter().filter_map(|(id, folder)| Some((*id, folder.record.clone()?)));
+        let unrecorded = folders.iter().filter_map(|(id, folder)| {
+            let origin = folder.unrecorded_origin.as_deref().unwrap_or_default();
+            Some((*id, Record::new(Reason::Existing, origin, folder.bases.first()?.time, Place::root(*id))))
+        });
+        for (id, record) in recorded.chain(claims().map(|it| (it.history, it.record.clone()))).chain(unrecorded) {
+            tree.add(id, record, folders);
+        }
+        tree.add_unclaimed_promotions(folders);
+        let is_outranked = |node: &&Node| {
+            let outranks = |other: &Node| !other.is_pending() && other.place().rank >= node.place().rank;
+            node.is_pending() && tree.members(node.place().line).any(outranks)
+        };
+        for id in tree.nodes().filter(is_outranked).map(|node| node.id).collect::<Vec<_>>() {
+            tree.0.remove(&id);
+        }
+        tree
+    }
+
+    fn add(&mut self, id: u64, record: Record, folders: &BTreeMap<u64, Folder>) {
+        self.0.entry(id).or_insert_with(|| Node { id, record, folder: folders.get(&id).cloned().unwrap_or_default() });
+    }
+
+    /// A promotion by 0.3.0 does not name the new history. Its first run begins right after the promotion, though.
+    fn add_unclaimed_promotions(&mut self, folders: &BTreeMap<u64, Folder>) {
+        let mut promotions: Vec<_> = self.nodes().filter_map(|node| Some((node.id, node.folder.promotion?))).collect();
+        promotions.retain(|(_, promotion)| self.node(promotion.standby).is_none());
+        promotions.sort_by_key(|(_, promotion)| promotion.time);
+        for (replaced, Promotion { standby, time }) in promotions {
+            let Some(place) = self.node(replaced).map(|node| node.place().next_term()) else { continue };
+            let window = time.0..time.0.saturating_add(UNRECORDED_PROMOTION_US_MAX);
+            let mut begun = self.0.values_mut().filter(|Node { id, folder, .. }| {
+                let began_then = folder.bases.first().is_some_and(|base| window.contains(&base.run));
+                *id != replaced && folder.record.is_none() && began_then
+            });
+            match (begun.next(), begun.next()) {
+                (Some(only), None) => only.record = Record::new(Reason::Promotion, &only.record.origin, time, place),
+                _ => self.add(standby, Record::new(Reason::Promotion, "", time, place), folders),
+            }
+        }
+    }
+
+    pub(super) fn node(&self, id: u64) -> Option<&Node> {
+        self.0.get(&id)
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.0.values()
+    }
+
+    pub(super) fn members(&self, line: u64) -> impl Iterator<Item = &Node> {
+        self.nodes().filter(move |node| node.place().line == line)
+    }
+
+    /// The member of a line with the highest rank.
+    pub(super) fn top(&self, line: u64) -> Option<&Node> {
+        self.members(line).max_by_key(|node| node.place().rank)
+    }
+
+    /// Whether a history's primary is entitled to accept writes.
+    pub(super) fn is_current(&self, node: &Node) -> bool {
+        let (rank, top) = (node.place().rank, self.top(node.place().line).unwrap_or(node).place().rank);
+        // Two forced promotions can begin the same term, and moving one of those servers does not replace the other.
+        let is_unclaimed = node.folder.claim.is_none() && node.folder.faults.is_empty();
+        rank == top || (rank.term == top.term && (is_unclaimed || node.has_returned()))
+    }
+
+    /// The current histories of a line. There are several only at a fork.
+    pub(super) fn current(&self, line: u64) -> Vec<&Node> {
+        self.members(line).filter(|node| self.is_current(node)).collect()
+    }
+
+    /// A history, its parent, and so on.
+    pub(super) fn ancestry<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = &'a Node> {
+        successors(Some(node), |node| self.node(node.record.parent?.history)).take(self.0.len())
+    }
+
+    /// The history itself if it is archived, or else the last one before it that is.
+    pub(super) fn last_archived<'a>(&'a self, node: &'a Node) -> &'a Node {
+        let earlier = self.members(node.place().line).filter(|it| it.place().rank < node.place().rank);
+        // A copy of a replaced directory outranks the original, but the successor does not continue that copy.
+        let is_predecessor = |it: &Node| match node.record.parent {
+            Some(parent) => parent.history == it.id,
+            None => it.folder.claim.as_ref().is_some_and(|claim| claim.history == node.id),
+        };
+        let last = earlier.filter(|it| it.is_archived()).max_by_key(|it| (is_predecessor(it), it.place().rank));
+        last.filter(|_| !node.is_archived()).unwrap_or(node)
+    }
+
+    /// The current history that `node` may be meant to replace, as long as that history's primary stays silent.
+    pub(super) fn challenged_by(&self, node: &Node) -> Option<&Node> {
+        let challenge = node.record.challenge.filter(|_| node.folder.marks.dismissed.is_none())?;
+        self.node(challenge.history).filter(|it| self.is_current(it) && !it.is_active_since(challenge.activity))
+    }
+
+    /// The histories that a user who names none may mean.
+    pub(super) fn candidates(&self) -> Vec<&Node> {
+        let has_data = |node: &&Node| node.may_have_data() || node.place().rank != Default::default();
+        let current = || self.nodes().filter(|node| self.is_current(node)).filter(has_data);
+        let is_main = |node: &&Node| node.place().side_of.is_none() || self.challenged_by(node).is_some();
+        let main: Vec<_> = current().filter(is_main).collect();
+        if main.is_empty() { current().collect() } else { main }
+    }
+
+    /// The tree without the histories that began after a time.
+    pub(super) fn as_of(&self, time: Moment) -> Self {
+        Self(self.nodes().filter(|node| node.record.began <= time).map(|node| (node.id, node.clone())).collect())
+    }
+}
+
+/// A standby that has claimed a history can still lose `promoted` to a standby of 0.3.0 or a forced promotion.
+fn is_valid(claim: &Claim, folder: &Folder) -> bool {
+    folder.promotion.is_none_or(|promotion| promotion.standby == claim.history)
+}
