@@ -11,8 +11,20 @@ services:
       - 127.0.0.1:8087:8087 # Protocol Buffers
       - 127.0.0.1:8098:8098 # HTTP, health and metrics
       - 127.0.0.1:5678:5678 # gRPC
+    # An archive recognizes its server by host name and data path. If you use one, set a name that is unique to this server.
+    # hostname: ombak-1
     environment:
       OMBAK_GRPC_ADVERTISED: 127.0.0.1:5678
+      # To archive all writes, and to restore them automatically if the volume is lost, uncomment these settings.
+      # OMBAK_ARCHIVE_URL: s3://my-bucket/ombak
+      # OMBAK_ARCHIVE_RESTORE_IF_EMPTY: "true"
+      # AWS_ACCESS_KEY_ID: ${AWS_ACCESS_KEY_ID}
+      # AWS_SECRET_ACCESS_KEY: ${AWS_SECRET_ACCESS_KEY}
+      # AWS_REGION: ${AWS_REGION}
+    healthcheck:
+      test: [CMD, ombak, ringready]
+      # This must exceed the duration of a restore. The first successful check ends the period.
+      start_period: 6h
     volumes:
       - data:/var/lib/ombak
     read_only: true

@@ -7,6 +7,10 @@ metadata:
 data:
   OMBAK_METRICS_LISTEN: 0.0.0.0:8099
   OMBAK_GRPC_ADVERTISED: ombak:5678
+  # To archive all writes, and to restore them automatically if the volume is lost, uncomment these settings.
+  # Put AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION in a Secret named ombak-archive.
+  # OMBAK_ARCHIVE_URL: s3://my-bucket/ombak
+  # OMBAK_ARCHIVE_RESTORE_IF_EMPTY: "true"
 ---
 apiVersion: v1
 kind: Service
@@ -48,6 +52,7 @@ spec:
           imagePullPolicy: IfNotPresent
           envFrom:
             - configMapRef: {name: ombak}
+            - secretRef: {name: ombak-archive, optional: true}
           ports:
             - {name: pbc, containerPort: 8087}
             - {name: http, containerPort: 8098}
@@ -57,7 +62,8 @@ spec:
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 1
-            failureThreshold: 600
+            # Six hours. This must exceed the duration of a restore, which starts over when the pod is restarted.
+            failureThreshold: 21600
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             timeoutSeconds: 5

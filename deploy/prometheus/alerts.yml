@@ -87,7 +87,7 @@ groups:
         expr: increase(ombak_archive_gaps_total[1h]) > 0 or (ombak_archive_gaps_total > 0 unless ombak_archive_gaps_total offset 1h)
         labels: {severity: warning}
         annotations:
-          summary: "The archive of {{ $labels.instance }} has a gap, and its standbys have stopped."
+          summary: "The archive of {{ $labels.instance }} has a gap, and its standbys must resynchronize."
 
       - alert: OmbakArchiveStandbyBehind
         expr: ombak_archive_standby_lag_seconds > 60
@@ -100,3 +100,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} takes no writes, because its standby was promoted."
+
+      - alert: OmbakArchiveStale
+        expr: ombak_archive_stale == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves outdated data. See `ombak status` and docs/operating/failover.md."
+
+      - alert: OmbakArchiveStrandedWrites
+        expr: ombak_archive_stranded_writes > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks writes that a former primary accepted. See docs/operating/failover.md."
+
+      - alert: OmbakArchiveConflict
+        expr: ombak_archive_conflict == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive of {{ $labels.instance }} has conflicting histories. See docs/operating/failover.md."

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::large::LARGE_BYTES_MIN;
-use super::{Engine, EngineError, WriteOptions, check_hooks};
+use super::{Engine, EngineError, ReplaceCondition, Skipped, WriteOptions, check_hooks};
 use crate::domain::cell::Payload;
 use crate::domain::content::Content;
 use crate::domain::context::CausalContext;
@@ -22,7 +22,8 @@ use crate::domain::object::{self, Put, PutCondition};
 use crate::domain::object_size;
 use crate::domain::props::BucketProps;
 use crate::domain::replacement::{self, Replacement};
-use crate::domain::selection::LiveCells;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::store::Demand;
 use crate::support::receipt::{Receipt, StoreError};
 
 /// A replacement that its bucket and the limits allow.
@@ -31,6 +32,16 @@ pub(crate) struct CheckedReplacement {
     props: Arc<BucketProps>,
     writes: Vec<Write>,
     is_continued: bool,
+    last_modified: Option<Duration>,
+    pub(crate) condition: ReplaceCondition,
+}
+
+/// The outcome of a replacement.
+#[derive(Clone, Debug)]
+pub(crate) enum Replaced {
+    /// Contains the condition for a replacement that continues this one.
+    Written(ReplaceCondition),
+    Skipped(Skipped),
 }
 
 enum Write {
@@ -45,6 +56,7 @@ impl Engine {
     /// # Errors
     /// When it is refused. [`EngineError::MustAllowMult`] also means that the bucket would drop siblings.
     pub(crate) fn check_replacement(&self, replacement: Replacement) -> Result<CheckedReplacement, EngineError> {
+        let last_modified = replacement.last_modified();
         let Replacement { name, mut siblings, operation, updated, registers, is_continued } = replacement;
         let (props, options) = (self.plain_props(&name.bucket)?, &self.inner.options);
         self.inner.check_name(&name)?;
@@ -87,7 +99,7 @@ impl Engine {
             };
             Reverse(time.filter(|_| self.inner.age_max(&props).is_some()).unwrap_or(Duration::MAX))
         });
-        Ok(CheckedReplacement { name, props, writes, is_continued })
+        Ok(CheckedReplacement { name, props, writes, is_continued, last_modified, condition: ReplaceCondition::Always })
     }
 
     /// The dots with which the pieces of a data type keep the time of its last update. They are those of a new actor,
@@ -104,10 +116,14 @@ impl Engine {
     ///
     /// # Errors
     /// When the store fails. The object may have a part of its new value then.
-    pub(crate) async fn replace(&self, checked: CheckedReplacement, receipt: &mut Receipt) -> Result<(), EngineError> {
-        let CheckedReplacement { name, props, writes, is_continued } = checked;
+    pub(crate) async fn replace(
+        &self,
+        checked: CheckedReplacement,
+        receipt: &mut Receipt,
+    ) -> Result<Replaced, EngineError> {
+        let CheckedReplacement { name, props, writes, is_continued, last_modified, mut condition } = checked;
         let inner = &self.inner;
-        let demand = inner.majority_of(&props);
+        let demand = Demand { is_conditional: condition != ReplaceCondition::Always, ..inner.majority_of(&props) };
         for (index, write) in writes.into_iter().enumerate() {
             let is_first = index == 0 && !is_continued;
             let size_bytes = match &write {
@@ -117,22 +133,39 @@ impl Engine {
                     object_size::content_bytes(content).saturating_add(names_bytes)
                 }
             };
-            let plan = match &write {
+            let mut plan = match &write {
                 Write::Update(operation, ..) if !is_first => Some(operation.plan(false)),
                 _ => None,
             };
+            if let Some(plan) = plan.as_mut().filter(|_| demand.is_conditional) {
+                plan.extend(Selection::values());
+                plan.sort();
+                plan.dedup();
+            }
             let large = inner.large.permit(size_bytes > LARGE_BYTES_MIN, size_bytes, demand.timeout).await?;
             // The first write removes the old object, whether it has expired or not.
             let permit = inner.bare_permit(&name, size_bytes, demand.timeout).await?;
-            let resolve = |seen| self.resolve_write(write, is_first, &props, seen).map(Some);
+            let mut skipped = None;
+            let resolve = |seen: LiveCells| {
+                skipped = inner.reason_to_skip(&condition, last_modified.filter(|_| is_first), &props, &seen);
+                if skipped.is_some() {
+                    return Ok(None);
+                }
+                let delta = self.resolve_write(write, is_first, &props, seen)?;
+                condition.advance(&delta);
+                Ok(Some(delta))
+            };
             match plan {
                 Some(plan) => large.run(inner.update(&name, plan, demand, receipt, resolve)).await?,
                 None => large.run(inner.overwrite(&name, demand, None, receipt, resolve)).await?,
             };
             drop(permit);
             tokio::task::yield_now().await;
+            if let Some(skipped) = skipped {
+                return Ok(Replaced::Skipped(skipped));
+            }
         }
-        Ok(())
+        Ok(Replaced::Written(condition))
     }
 
     fn resolve_write(

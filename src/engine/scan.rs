@@ -19,6 +19,10 @@ const KEYS_PER_PAGE: usize = 1000;
 pub(crate) struct Scan {
     engine: Engine,
     source: Source,
+    /// The time at which expiry is evaluated, instead of the current time.
+    pub(crate) expiry_at: Option<Duration>,
+    /// The number of expired objects that were skipped so far.
+    pub(crate) expired: u64,
 }
 
 enum Source {
@@ -60,7 +64,7 @@ impl Engine {
                 Source::Bucket { bucket, demand, keys: Vec::new().into_iter(), last: None }
             }
         };
-        Ok(Scan { engine: self.clone(), source })
+        Ok(Scan { engine: self.clone(), source, expiry_at: None, expired: 0 })
     }
 }
 
@@ -87,10 +91,12 @@ impl Scan {
             // Over Cassandra, the type may be newer than the snapshot.
             let props = props.or_else(|| inner.buckets.props(&name.bucket)).ok_or(EngineError::NoSuchType)?;
             let view = self.engine.view_of(&name, &props, &values, CausalContext::new());
+            let now = self.expiry_at.unwrap_or(now);
             let age_max = inner.age_max(&props);
             if !view.is_deleted() && !age_max.is_some_and(|age_max| expiry::has_expired(&values, age_max, now)) {
                 return Ok(Some(Scanned { name, view, expires: age_max.is_some(), pages, memory }));
             }
+            self.expired += u64::from(!view.is_deleted());
         }
     }
 

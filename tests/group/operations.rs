@@ -236,6 +236,7 @@ fn a_member_serves_riak_only_if_asked_and_always_health_and_metrics() {
     assert!(cluster.log(1).contains("Riak's objects stay on this member"));
     assert_eq!([0, 1].map(|member| TcpStream::connect(cluster.pbc(member)).is_ok()), [false, true]);
     assert_eq!([0, 1].map(|member| http_get(cluster.http(member), "/ping", &[]).0), [404, 200]);
+    assert_eq!([0, 1].map(|member| http_get(cluster.http(member), "/writez", &[]).0), [200, 503]);
     let (status, health) = http_get(cluster.http(0), "/readyz?verbose", &[]);
     assert!(status == 200 && health.contains("group: ok\n"), "{health}");
     assert!(health.contains("primary in term 1; in sync: a, b; at most 0 changes behind\n"), "{health}");

@@ -47,6 +47,7 @@ pub use self::config_show::ConfigCommand;
 pub(crate) use self::connection::SecurityArgs;
 pub use self::error::CliError;
 pub use self::outcome::Outcome;
+pub(crate) use self::output::ListPrinter;
 pub use self::output::{escaped, print, warn};
 pub(crate) use self::riak_names::has_riak_name;
 pub use self::riak_names::translate_arguments;

@@ -38,7 +38,7 @@ pub(super) fn write(bytes: &[u8]) -> Result<bool, CliError> {
 }
 
 /// Prints a list of any length page by page: a line for each item, or one JSON object.
-pub(super) struct ListPrinter {
+pub(crate) struct ListPrinter {
     is_json: bool,
     is_empty: bool,
     page: String,
@@ -46,8 +46,13 @@ pub(super) struct ListPrinter {
 
 impl ListPrinter {
     /// In JSON, the list is the member `name`.
-    pub(super) fn new(name: &str, is_json: bool) -> Self {
+    pub(crate) fn new(name: &str, is_json: bool) -> Self {
         Self { is_json, is_empty: true, page: if is_json { format!("{{\"{name}\": [") } else { String::new() } }
+    }
+
+    /// The JSON form of a name that may not be valid UTF-8.
+    pub(crate) fn json_name(name: &[u8]) -> Json {
+        bytes(name)
     }
 
     pub(super) fn push_name(&mut self, name: &[u8]) {
@@ -55,7 +60,7 @@ impl ListPrinter {
     }
 
     /// Adds an item. In a line, tabs separate its columns.
-    pub(super) fn push(&mut self, columns: &[&[u8]], json: impl FnOnce() -> Json) {
+    pub(crate) fn push(&mut self, columns: &[&[u8]], json: impl FnOnce() -> Json) {
         if self.is_json {
             self.page += if self.is_empty { "\n  " } else { ",\n  " };
             self.page += &printable::line(json().to_string());
@@ -67,20 +72,26 @@ impl ListPrinter {
     }
 
     /// Prints the items so far. Returns whether the output still has a reader.
-    pub(super) fn flush(&mut self) -> Result<bool, CliError> {
+    pub(crate) fn flush(&mut self) -> Result<bool, CliError> {
         write(std::mem::take(&mut self.page).as_bytes())
     }
 
     /// Ends the list. Without this, JSON stays incomplete, so that nobody takes a part for the whole.
-    pub(super) fn finish(mut self, continuation: Option<&[u8]>) -> Result<(), CliError> {
-        if self.is_json {
-            let more = continuation.map(|next| format!(", \"continuation\": {}", bytes(next)));
-            self.page += &format!("\n]{}}}\n", printable::line(more.unwrap_or_default()));
-        }
-        self.flush()?;
-        if let Some(next) = continuation.filter(|_| !self.is_json) {
+    pub(super) fn finish(self, continuation: Option<&[u8]>) -> Result<(), CliError> {
+        let is_json = self.is_json;
+        self.finish_with(continuation.map(|next| ("continuation", bytes(next))).as_slice())?;
+        if let Some(next) = continuation.filter(|_| !is_json) {
             warn(format_args!("more may follow: --continuation {}", printable::line(next)));
         }
         Ok(())
+    }
+
+    /// Ends the list. In JSON, these members follow it.
+    pub(crate) fn finish_with(mut self, members: &[(&str, Json)]) -> Result<(), CliError> {
+        if self.is_json {
+            let members: String = members.iter().map(|(name, value)| format!(", \"{name}\": {value}")).collect();
+            self.page += &format!("\n]{}}}\n", printable::line(members));
+        }
+        self.flush().map(drop)
     }
 }

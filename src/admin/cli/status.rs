@@ -19,7 +19,12 @@ pub struct StatusArgs {
 }
 
 pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, CliError> {
-    let reply = control::ask(data_dir, &Request::Status).await?;
+    let mut reply = control::ask(data_dir, &Request::Status).await?;
+    if let ControlReply::Failed { .. } = reply
+        && let Ok(status @ ControlReply::Status { .. }) = control::ask(data_dir, &Request::StartupStatus).await
+    {
+        reply = status;
+    }
     // Earlier releases refuse this request.
     let notices: Vec<Notice> = call(data_dir, &Request::Notices).await.unwrap_or_default();
     let data_dir = data_dir.display();
@@ -30,7 +35,8 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
     };
     let uptime_s = uptime_ms / 1000;
     let is_replaced = metrics["ombak_archive_replaced"] == 1;
-    let exit_code = if failure.is_some() || is_replaced { STORE_FAILED } else { 0 };
+    let is_stale = metrics["ombak_archive_stale"] == 1;
+    let exit_code = if failure.is_some() || is_replaced || is_stale { STORE_FAILED } else { 0 };
     let damaged = metrics["ombak_store_damaged"].as_array().into_iter().flatten();
     let damaged: Vec<&str> = damaged.filter_map(|measure| measure["file"].as_str()).collect();
     if args.json {

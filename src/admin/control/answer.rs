@@ -20,6 +20,8 @@ use super::request::Request;
 use super::security::{administer, refusal_without_search};
 use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, riak, standby};
 use crate::api::riak::{property_json, props_reasons, stats};
+use crate::backup::archive::PromotionMode;
+use crate::backup::transfer::jsonl::ImportOptions;
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::engine::{EngineError, InspectError, TypeError};
@@ -27,6 +29,7 @@ use crate::group::Group;
 use crate::support::door::Door;
 use crate::support::erlang::print;
 use crate::support::receipt::Receipt;
+use crate::support::telemetry::health::Health;
 use crate::support::telemetry::measure::{DurableCounts, Measure, Value};
 use crate::support::telemetry::monitor::Sighting;
 use crate::support::telemetry::request::{RequestInfo, RequestLog, RequestTrace};
@@ -124,6 +127,8 @@ async fn refresh(admin: &Admin, request: &Request) {
             drop(timeout(REFRESH_TIMEOUT, admin.engine.buckets().refresh()).await);
         }
         Request::Status
+        | Request::StartupStatus
+        | Request::Staleness
         | Request::RiakStatus
         | Request::Notices
         | Request::Node
@@ -144,7 +149,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         return Ok(Answer::failed(format!("{doubt}, so its backup may lack writes: {advice}")));
     }
     Ok(match request {
-        Request::Status => Answer::reply(server_status(admin)),
+        Request::Status | Request::StartupStatus => Answer::reply(server_status(admin)),
         Request::BucketTypeCreate { name, props_json } => {
             Answer::reply(bucket_types::create(admin, &name, props_json.as_deref()).await)
         }
@@ -179,7 +184,7 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
 
         Request::Node => node_state(admin),
         Request::Test => admin.self_test(receipt).await.map(|()| node_state(admin))?,
-        Request::Stop => stop(served),
+        Request::Stop => stop(&admin.report.health, served.is_embedded),
         Request::TypeProps { name } => {
             let found = admin.engine.buckets().created_type(name.as_bytes()).ok_or(TypeError::Undefined)?;
             Answer::Done(json!({ "name": name, "active": found.active, "props": shown(&found.props) }))
@@ -206,8 +211,13 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             admin.engine.buckets().unused_types().await.map(Answer::done).map_err(EngineError::from)?
         }
         Request::Promote { is_forced } => {
-            served.archive.promote(is_forced).await.map_or_else(Answer::failed, Answer::done)
+            let mode = if is_forced { PromotionMode::Forced } else { PromotionMode::Normal };
+            served.archive.promote(mode).await.map_or_else(Answer::failed, Answer::done)
         }
+        Request::PromoteLossless => {
+            served.archive.promote(PromotionMode::Lossless).await.map_or_else(Answer::failed, Answer::done)
+        }
+        Request::Staleness => Answer::done(served.archive.staleness()),
 
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),
@@ -215,20 +225,30 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             Answer::Stream(Box::new(move |on, to| Box::pin(dump_stream::serve(format, without_security, on, to))))
         }
         Request::PinTables => Answer::Stream(Box::new(|on, to| Box::pin(checkpoint::serve(on, to)))),
-        Request::Export { bucket } => Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_export(bucket, on, to)))),
-        Request::ImportJsonl => Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_import(on, to)))),
+        Request::Export { bucket } => {
+            Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_export(bucket, None, on, to))))
+        }
+        Request::ExportWith { bucket, expiry_at } => {
+            Answer::Stream(Box::new(move |on, to| Box::pin(jsonl::serve_export(bucket, Some(expiry_at), on, to))))
+        }
+        Request::ImportJsonl => {
+            Answer::Stream(Box::new(|on, to| Box::pin(jsonl::serve_import(ImportOptions::default(), on, to))))
+        }
+        Request::ImportJsonlWith { options } => {
+            Answer::Stream(Box::new(move |on, to| Box::pin(jsonl::serve_import(options, on, to))))
+        }
         Request::ImportRiak { plan } => Answer::Stream(Box::new(|on, to| Box::pin(riak::serve(*plan, on, to)))),
         Request::Monitor { filter } => Answer::Stream(Box::new(|_, to| Box::pin(monitor::serve(filter, to)))),
     })
 }
 
 /// The server signals itself, because a command in another container cannot.
-fn stop(served: &Served) -> Answer {
-    if served.is_embedded {
+pub(super) fn stop(health: &Health, is_embedded: bool) -> Answer {
+    if is_embedded {
         return Answer::failed("this server runs inside another program, and only that can stop it");
     }
     // A second signal would cut off the requests in flight.
-    let is_first = served.admin.report.health.begin_stop();
+    let is_first = health.begin_stop();
     let signalled = if is_first { kill_process(getpid(), Signal::TERM) } else { Ok(()) };
     signalled.map_or_else(Answer::failed, |()| Answer::Stopping)
 }

@@ -20,6 +20,14 @@ pub(crate) async fn ask<T: DeserializeOwned>(data_dir: &Path, request: &Request)
     send(data_dir, request).await?.next_of_kind().await
 }
 
+/// Replaces the reason for a refusal if the server's release does not know the request that `option` needs.
+pub(crate) fn explain_unsupported(reason: String, option: &str) -> String {
+    if !reason.starts_with("request not understood: unknown variant") {
+        return reason;
+    }
+    format!("the server runs an earlier release, which does not support {option}. Nothing was changed")
+}
+
 /// Sends a request that may have several replies.
 pub(crate) async fn send(data_dir: &Path, request: &Request) -> Result<Replies, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };

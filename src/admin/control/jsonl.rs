@@ -3,19 +3,20 @@
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 
-use super::client::{Replies, send};
+use super::client::{Replies, explain_unsupported, send};
 use super::connection::{Connection, Served};
 use super::error::ControlError;
 use super::message::decode;
 use super::request::Request;
 use super::socket::{read_on, write_reply, write_unhurried};
-use crate::backup::transfer::jsonl::{Importer, LINE_START, LineSink, export};
+use crate::backup::transfer::jsonl::{Counts, ImportOptions, Importer, LINE_START, LineSink, export};
 use crate::domain::key::BucketName;
 use crate::support::spill::Spill;
 
@@ -26,17 +27,17 @@ const PIECE_BYTES: usize = 1024 * 1024;
 #[serde(tag = "reply", rename_all = "snake_case")]
 enum LinesReply {
     Ready,
-    Done { objects: u64 },
+    Done(Counts),
     Failed { reason: String },
 }
 
 /// The number of objects, or why the work has ended early.
-type Ended = Result<u64, String>;
+type Ended = Result<Counts, String>;
 
 impl LinesReply {
     fn ended(self) -> Result<Ended, ControlError> {
         match self {
-            Self::Done { objects } => Ok(Ok(objects)),
+            Self::Done(counts) => Ok(Ok(counts)),
             Self::Failed { reason } => Ok(Err(reason)),
             Self::Ready => Err(ControlError::BadReply { reason: "it is ready instead of done".to_owned() }),
         }
@@ -50,11 +51,16 @@ impl LinesReply {
 pub(crate) async fn request_export(
     data_dir: &Path,
     bucket: Option<BucketName>,
+    expiry_at: Option<Duration>,
     sink: &mut impl LineSink,
 ) -> Result<Ended, ControlError> {
     let io = |cause| ControlError::Io { data_dir: data_dir.to_owned(), cause };
     let bucket = bucket.map(|name| (name.bucket_type, name.bucket));
-    let Replies { mut reader, .. } = send(data_dir, &Request::Export { bucket }).await?;
+    let request = match expiry_at {
+        None => Request::Export { bucket },
+        Some(expiry_at) => Request::ExportWith { bucket, expiry_at },
+    };
+    let Replies { mut reader, .. } = send(data_dir, &request).await?;
     let (mut piece, mut is_at_start) = (Vec::new(), true);
     loop {
         piece.clear();
@@ -63,7 +69,8 @@ pub(crate) async fn request_export(
             return Ok(Err("the server has stopped".to_owned()));
         }
         if is_at_start && !piece.starts_with(LINE_START.as_bytes()) {
-            return decode::<LinesReply>(&piece).map_err(|reason| ControlError::BadReply { reason })?.ended();
+            let reply = decode::<LinesReply>(&piece).map_err(|reason| ControlError::BadReply { reason })?;
+            return Ok(reply.ended()?.map_err(|reason| explain_unsupported(reason, "--expiry-at")));
         }
         piece.extend(has_end.then_some(b'\n'));
         is_at_start = has_end;
@@ -79,11 +86,14 @@ pub(crate) async fn request_export(
 /// When no server runs there, or the connection fails.
 pub(crate) async fn request_import(
     data_dir: &Path,
+    options: ImportOptions,
     pieces: &mut impl Iterator<Item = String>,
 ) -> Result<Ended, ControlError> {
-    let mut replies = send(data_dir, &Request::ImportJsonl).await?;
+    let request =
+        if options == ImportOptions::default() { Request::ImportJsonl } else { Request::ImportJsonlWith { options } };
+    let mut replies = send(data_dir, &request).await?;
     if let LinesReply::Failed { reason } = replies.next_of_kind().await? {
-        return Ok(Err(reason));
+        return Ok(Err(explain_unsupported(reason, "--only-missing or --reset-ttl")));
     }
     let mut writer = BufWriter::new(replies.reader.get_mut());
     let sending = async {
@@ -118,12 +128,13 @@ impl LineSink for Socket<'_> {
 /// Sends the lines of a type and bucket, or of all, and then the reply.
 pub(super) async fn serve_export(
     bucket: Option<(Bytes, Bytes)>,
+    expiry_at: Option<Duration>,
     served: &Served,
     to: &mut Connection,
 ) -> io::Result<()> {
     let bucket = bucket.map(|(bucket_type, bucket)| BucketName { bucket_type, bucket });
     let mut socket = Socket { writer: &mut to.writer, is_in_line: false };
-    let exported = export(&served.admin.engine, bucket, Spill::in_dir(&served.data_dir), &mut socket).await;
+    let exported = export(&served.admin.engine, bucket, expiry_at, Spill::in_dir(&served.data_dir), &mut socket).await;
     if socket.is_in_line {
         socket.write_lines(b"\n").await?;
     }
@@ -131,13 +142,18 @@ pub(super) async fn serve_export(
 }
 
 /// After `Ready`, the client sends lines, and then closes its sending side.
-pub(super) async fn serve_import(served: &Served, Connection { reader, writer }: &mut Connection) -> io::Result<()> {
+pub(super) async fn serve_import(
+    options: ImportOptions,
+    served: &Served,
+    Connection { reader, writer }: &mut Connection,
+) -> io::Result<()> {
     write_reply(writer, &LinesReply::Ready).await?;
-    end(writer, import(Importer::new(&served.admin.engine, Spill::in_dir(&served.data_dir)), reader).await?).await
+    let importer = Importer::new(&served.admin.engine, options, Spill::in_dir(&served.data_dir));
+    end(writer, import(importer, reader).await?).await
 }
 
 async fn end(writer: &mut OwnedWriteHalf, ended: Ended) -> io::Result<()> {
-    let reply = ended.map_or_else(|reason| LinesReply::Failed { reason }, |objects| LinesReply::Done { objects });
+    let reply = ended.map_or_else(|reason| LinesReply::Failed { reason }, LinesReply::Done);
     write_unhurried(writer, &reply).await
 }
 

@@ -1,5 +1,7 @@
 //! The requests of the control socket.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -7,6 +9,7 @@ use super::admin::types::inspection::Inspection;
 use super::admin::types::map::{MapChange, MapPlace, StandbyRequest};
 use super::admin::types::wire_bytes::WireBytes;
 use super::message::security::SecurityWords;
+use crate::backup::transfer::jsonl::ImportOptions;
 use crate::backup::transfer::riak::Plan;
 use crate::support::telemetry::monitor::RequestFilter;
 
@@ -35,6 +38,8 @@ macro_rules! requests {
 requests! {
     // These get a `ControlReply`.
     "status": Status,
+    /// Like `Status`, which a starting server refuses because the commands of 0.3.0 would report it as healthy.
+    "startup_status": StartupStatus,
     "bucket_type_create": BucketTypeCreate { name: String, props_json: Option<String> },
     "bucket_type_activate": BucketTypeActivate { name: String },
     "bucket_type_update": BucketTypeUpdate { name: String, props_json: String },
@@ -72,6 +77,9 @@ requests! {
     "unused_types": UnusedTypes,
     /// Returns the `Promoted`.
     "promote": Promote { is_forced: bool },
+    "promote_lossless": PromoteLossless,
+    /// Returns why a standby or former primary is out of date, or null.
+    "staleness": Staleness,
 
     // These take long, and have the rest of the connection to themselves.
     "map_backup": MapBackup { standby: StandbyRequest },
@@ -79,7 +87,10 @@ requests! {
     "backup": Backup { format: u32, without_security: bool },
     "pin_tables": PinTables,
     "export": Export { bucket: Option<(Bytes, Bytes)> },
+    "export_with": ExportWith { bucket: Option<(Bytes, Bytes)>, expiry_at: Duration },
     "import_jsonl": ImportJsonl,
+    /// This has its own name, because a 0.3.0 server ignores unknown fields of `ImportJsonl`.
+    "import_jsonl_with": ImportJsonlWith { options: ImportOptions },
     "import_riak": ImportRiak { plan: Box<Plan> },
     "monitor": Monitor { filter: RequestFilter },
 }

@@ -166,6 +166,6 @@ async fn converse(stream: UnixStream, served: &Served, shutdown: &CancellationTo
 
 /// Whether a user may use the socket. The file mode of the socket should ensure this already, but somebody may change
 /// it.
-fn is_administrator(uid: u32) -> bool {
+pub(super) fn is_administrator(uid: u32) -> bool {
     uid == 0 || uid == rustix::process::geteuid().as_raw()
 }

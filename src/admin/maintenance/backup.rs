@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::output::{Output, interrupted};
+use super::staleness::{warn_if_server_is_stale, warn_if_stale};
 use super::{checkpoint, terminal};
 use crate::admin::cli::{CliError, Outcome};
 use crate::admin::config::{Config, StoreKind, parse_size};
@@ -59,11 +60,16 @@ impl Source {
 
 impl BackupArgs {
     pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+        let was_stale = warn_if_stale(config, if self.to.is_some() { "backup" } else { "checkpoint" }).await?;
         let outcome = match (&self.to, &self.checkpoint) {
             (Some(to), _) => self.dump(to, config).await?,
             (None, Some(dir)) => checkpoint::run(dir, config).await?,
             (None, None) => return Err(failed("give --to or --checkpoint")),
         };
+        // A backup of old data must not silence the alert for old backups.
+        if was_stale || warn_if_server_is_stale(config).await {
+            return Ok(outcome);
+        }
         // With Cassandra, there need not be a data directory.
         let unnoted = note_backup(&config.data_dir).err().filter(|error| error.kind() != ErrorKind::NotFound);
         let warning = unnoted.map(|error| format!("the backup is complete, but metrics will not show it: {error}"));

@@ -3,18 +3,21 @@
 use std::ffi::OsString;
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use indicatif::ProgressBar;
 
 use super::directory::{check_stopped, failed};
 use super::output::{Output, interrupted, is_stdout};
+use super::staleness::{warn_if_server_is_stale, warn_if_stale};
 use super::terminal::{self, objects_text};
 use crate::admin::cli::{CliError, Outcome, parse_bucket};
 use crate::admin::config::Settings;
 use crate::admin::control::{self, ControlError};
 use crate::admin::server::with_engine;
-use crate::backup::transfer::jsonl::{LineSink, export};
+use crate::backup::archive::Moment;
+use crate::backup::transfer::jsonl::{Counts, LineSink, export};
 use crate::domain::key::BucketName;
 use crate::domain::printable;
 use crate::support::spill::Spill;
@@ -30,6 +33,9 @@ pub struct ExportArgs {
     /// File for the lines, or - for standard output. A file that exists is replaced once the export is complete
     #[arg(long, value_name = "FILE", default_value = "-")]
     to: PathBuf,
+    /// Evaluate expiry at this time, such as the time given to `ombak restore --at` [default: now]
+    #[arg(long, value_name = "TIME")]
+    expiry_at: Option<Moment>,
 }
 
 struct Sink<W> {
@@ -56,6 +62,8 @@ impl ExportArgs {
     pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
         let (bucket, to) = (self.bucket.as_deref().map(parse_bucket).transpose()?, self.to.display());
         let unwritten = |error| failed(format!("cannot write the export to {to}: {error}"));
+        let was_stale = warn_if_stale(&settings.config, "export").await?;
+        let expiry_at = self.expiry_at.map(Moment::since_epoch);
         let output = Output::create(&self.to, &settings.config.data_dir).map_err(unwritten)?;
         let is_file = output.is_partial_file();
         // Other output may reach the terminal, also through a pipe.
@@ -66,28 +74,40 @@ impl ExportArgs {
         let ended = tokio::select! {
             biased;
             Ok(()) = interrupted(), if is_file => return Err(failed("the export was interrupted, and left no file")),
-            ended = write_all(bucket, &mut sink, settings) => ended,
+            ended = write_all(bucket, expiry_at, &mut sink, settings) => ended,
         };
         match sink.error.take().map_or_else(|| sink.writer.flush(), Err) {
             // The reader has all that it wants.
             Err(error) if error.kind() == ErrorKind::BrokenPipe && is_stdout(&self.to) => return Ok(Outcome::default()),
             written => written.map_err(unwritten)?,
         }
-        let count = ended?;
-        let is_empty_bucket = count == 0 && self.bucket.is_some();
+        let Counts { objects: count, expired, .. } = ended?;
+        let is_empty_bucket = count == 0 && expired == 0 && self.bucket.is_some();
         let warning = is_empty_bucket.then(|| "the bucket has no objects; a full name is TYPE/BUCKET".to_owned());
         output.commit().map_err(unwritten)?;
+        if !was_stale {
+            warn_if_server_is_stale(&settings.config).await;
+        }
+        let warning = warning.or((expired > 0).then(|| {
+            format!("skipped {} that had expired: use --expiry-at to choose an earlier time", objects_text(expired))
+        }));
         let text = if is_file { format!("Exported {} to {to}\n", objects_text(count)) } else { String::new() };
         Ok(Outcome { warning, ..Outcome::done(text) })
     }
 }
 
-async fn write_all(bucket: Option<BucketName>, sink: &mut impl LineSink, settings: &Settings) -> Result<u64, CliError> {
+async fn write_all(
+    bucket: Option<BucketName>,
+    expiry_at: Option<Duration>,
+    sink: &mut impl LineSink,
+    settings: &Settings,
+) -> Result<Counts, CliError> {
     let config = &settings.config;
-    let ended = match control::request_export(&config.data_dir, bucket.clone(), sink).await {
+    let ended = match control::request_export(&config.data_dir, bucket.clone(), expiry_at, sink).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            let exported = with_engine(settings, async |engine| export(engine, bucket, Spill::default(), sink).await);
+            let exported =
+                with_engine(settings, async |engine| export(engine, bucket, expiry_at, Spill::default(), sink).await);
             exported.await.map_err(failed)?.map_err(|error| error.to_string())
         }
         ended => ended?,

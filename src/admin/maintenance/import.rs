@@ -9,11 +9,11 @@ use clap::Subcommand;
 use super::directory::{check_stopped, failed};
 use super::import_riak::RiakArgs;
 use super::terminal::{self, objects_text};
-use crate::admin::cli::{CliError, Outcome};
+use crate::admin::cli::{CliError, Outcome, warn};
 use crate::admin::config::Settings;
 use crate::admin::control::{self, ControlError};
 use crate::admin::server::with_engine;
-use crate::backup::transfer::jsonl::{Importer, WITHDRAWN, imported_before};
+use crate::backup::transfer::jsonl::{Counts, ImportOptions, Importer, WITHDRAWN, imported_before};
 use crate::domain::printable;
 use crate::support::spill::Spill;
 use crate::support::text_file::Lines;
@@ -30,6 +30,12 @@ pub enum ImportCommand {
     Jsonl {
         /// The file, or - for standard input
         file: PathBuf,
+        /// Skip objects whose keys exist. Deleted and expired objects count as missing
+        #[arg(long)]
+        only_missing: bool,
+        /// Restart each object's TTL, so that expired objects are imported too
+        #[arg(long)]
+        reset_ttl: bool,
     },
     /// Copy bucket types, properties and objects from a running Riak, to which nothing is written
     ///
@@ -41,15 +47,24 @@ pub enum ImportCommand {
 
 impl ImportCommand {
     pub(crate) async fn run(&self, settings: &Settings) -> Result<Outcome, CliError> {
-        let objects = match self {
-            Self::Jsonl { file } => jsonl(file, settings).await?,
+        let Counts { objects, expired, existing } = match self {
+            Self::Jsonl { file, only_missing, reset_ttl } => {
+                jsonl(file, ImportOptions { only_missing: *only_missing, reset_ttl: *reset_ttl }, settings).await?
+            }
             Self::Riak(args) => return args.run(settings).await,
         };
-        Ok(Outcome::done(format!("Imported {}\n", objects_text(objects))))
+        let mut text = format!("Imported {}\n", objects_text(objects));
+        if existing > 0 {
+            text += &format!("Skipped {} that already existed\n", objects_text(existing));
+        }
+        let warning = (expired > 0).then(|| {
+            format!("skipped {} that had expired: use --reset-ttl to import expired objects", objects_text(expired))
+        });
+        Ok(Outcome { warning, ..Outcome::done(text) })
     }
 }
 
-async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
+async fn jsonl(path: &Path, options: ImportOptions, settings: &Settings) -> Result<Counts, CliError> {
     let config = &settings.config;
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".into() } else { path.to_string_lossy() };
@@ -60,6 +75,8 @@ async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
     let input = BufReader::new(terminal::bytes_bar(size_bytes).wrap_read(input));
     let mut read_error = None;
     let pieces = Lines::new(input, usize::MAX).map_err(unreadable)?.pieces();
+    let mut has_started = false;
+    let pieces = pieces.inspect(|_| has_started = true);
     let mut pieces = pieces.scan(&mut read_error, |read_error, piece| match piece {
         _ if read_error.is_some() => None,
         Ok(piece) => Some(piece),
@@ -68,11 +85,11 @@ async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
             Some(WITHDRAWN.to_owned())
         }
     });
-    let ended = match control::request_import(&config.data_dir, &mut pieces).await {
+    let ended = match control::request_import(&config.data_dir, options, &mut pieces).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
             let imported = with_engine(settings, async |engine| {
-                let mut importer = Importer::new(engine, Spill::default());
+                let mut importer = Importer::new(engine, options, Spill::default());
                 for piece in &mut pieces {
                     importer.push(piece.as_bytes()).await?;
                 }
@@ -83,9 +100,17 @@ async fn jsonl(path: &Path, settings: &Settings) -> Result<u64, CliError> {
         ended => ended?,
     };
     drop(pieces);
+    if options.only_missing && has_started && (ended.is_err() || read_error.is_some()) {
+        warn(
+            "a large object or an object with siblings may be only partly imported. --only-missing will skip such an \
+             object, so import its lines without that option",
+        );
+    }
     match (ended, read_error) {
         (Err(reason), _) => Err(failed(format!("{name}: {}", printable::line(reason)))),
-        (Ok(objects), Some(error)) => Err(failed(format!("{name}: {error}. {}", imported_before(objects)))),
-        (Ok(objects), None) => Ok(objects),
+        (Ok(Counts { objects, .. }), Some(error)) => {
+            Err(failed(format!("{name}: {error}. {}", imported_before(objects))))
+        }
+        (Ok(counts), None) => Ok(counts),
     }
 }

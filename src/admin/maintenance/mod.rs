@@ -4,6 +4,8 @@
 //! Must not know: the engine, front ends, what requests mean.
 
 mod archive;
+mod archive_log;
+mod archive_url;
 mod backup;
 pub(crate) mod cassandra;
 mod checkpoint;
@@ -13,6 +15,7 @@ mod import;
 mod import_riak;
 mod output;
 mod restore;
+mod staleness;
 mod terminal;
 
 use indicatif::HumanBytes;

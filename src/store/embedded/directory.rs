@@ -35,7 +35,8 @@ pub(super) const BACKLOG_DIR: &str = "backlog";
 
 /// Files that a directory without a format may have: the lock, a format that was not written completely, the
 /// directory that file systems have at their roots, and the trace of a backup of Cassandra.
-const NOT_FOREIGN: [&str; 4] = ["LOCK", "FORMAT.new", "lost+found", LAST_BACKUP_FILE];
+/// A server also binds its control socket before its first restore.
+const NOT_FOREIGN: [&str; 5] = ["LOCK", "FORMAT.new", "lost+found", LAST_BACKUP_FILE, "control.sock"];
 
 /// The part of an unknown format that an error shows, in bytes.
 const FORMAT_SHOWN_BYTES_MAX: usize = 64;

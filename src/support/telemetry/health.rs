@@ -20,6 +20,7 @@ struct Inner {
     /// A line for operators besides the checks.
     note: Look,
     notices: OnceLock<Box<dyn Fn() -> Vec<Notice> + Send + Sync>>,
+    accepts_writes: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     is_stopping: AtomicBool,
 }
 
@@ -48,7 +49,8 @@ impl Health {
 
     /// The same, with a line for operators.
     pub(crate) fn noting(checks: Vec<(&'static str, Look)>, note: Look) -> Self {
-        Self(Arc::new(Inner { checks, note, notices: OnceLock::new(), is_stopping: AtomicBool::new(false) }))
+        let (notices, accepts_writes) = (OnceLock::new(), OnceLock::new());
+        Self(Arc::new(Inner { checks, note, notices, accepts_writes, is_stopping: AtomicBool::new(false) }))
     }
 
     pub(crate) fn note(&self) -> Option<String> {
@@ -58,6 +60,16 @@ impl Health {
     /// Sets where the notices come from. Only the first call counts.
     pub(crate) fn notice_with(&self, notices: impl Fn() -> Vec<Notice> + Send + Sync + 'static) {
         self.0.notices.get_or_init(|| Box::new(notices));
+    }
+
+    /// Sets the check for whether the server's role allows writes. Only the first call has an effect.
+    pub(crate) fn set_write_check(&self, accepts_writes: impl Fn() -> bool + Send + Sync + 'static) {
+        self.0.accepts_writes.get_or_init(|| Box::new(accepts_writes));
+    }
+
+    /// Whether the server is ready, and its role allows writes.
+    pub(crate) fn is_writable(&self) -> bool {
+        self.is_ready() && self.0.accepts_writes.get().is_none_or(|accepts_writes| accepts_writes())
     }
 
     pub(crate) fn notices(&self) -> Vec<Notice> {

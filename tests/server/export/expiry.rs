@@ -62,7 +62,9 @@ fn imports_and_restores_keep_the_age_of_values_and_data_types() {
     // Without a server, the configuration of the command counts.
     let mut export = ombak();
     export.arg("--data-dir").arg(&server.data_dir).arg("export").env("OMBAK_EXPIRE_AFTER_MS_DEFAULT", "2d");
-    assert_eq!(succeeded(export.output().unwrap()).lines().count(), 2);
+    let export = export.output().unwrap();
+    assert_eq!(text(&export.stdout).lines().count(), 2);
+    assert!(succeeded(export).contains("skipped 4 objects that had expired"));
 
     let restored = server.data_dir.with_extension("restored");
     succeeded(restore(embedded(&restored), &backup(embedded(&server.data_dir), &[]), &[]));

@@ -2,6 +2,7 @@
 
 pub mod any_store;
 mod expiry;
+mod skipping;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

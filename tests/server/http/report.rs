@@ -96,6 +96,7 @@ fn metrics_are_for_users_and_for_those_with_the_token_once_security_is_on() {
     let http = server.http.unwrap();
     let status = |path: &str, headers: &[&str]| http_get(http, path, headers).0;
     assert_eq!([status("/livez", &[]), status("/readyz", &[])], [200, 200], "orchestrators do not log in");
+    assert_eq!(status("/writez", &[]), 200, "load balancers do not log in");
     // Logins are only accepted over TLS.
     assert_eq!([status("/readyz?verbose", &[]), status("/metrics", &[])], [426, 426]);
     let right = "Authorization: Bearer 0123456789abcdef";

@@ -48,6 +48,10 @@ EXPECTED = {
     ("OmbakArchiveFailing", "follower"),
     ("OmbakArchiveStandbyBehind", "follower"),
     ("OmbakReplaced", "replaced"),
+    ("OmbakArchiveStale", "follower"),
+    ("OmbakArchiveStale", "replaced"),
+    ("OmbakArchiveStrandedWrites", "successor"),
+    ("OmbakArchiveConflict", "empty"),
 }
 
 processes = []
@@ -172,6 +176,18 @@ def start_archives(work):
     return archived, follower, replaced
 
 
+def start_failover_problems(work):
+    """A promoted standby that lacks a write of its primary, and a server that starts empty next to their archive."""
+    url = (work / "stranded").as_uri()
+    paused = Server(work, "paused", archive_url=url, archive_interval_ms="1m")
+    successor = Server(work, "successor", standby_of_archive=url, archive_url=url)
+    assert paused.ask("/buckets/b/keys/k", b"v", "PUT", Content_Type="a/b") == 204
+    paused.process.send_signal(signal.SIGSTOP)
+    assert successor.ombak("promote").wait() == 0
+    paused.process.send_signal(signal.SIGCONT)
+    return successor, Server(work, "empty", archive_url=url)
+
+
 def make_causes(loaded, standby, failed, stalled):
     for server in loaded, stalled:
         assert server.ombak("backup", "--to", "-").wait() == 0
@@ -279,7 +295,7 @@ def check_alerts(work, prometheus, began):
 
 def watch(work):
     servers = loaded, standby, failed, small, stalled, member, damaged = start_servers(work)
-    prometheus = Prometheus(work, [*servers, *start_archives(work)])
+    prometheus = Prometheus(work, [*servers, *start_archives(work), *start_failover_problems(work)])
     began = time.time()
     make_causes(loaded, standby, failed, stalled)
     number = 0

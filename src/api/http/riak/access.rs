@@ -36,7 +36,9 @@ fn need<'a>(route: &'a Route, method: &Method) -> Need<'a> {
         _ => Permission::PUT,
     };
     match route {
-        Route::Root | Route::Stats | Route::Livez | Route::Readyz { is_verbose: false } => Need::Nothing,
+        Route::Root | Route::Stats | Route::Livez | Route::Writez | Route::Readyz { is_verbose: false } => {
+            Need::Nothing
+        }
         // The permissions for a job depend on its inputs.
         Route::Ping | Route::MapReduce | Route::Membership => Need::Login,
         Route::Readyz { is_verbose: true } | Route::Metrics => Need::Login,

@@ -30,6 +30,8 @@ pub(in crate::api::http) enum Route {
     Readyz {
         is_verbose: bool,
     },
+    /// Whether the server is ready and accepts writes.
+    Writez,
     Metrics,
     MapReduce,
     /// The buckets of a type.
@@ -73,6 +75,7 @@ impl Route {
             ["ping"] => Self::Ping,
             ["stats"] => Self::Stats,
             ["livez"] => Self::Livez,
+            ["writez"] => Self::Writez,
             ["readyz"] => Self::Readyz { is_verbose: head.parameter("verbose").is_some() },
             ["metrics"] => Self::Metrics,
             ["mapred"] => Self::MapReduce,
@@ -137,16 +140,17 @@ impl Route {
 
     /// Whether the resource is the state of the server, for operators and their tools.
     pub(super) fn is_of_server(&self) -> bool {
-        matches!(self, Self::Livez | Self::Readyz { .. } | Self::Metrics)
+        matches!(self, Self::Livez | Self::Readyz { .. } | Self::Writez | Self::Metrics)
     }
 
     /// The names of all resources in logs, spans and metrics.
-    pub(super) const NAMES: [&str; 23] = [
+    pub(super) const NAMES: [&str; 24] = [
         "root",
         "ping",
         "stats",
         "livez",
         "readyz",
+        "writez",
         "metrics",
         "mapred",
         "buckets",
@@ -175,6 +179,7 @@ impl Route {
             Self::Stats => "stats",
             Self::Livez => "livez",
             Self::Readyz { .. } => "readyz",
+            Self::Writez => "writez",
             Self::Metrics => "metrics",
             Self::MapReduce => "mapred",
             Self::Buckets(_) => "buckets",
@@ -260,7 +265,8 @@ mod tests {
 
     #[test]
     fn every_route_has_one_of_the_names() {
-        let targets = "/ /ping /stats /livez /readyz /metrics /mapred /buckets /buckets/b/keys /buckets/b/props /types/t/props \
+        let targets = "/ /ping /stats /livez /readyz /writez /metrics /mapred \
+            /buckets /buckets/b/keys /buckets/b/props /types/t/props \
             /buckets/b/keys/k /riak/b/k/_,_,1 /buckets/b/index/i/1 /buckets/b/counters/k /types/t/buckets/b/datatypes/k \
             /membership_request /queuename/q /tombs/buckets/b /solr/i/select /search/index /search/schema/s /search/extract";
         let names = targets.split_whitespace().map(|target| route(Method::GET, target).unwrap().name());

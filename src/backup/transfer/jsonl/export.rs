@@ -1,7 +1,9 @@
 //! Writes the objects of a store as JSON Lines.
 
+use std::time::Duration;
 use std::{io, mem};
 
+use super::counts::Counts;
 use super::write::{ValueLines, write_plain};
 use crate::backup::transfer::riak::object_text;
 use crate::domain::cell::Payload;
@@ -39,17 +41,19 @@ pub(crate) trait LineSink {
 pub(crate) async fn export(
     engine: &Engine,
     bucket: Option<BucketName>,
+    expiry_at: Option<Duration>,
     spill: Spill,
     sink: &mut impl LineSink,
-) -> Result<u64, ExportError> {
+) -> Result<Counts, ExportError> {
     let (mut scan, mut batch, mut objects) = (engine.scan(bucket).await?, Vec::new(), 0);
+    scan.expiry_at = expiry_at;
     let mut output = Output { sink, spill, import_bytes_max: engine.budget().import_bytes_max };
     while let Some(object) = scan.next().await? {
         output.add_object(object, &mut batch).await?;
         objects += 1;
     }
     output.sink.write_lines(&batch).await?;
-    Ok(objects)
+    Ok(Counts { objects, expired: scan.expired, existing: 0 })
 }
 
 struct Output<'a, S> {

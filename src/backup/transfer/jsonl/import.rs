@@ -3,12 +3,14 @@
 use std::mem;
 
 use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 
+use super::counts::Counts;
 use super::long_line::LongLine;
 use super::read::{LINE_BYTES_MAX, parse};
 use super::weight::Weight;
 use crate::domain::key::{BucketName, ObjectName, quoted};
-use crate::engine::{CheckedReplacement, Engine, EngineError, decode_aside};
+use crate::engine::{CheckedReplacement, Engine, EngineError, ReplaceCondition, Replaced, Skipped, decode_aside};
 use crate::support::budget::{ImportMemory, Reservation};
 use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::spill::Spill;
@@ -21,6 +23,18 @@ const SMALL_WEIGHT_MAX: usize = 1024 * 1024;
 
 /// A sender that cannot read the rest of a line ends the text with this. No text has it.
 pub(crate) const WITHDRAWN: &str = "\0";
+
+const CHANGED: &str = "a client changed the object while it was being imported in several writes. The client's write is \
+                       kept, and the rest of the object was not imported";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ImportOptions {
+    /// Skip objects whose keys exist.
+    pub(crate) only_missing: bool,
+    /// In buckets with a TTL, ignore the modification times in the file.
+    pub(crate) reset_ttl: bool,
+}
 
 /// Why an import has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +60,10 @@ pub(crate) struct Importer<'a> {
     weight: Weight,
     /// The memory for what the disk could not take of it.
     memory: Reservation,
-    objects: u64,
+    options: ImportOptions,
+    counts: Counts,
+    /// The outcome of the last line that was written or skipped.
+    previous: Option<Replaced>,
     last: Option<ObjectName>,
     /// The lines that wait to be written: their numbers, whether they are continued, and their different objects.
     batch: Vec<(u64, bool, CheckedReplacement)>,
@@ -55,14 +72,16 @@ pub(crate) struct Importer<'a> {
 }
 
 impl<'a> Importer<'a> {
-    pub(crate) fn new(engine: &'a Engine, spill: Spill) -> Self {
+    pub(crate) fn new(engine: &'a Engine, options: ImportOptions, spill: Spill) -> Self {
         Self {
             engine,
             lines: 0,
             line: LongLine::new(spill),
             weight: Weight::default(),
             memory: engine.budget().imports.reservation(),
-            objects: 0,
+            options,
+            counts: Counts::default(),
+            previous: None,
             last: None,
             batch: Vec::new(),
             batch_bytes: 0,
@@ -105,7 +124,9 @@ impl<'a> Importer<'a> {
     /// The error of the current line, once those before it are on disk.
     async fn refuse(&mut self, reason: String) -> ImportError {
         let number = self.lines + 1;
-        self.sync().await.map_or_else(|error| error, |objects| ImportError::Line { number, reason, objects })
+        self.sync()
+            .await
+            .map_or_else(|error| error, |Counts { objects, .. }| ImportError::Line { number, reason, objects })
     }
 
     async fn end_line(&mut self) -> Result<(), ImportError> {
@@ -138,11 +159,18 @@ impl<'a> Importer<'a> {
     async fn add_to_batch(
         &mut self,
         is_continued: bool,
-        checked: CheckedReplacement,
+        mut checked: CheckedReplacement,
         line_bytes: usize,
     ) -> Result<(), ImportError> {
         if self.batch.iter().any(|(.., waiting)| waiting.name == checked.name) {
             self.write_batch().await?;
+        }
+        // A continued line has the same name as the previous line, so that line is no longer in the batch.
+        match self.previous.as_ref().filter(|_| is_continued) {
+            Some(Replaced::Skipped(_)) => return Ok(()),
+            Some(Replaced::Written(condition)) => checked.condition = condition.clone(),
+            None if self.options.only_missing => checked.condition = ReplaceCondition::Missing,
+            None => {}
         }
         self.batch.push((self.lines, is_continued, checked));
         self.batch_bytes += line_bytes;
@@ -156,24 +184,29 @@ impl<'a> Importer<'a> {
     ///
     /// # Errors
     /// When a write fails, or the last line has no end and is not [withdrawn](WITHDRAWN).
-    pub(crate) async fn finish(&mut self) -> Result<u64, ImportError> {
+    pub(crate) async fn finish(&mut self) -> Result<Counts, ImportError> {
         if self.line.end().is_empty() || self.line.end().ends_with(WITHDRAWN.as_bytes()) {
             return self.sync().await;
         }
         Err(self.refuse("has no end".to_owned()).await)
     }
 
-    async fn sync(&mut self) -> Result<u64, ImportError> {
+    async fn sync(&mut self) -> Result<Counts, ImportError> {
         self.write_batch().await?;
         self.engine.sync(self.receipt.clone()).await?;
-        Ok(self.objects)
+        Ok(self.counts)
     }
 
     fn check(&mut self, line: &[u8]) -> Result<(bool, CheckedReplacement), String> {
-        let replacement = parse(line).map_err(|mismatch| mismatch.to_string())?;
+        let mut replacement = parse(line).map_err(|mismatch| mismatch.to_string())?;
         let (is_continued, name) = (replacement.is_continued, replacement.name.clone());
         if is_continued && self.last.as_ref() != Some(&name) {
             return Err("it is `continued`, but does not follow a line of its object".to_owned());
+        }
+        if self.options.reset_ttl
+            && self.engine.buckets().props(&name.bucket).is_some_and(|props| self.engine.age_max(&props).is_some())
+        {
+            replacement.clear_times();
         }
         let checked = self.engine.check_replacement(replacement).map_err(|error| refusal(&error, &name.bucket))?;
         self.last = Some(name);
@@ -189,6 +222,7 @@ impl<'a> Importer<'a> {
         });
         for (number, is_continued, written, receipt) in join_all(writes).await {
             self.receipt.absorb(receipt);
+            self.previous = written.as_ref().ok().cloned();
             if let Err(error) = written {
                 engine.sync(self.receipt.clone()).await?;
                 let key = if matches!(error, EngineError::Timeout) { ": see request_timeout_ms_default" } else { "" };
@@ -200,9 +234,17 @@ impl<'a> Importer<'a> {
                         format!("its object may be partly replaced. The answer to one of its writes was: {error}{key}")
                     }
                 };
-                return Err(ImportError::Line { number, reason, objects: self.objects });
+                return Err(ImportError::Line { number, reason, objects: self.counts.objects });
             }
-            self.objects += u64::from(!is_continued);
+            match self.previous {
+                Some(Replaced::Skipped(Skipped::Expired)) => self.counts.expired += 1,
+                Some(Replaced::Skipped(Skipped::Exists)) => self.counts.existing += 1,
+                Some(Replaced::Skipped(Skipped::Changed)) => {
+                    engine.sync(self.receipt.clone()).await?;
+                    return Err(ImportError::Line { number, reason: CHANGED.to_owned(), objects: self.counts.objects });
+                }
+                _ => self.counts.objects += u64::from(!is_continued),
+            }
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Whole objects as JSON Lines (`docs/reference/json-lines.md`).
 
+mod counts;
 mod export;
 mod import;
 mod long_line;
@@ -7,6 +8,7 @@ mod read;
 mod weight;
 mod write;
 
+pub(crate) use self::counts::Counts;
 pub(crate) use self::export::{LineSink, export};
-pub(crate) use self::import::{Importer, WITHDRAWN, imported_before};
+pub(crate) use self::import::{ImportOptions, Importer, WITHDRAWN, imported_before};
 pub(crate) use self::write::LINE_START;

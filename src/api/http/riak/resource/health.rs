@@ -1,4 +1,4 @@
-//! `/livez` and `/readyz`, for orchestrators and load balancers.
+//! `/livez`, `/readyz` and `/writez`, for orchestrators and load balancers.
 
 use hyper::StatusCode;
 
@@ -14,6 +14,8 @@ pub(super) enum Health {
     Live,
     /// Whether the server is ready for requests. A verbose answer has a line for each check.
     Ready { is_verbose: bool },
+    /// Whether the server is ready and accepts writes.
+    Writable,
 }
 
 impl Resource for Health {
@@ -24,7 +26,14 @@ impl Resource for Health {
     }
 
     async fn answer(self, ask: &mut Ask<'_>, _chosen: &Chosen) -> Result<Response, Refusal> {
-        let Self::Ready { is_verbose } = self else { return Ok(response::text(StatusCode::OK, "ok\n")) };
+        let is_verbose = match self {
+            Self::Live => return Ok(response::text(StatusCode::OK, "ok\n")),
+            Self::Writable if ask.api.report.health.is_writable() => {
+                return Ok(response::text(StatusCode::OK, "writable\n"));
+            }
+            Self::Writable => return Ok(response::text(StatusCode::SERVICE_UNAVAILABLE, "not writable\n")),
+            Self::Ready { is_verbose } => is_verbose,
+        };
         let checked = ask.api.report.health.check();
         let is_ready = checked.iter().all(|checked| checked.problem.is_none());
         let mut text = String::new();

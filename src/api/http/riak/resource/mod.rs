@@ -35,6 +35,7 @@ pub(super) async fn dispatch(route: Route, ask: &mut Ask<'_>) -> Result<Response
         Route::Ping => decide(ping::Ping, ask).await,
         Route::Stats => decide(stats::Stats, ask).await,
         Route::Livez => decide(health::Health::Live, ask).await,
+        Route::Writez => decide(health::Health::Writable, ask).await,
         Route::Readyz { is_verbose } => decide(health::Health::Ready { is_verbose }, ask).await,
         Route::Metrics => decide(metrics::Metrics, ask).await,
         Route::MapReduce => decide(mapred::MapReduce::default(), ask).await,

@@ -1,0 +1,52 @@
+//! Warns when a backup or export reads from a standby or former primary that is out of date.
+
+use super::directory::{embedded_options, failed};
+use crate::admin::cli::{CliError, warn};
+use crate::admin::config::Config;
+use crate::admin::control::{self, CallReply, ControlError, Notice, Request};
+use crate::backup::archive::Following;
+use crate::store::embedded::offline;
+
+/// Checks the server, or its directory if it is stopped. Returns whether a warning was printed.
+///
+/// # Errors
+/// When the server stops before it answers. Other errors are ignored, because the `operation`
+/// reads from the same source and reports them.
+pub(super) async fn warn_if_stale(config: &Config, operation: &str) -> Result<bool, CliError> {
+    Ok(report(match of_server(config).await {
+        Err(ControlError::NoServer { .. }) => of_directory(config).await,
+        Err(error) if error.is_cut_off() => {
+            return Err(failed(format!("the {operation} has failed: the server has stopped")));
+        }
+        reason => reason.unwrap_or_default(),
+    }))
+}
+
+/// Checks only a running server, which may have become stale while the command was reading from it.
+pub(super) async fn warn_if_server_is_stale(config: &Config) -> bool {
+    report(of_server(config).await.unwrap_or_default())
+}
+
+fn report(reason: Option<String>) -> bool {
+    reason.inspect(|reason| warn(format_args!("the data may be out of date: {reason}"))).is_some()
+}
+
+async fn of_server(config: &Config) -> Result<Option<String>, ControlError> {
+    if let CallReply::Done { result } = control::ask(&config.data_dir, &Request::Staleness).await? {
+        return Ok(result);
+    }
+    // A 0.3.0 standby reports only through its notices that it has stopped following.
+    Ok(match control::ask::<CallReply<Vec<Notice>>>(&config.data_dir, &Request::Notices).await? {
+        CallReply::Done { result } => result.into_iter().find(|it| it.name == "standby").and_then(|it| it.problem),
+        CallReply::Failed { .. } => None,
+    })
+}
+
+async fn of_directory(config: &Config) -> Option<String> {
+    let options = embedded_options(config).ok()?;
+    let mut snapshot = offline::snapshot(&options).ok()?;
+    let following = Following::find(&snapshot.records().await.ok()?).ok()??;
+    // A copy of a standby keeps the record after it has started as an independent server.
+    let is_standby = !following.is_promoted && offline::identity(&options).is_none_or(|it| following.holds_for(it));
+    is_standby.then(|| format!("this is a stopped standby, which has writes only up to {}", following.last_write()))
+}
