@@ -27,6 +27,10 @@ pub const SET_UP: &str = "docs/operating/security.md";
 /// The document about Cassandra. `tests/cassandra` runs its commands, because they need a cluster.
 const OF_CLUSTERS: &str = "docs/operating/cassandra.md";
 
+/// `archive/runbooks.rs` runs the commands of these two documents, because they need an archive and several servers.
+pub const BACKUP_RUNBOOK: &str = "docs/operating/backup.md";
+pub const FAILOVER_RUNBOOK: &str = "docs/operating/failover.md";
+
 /// All documents at the top and in `docs`.
 fn documents() -> Vec<PathBuf> {
     let dirs = [".", "docs", "docs/start", "docs/coding", "docs/operating", "docs/reference", "docs/internals"];
@@ -47,7 +51,7 @@ fn blocks_of(language: &str) -> Vec<(PathBuf, Block)> {
 }
 
 /// The search path with the program in it.
-fn path() -> String {
+pub fn path() -> String {
     let program = Path::new(env!("CARGO_BIN_EXE_ombak"));
     format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap())
 }
@@ -107,7 +111,7 @@ fn shortened(line: &str) -> String {
 fn commands_of_ombak_work() {
     let standby = Server::start();
     let mut count = 0;
-    let elsewhere = [SET_UP, OF_CLUSTERS].map(Path::new);
+    let elsewhere = [SET_UP, OF_CLUSTERS, BACKUP_RUNBOOK, FAILOVER_RUNBOOK].map(Path::new);
     for document in documents().into_iter().filter(|document| !elsewhere.contains(&&**document)) {
         let mut blocks = blocks(&document);
         blocks.retain(|block| block.language == "sh" && block.text.starts_with("ombak "));

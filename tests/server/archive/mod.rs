@@ -13,6 +13,7 @@ mod health;
 mod lines;
 mod mounts;
 mod resync;
+mod runbooks;
 mod s3;
 mod standby;
 mod storage;
