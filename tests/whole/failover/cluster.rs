@@ -210,6 +210,10 @@ impl Cluster {
         if self.promote(candidates, kind) {
             return;
         }
+        if must_succeed && self.episode.has_new_history {
+            // A standby that does not follow the new primary yet cannot tell this from a concurrent promotion.
+            return wait_until("a second failover succeeds", || self.promote(candidates, kind));
+        }
         assert!(!must_succeed, "a failover failed although the archive was healthy");
         self.episode.has_failed_promotion = true;
         self.heal();

@@ -9,6 +9,7 @@ use fastrand::Rng;
 use super::cluster::{Cluster, Failover, trace};
 use super::link::Fault;
 use super::node::BACKLOG_BYTES_MAX;
+use crate::clients::json;
 use crate::clients::pbc::Pbc;
 use crate::conductor::End;
 use crate::requests::{delete, put};
@@ -248,11 +249,13 @@ fn undo(cluster: &mut Cluster, random: &mut Rng) {
     cluster.wait_until_archived();
 
     let log = cluster.primary().run(&["archive", "log", "default/b", "--url", &cluster.archive.url]);
-    assert_eq!(keys.each_ref().map(|key| log.matches(key).count()), [2, 3], "the archive log is wrong:\n{log}");
+    let counts = |key| ["put", "delete"].map(|kind| log.matches(&format!("\t{kind}\t{key}\t")).count());
+    assert_eq!(keys.each_ref().map(counts), [[1, 1], [2, 1]], "the archive log is wrong:\n{log}");
     let copy = cluster.restore(&["--at", &before]);
     let file = copy.data_dir.with_extension("jsonl");
     copy.run(&["export", "default/b", "--to", file.to_str().unwrap()]);
     cluster.primary().run(&["import", "jsonl", "--only-missing", file.to_str().unwrap()]);
-    let values = keys.map(|key| cluster.primary().run(&["get", "default/b", &key]).trim().to_owned());
+    let objects = keys.map(|key| json::parse(cluster.primary().run(&["get", "default/b", &key]).as_bytes()));
+    let values = objects.map(|object| object["siblings"][0]["value"].clone());
     assert_eq!(values, ["old", "new"], "the undo gave wrong values");
 }
