@@ -115,6 +115,7 @@ case $1 in
     # The step `cargo-test` plays the first 150 and 200 of them, and tests/long.sh plays many more.
     histories)
         OMBAK_SEEDS=150..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=0..10000 cargo_test --lib archive::simulation::one_promotion_wins
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.
     whole-long) whole 180 --skip failover:: ;;
@@ -156,6 +157,7 @@ case $1 in
         benches/chart.py | cmp - docs/reference/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
+        benches/archive_restore.py 1200
         LOAD_SECONDS=1 ROUNDS=1 benches/archive.sh ;;
     transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console | search) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.

@@ -3,5 +3,5 @@
 pub(crate) mod archive;
 #[doc(hidden)]
 pub mod dump;
-mod spool;
+pub(crate) mod spool;
 pub(crate) mod transfer;

@@ -199,7 +199,7 @@ pub fn mentions(tokens: &[String]) -> Vec<Mention> {
     let mut at = 0;
     while at < tokens.len() {
         let mut paths = Vec::new();
-        let kind = if tokens[at] == "use" {
+        let kind = if tokens[at] == "use" && tokens[at + 1] != "<" {
             at += 1;
             let is_public = at >= 2 && matches!(&*tokens[at - 2], "pub" | ")");
             if is_public { Kind::ReExport } else { Kind::Import }

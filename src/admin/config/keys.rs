@@ -387,7 +387,7 @@ config_keys! {
     archive_restore_if_empty: bool = false,
         "Whether an empty store is restored from archive_url at startup. Such a server does not start while the archive is unreachable.";
     archive_allow_empty_start: bool = false,
-        "Whether the server may start with an empty store although the archive has data from the same host and path. Set it for one start only.";
+        "Whether the server may start with an empty store although the archive has data from the same host and path. Set it for one start only. archive_restore_if_empty takes precedence.";
     archive_s3_endpoint: String = String::new(),
         "URL of the S3 server, such as `http://127.0.0.1:3900`. For virtual-hosted addressing, put `{bucket}` in the host name. Empty means that in AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL, or else Amazon's.";
     archive_s3_region: String = String::new(),

@@ -12,7 +12,8 @@ use super::connection::{Connection, Served};
 use super::error::ControlError;
 use super::request::Request;
 use super::socket::{read_on, write_reply, write_unhurried};
-use crate::backup::transfer::riak::{self, Event, KEY_LINE_BYTES_MAX, Plan, Spool, Target, object_text, parse_line};
+use crate::backup::spool::Spool;
+use crate::backup::transfer::riak::{self, Event, KEY_LINE_BYTES_MAX, Plan, Target, object_text, parse_line};
 use crate::domain::key::ObjectName;
 
 #[derive(Serialize, Deserialize)]

@@ -20,8 +20,9 @@ use crate::admin::config::Settings;
 use crate::admin::control::{ControlError, RemoteImport};
 use crate::admin::server::options::engine_options;
 use crate::admin::server::with_engine;
+use crate::backup::spool::{LISTINGS_MAX, Spool};
 use crate::backup::transfer::riak::{
-    self, Access, Event, KEY_LINE_BYTES_MAX, LISTINGS_DEFAULT, LISTINGS_MAX, Mode, Plan, Spool, Target, Tls, parse_line,
+    self, Access, Event, KEY_LINE_BYTES_MAX, LISTINGS_DEFAULT, Mode, Plan, Target, Tls, parse_line,
 };
 use crate::domain::key::ObjectName;
 use crate::support::text_file::Lines;

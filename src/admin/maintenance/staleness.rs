@@ -4,8 +4,8 @@ use super::directory::{embedded_options, failed};
 use crate::admin::cli::{CliError, warn};
 use crate::admin::config::Config;
 use crate::admin::control::{self, CallReply, ControlError, Notice, Request};
-use crate::backup::archive::Following;
-use crate::store::embedded::offline;
+use crate::backup::archive::{Following, LineageFile};
+use crate::store::embedded::{Backlog, offline};
 
 /// Checks the server, or its directory if it is stopped. Returns whether a warning was printed.
 ///
@@ -45,8 +45,12 @@ async fn of_server(config: &Config) -> Result<Option<String>, ControlError> {
 async fn of_directory(config: &Config) -> Option<String> {
     let options = embedded_options(config).ok()?;
     let mut snapshot = offline::snapshot(&options).ok()?;
+    let (identity, backlog) = (offline::identity(&options), Backlog::new(&config.data_dir, 0));
+    if identity.is_some_and(|actor| LineageFile::was_replaced(backlog.dir(), actor)) {
+        return Some("this is a former primary, from which a standby has taken over".to_owned());
+    }
     let following = Following::find(&snapshot.records().await.ok()?).ok()??;
     // A copy of a standby keeps the record after it has started as an independent server.
-    let is_standby = !following.is_promoted && offline::identity(&options).is_none_or(|it| following.holds_for(it));
+    let is_standby = !following.is_promoted && identity.is_none_or(|it| following.holds_for(it));
     is_standby.then(|| format!("this is a stopped standby, which has writes only up to {}", following.last_write()))
 }

@@ -30,7 +30,8 @@ pub(super) async fn choose<'a>(
     if !tree.nodes().any(Node::may_have_data) {
         return Err(ArchiveError::Empty(url.to_owned()));
     }
-    let mut text = match (choice, &candidates(tree, choice, at)[..]) {
+    let candidates = candidates(tree, choice, at);
+    let mut text = match (choice, &candidates[..]) {
         (_, &[only]) => return Ok(only),
         (Choice::Command(Some(id)) | Choice::Standby(Some(id)), []) => {
             format!("the archive {url} has no history {id:016x}. It has these:")
@@ -38,10 +39,11 @@ pub(super) async fn choose<'a>(
         (Choice::Standby(_), _) => format!("the archive {url} has several histories. Name one with standby_of_history:"),
         (Choice::Command(_), _) => format!("the archive {url} has several histories. Name one with --history:"),
         (Choice::Recovery(_), _) => {
-            format!("the archive {url} has several histories. Restore one with `ombak restore --history`:")
+            format!("the archive {url} has several histories. Run `ombak restore --from-archive {url} --history NAME`:")
         }
     };
-    for survey in Survey::of_tree(storage, tree, None).await? {
+    let is_listed = |survey: &&Survey| candidates.len() < 2 || candidates.iter().any(|node| node.id == survey.id());
+    for survey in Survey::of_tree(storage, tree, None).await?.iter().filter(is_listed) {
         let _ = write!(text, "\n{}", survey.to_string().trim_end());
     }
     Err(ArchiveError::Refused(text))
@@ -63,7 +65,7 @@ fn candidates<'a>(tree: &'a Tree, choice: Choice<'_>, at: Option<Moment>) -> Vec
         Choice::Command(None) | Choice::Standby(None) => {
             let earlier = at.map(|at| tree.as_of(at)).unwrap_or_default();
             let earlier = earlier.candidates().into_iter().filter_map(|node| tree.node(node.id));
-            earlier.filter(|node| node.place().side_of.is_none() || tree.challenged_by(node).is_some()).collect()
+            earlier.filter(|node| tree.may_be_main(node)).collect()
         }
     };
     if Vec::is_empty(&narrowed) { tree.candidates() } else { narrowed }

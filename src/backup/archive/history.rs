@@ -165,8 +165,8 @@ impl History {
     }
 
     /// Writes the start mark that follows these marks, and returns its number.
-    pub(super) async fn mark_start(&self, marks: Marks) -> Result<u64, ArchiveError> {
-        let marked = self.mark(Mark::Start(marks.starts + 1)).await;
+    pub(super) async fn mark_start(&self, marks: Marks, origin: &str) -> Result<u64, ArchiveError> {
+        let marked = self.put_json(&Mark::Start(marks.starts + 1).key(), &origin).await;
         if let (Err(_), Some(position)) = (&marked, marks.stopped_at()) {
             // A full archive still allows deletes, and standbys must not trust the earlier stop.
             drop(self.delete([Mark::Stop { start: marks.starts, position }.key()]).await);

@@ -13,7 +13,7 @@ const RUNS_MAX: usize = 1000;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Lineage {
     /// The actor of the directory. A copy has a different one.
-    actor: u64,
+    pub(super) actor: u64,
     pub(super) history: u64,
     /// The number of each run, and the position after which it began. The last one is this process.
     runs: Vec<(u64, u64)>,

@@ -27,8 +27,7 @@ impl LineageFile {
     /// Reads the file in the backlog's directory, and begins a new run. Call this before the store's first write.
     /// A copied or repaired directory continues in `new_history`.
     pub(crate) fn open(dir: &Path, actor: u64, position: u64, is_archived: bool, new_history: u64) -> Self {
-        let found = fs::read(dir.join(LINEAGE_FILE)).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let file = Self { dir: dir.to_owned(), lineage: Mutex::new(found) };
+        let file = Self { dir: dir.to_owned(), lineage: Mutex::new(read(dir)) };
         let repaired = dir.join(REPAIRED_FILE);
         if let Some(lineage) = &mut *file.lock() {
             if repaired.exists() {
@@ -61,6 +60,11 @@ impl LineageFile {
         self.lock().as_ref().is_some_and(|lineage| lineage.promotion.is_some())
     }
 
+    /// The same for a stopped store with this actor. This writes nothing.
+    pub(crate) fn was_replaced(dir: &Path, actor: u64) -> bool {
+        read(dir).is_some_and(|lineage| lineage.actor == actor && lineage.promotion.is_some())
+    }
+
     pub(super) fn get(&self) -> Option<Lineage> {
         self.lock().clone()
     }
@@ -78,6 +82,10 @@ impl LineageFile {
 
 pub(super) fn random() -> Result<u64, ArchiveError> {
     getrandom::u64().map_err(|error| ArchiveError::Refused(format!("cannot get a random number: {error}")))
+}
+
+fn read(dir: &Path) -> Option<Lineage> {
+    serde_json::from_slice(&fs::read(dir.join(LINEAGE_FILE)).ok()?).ok()
 }
 
 pub(super) fn write(dir: &Path, lineage: &Lineage) -> Result<(), ArchiveError> {

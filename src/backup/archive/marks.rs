@@ -1,11 +1,11 @@
-//! Marks are empty files through which servers signal each other (`archive-format.md#marks`). Each has its own name, so
+//! Marks are small files through which servers signal each other (`archive-format.md#marks`). Each has its own name, so
 //! a delayed request cannot overwrite a later mark.
 
 pub(super) const MARKS: &str = "marks";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mark {
-    /// The primary has started for the nth time, and may be accepting writes.
+    /// The primary has started for the nth time, and may be accepting writes. The file contains its origin.
     Start(u64),
     /// That run has stopped cleanly, and its writes end at the position.
     Stop { start: u64, position: u64 },

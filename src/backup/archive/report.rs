@@ -52,8 +52,11 @@ pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
     let caveat = if status.lacks_exclusive_create { NOT_EXCLUSIVE } else { "" };
     let Some(history) = status.followed else {
         let (role, problem) = match server.local.fence().cause() {
+            Some(_) if server.followed.is_none() => {
+                ("is a former primary; restart it with standby_of_archive to make it a standby", None)
+            }
             Some(_) => ("is a former primary", status.obstacle),
-            None => ("is the primary", primary_problem(&status, server.written.is_some())),
+            None => ("is the primary", primary_problem(&status, url, server.written.is_some())),
         };
         let text = format!("this server {role}{caveat}");
         return archive.chain([Notice { name: "failover".to_owned(), text, problem }]).collect();
@@ -66,7 +69,7 @@ pub(super) fn notices(server: &Server<Replica>) -> Vec<Notice> {
     [Notice { name: "standby".to_owned(), text, problem: staleness(server) }].into_iter().chain(archive).collect()
 }
 
-fn primary_problem(status: &Status, has_archive: bool) -> Option<String> {
+fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<String> {
     let unverified = (has_archive && !status.is_verified).then(|| {
         "this server accepts writes, but has not been able to tell its standbys so, or to check whether one of them was \
          promoted. Do not promote a standby until you have stopped this server or it reaches the archive"
@@ -75,8 +78,8 @@ fn primary_problem(status: &Status, has_archive: bool) -> Option<String> {
     let stranded = status.stranded.iter().map(|(id, count)| {
         format!(
             "up to {count} writes are stranded in history {id:016x}, and this server lacks them. Recover them with \
-             `ombak restore --history {id:016x}` in another directory, then run `ombak archive dismiss --history \
-             {id:016x}`"
+             `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, then run \
+             `ombak archive dismiss --history {id:016x}`"
         )
     });
     status.conflict.clone().into_iter().chain(stranded).chain(unverified).reduce(|all, next| format!("{all}; {next}"))

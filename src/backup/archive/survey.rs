@@ -44,7 +44,7 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// Surveys one history, or all of them. Those with the latest writes come last.
+    /// Surveys one history, or all of them, the oldest first.
     pub(crate) async fn of_archive(storage: &Storage, only: Option<u64>) -> Result<Vec<Self>, ArchiveError> {
         let mut reader = TreeReader::new(storage);
         let surveys = Self::of_tree(storage, &reader.read_all().await?, only).await?;
@@ -67,7 +67,7 @@ impl Survey {
             }
             surveys.push(survey);
         }
-        surveys.sort_by_key(|survey| (survey.spans.last().map(|(_, last)| *last), survey.record.began));
+        surveys.sort_by_key(|survey| (survey.record.began, survey.record.place.rank));
         Ok(surveys)
     }
 
@@ -151,6 +151,10 @@ impl Survey {
             let cut = |&(first, last): &(Moment, Moment)| [(first, last.min(before)), (first.max(mended), last)];
             self.spans = self.spans.iter().flat_map(cut).filter(|(first, last)| first <= last).collect();
         }
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.history.id
     }
 
     pub(crate) fn is_restorable(&self) -> bool {

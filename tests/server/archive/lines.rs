@@ -39,14 +39,15 @@ fn standbys_and_restores_follow_a_failover_and_a_failback() {
     let between = now();
     first.warnings();
     stop(first);
+    let backup = site.command("first").args(["backup", "--to"]).arg(site.path("dump")).output().unwrap();
+    assert!(succeeded(backup).contains("this is a former primary"));
     let first = site.archiving_standby("first");
     wait_until_healthy_with(&first, 20);
     first.printed(&["promote", "--lossless"]);
     make(&first, 20..30);
     [&first, &second, &third].into_iter().for_each(|server| wait_until_healthy_with(server, 30));
     assert_eq!([&["--at", &before][..], &["--at", &between], &[]].map(|at| site.restored(at)), [10, 20, 30].map(State::after));
-    let mut histories = site.histories();
-    histories.sort_by_key(|history| history["began_at"].to_string());
+    let histories = site.histories();
     assert_eq!(histories.iter().map(|it| &it["state"]).collect::<Vec<_>>(), ["superseded", "superseded", "current"]);
     assert!(histories[2]["parent"] == histories[1]["history"] && histories[2]["reason"] == "promotion");
     ignore_warnings([first, second, third]);
@@ -216,6 +217,33 @@ fn a_lost_volume_is_refused_or_restored_every_time() {
     wait_until("the empty server refuses writes", || metric(&empty, "replaced") == Some(1.0));
     assert_eq!(State::of(&standby), State::after(20));
     ignore_warnings([second, elsewhere, empty, standby]);
+}
+
+#[test]
+fn the_loss_of_a_renamed_directory_is_noticed() {
+    let site = Site::in_directory();
+    stop(site.primary("old", &[]));
+    fs::rename(site.path("old"), site.path("new")).unwrap();
+    stop(site.primary("new", &[]));
+    fs::remove_dir_all(site.path("new")).unwrap();
+    assert!(site.refusal_to_start("new", &[("OMBAK_ARCHIVE_URL", &site.url)]).contains("the data directory is empty"));
+}
+
+#[test]
+fn a_checkpoint_on_another_path_replaces_a_lost_primary_only_by_force() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    make(&primary, 0..10);
+    primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    stop(primary);
+    let server = site.primary("checkpoint", &[]);
+    wait_for_status(&server, "promote --force");
+    server.printed(&["promote", "--force"]);
+    make(&server, 10..20);
+    wait_until_shipped(&server);
+    wait_until_healthy_with(&server, 20);
+    assert_eq!(site.restored(&[]), State::after(20));
+    ignore_warnings([server]);
 }
 
 #[test]

@@ -166,7 +166,7 @@ fn only_an_empty_store_becomes_a_standby_and_only_a_promotion_ends_that() {
     make(&primary, 0..20);
     wait_until_shipped(&primary);
     make(&site.start("used", &[]), 0..1);
-    assert!(site.refusal_to_start("used", &[follow]).contains("or remove standby_of_archive"));
+    assert!(site.refusal_to_start("used", &[follow]).contains("remove standby_of_archive"));
     stop(site.standby("standby", &[]));
     assert!(site.refusal_to_start("standby", &[]).contains("this store is a standby"));
     let mistyped = site.standby("standby", &[(follow.0, &format!("{}-typo", site.url))]);

@@ -210,8 +210,9 @@ impl<'a> Opening<'a> {
             }
             Some(overview) if overview.has_replaced(&store.lineage) => store.fence.close(Cause::Replaced),
             _ => {
-                let reason = "cannot become a standby: the store is not empty, and archive_url does not show that a \
-                              standby has taken over from it. Use an empty directory, or remove standby_of_archive";
+                let reason = "cannot become a standby: the store is not empty, and the archive at archive_url does not \
+                              show that a standby has taken over from it. If this server is meant to be the primary, \
+                              remove standby_of_archive. If it is meant to be a standby, give it a new, empty directory";
                 return Err(ArchiveError::Refused(reason.to_owned()));
             }
         }

@@ -201,7 +201,7 @@ impl Shipper {
             }
             Err(_) if self.backlog.state().losses != losses => {}
             Err(error) if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::NotFound) => {
-                self.backlog.lose(format!("it cannot be read: {error}"));
+                self.backlog.lose(format!("reading its files failed: {error}"));
             }
             Err(error) => return Err(ArchiveError::Backlog(error)),
         }

@@ -60,8 +60,11 @@ impl Shipper {
             };
         }
         let history = self.lineage.get().map(|lineage| format!(", history {:016x},", lineage.history));
+        let record = self.lineage.get().filter(|lineage| lineage.last_base.is_none()).and_then(|lineage| lineage.record);
+        let has_parent = record.is_some_and(|it| it.start.is_some() && it.parent.is_some_and(|it| it.is_complete));
         let (behind_since, progress) = (self.behind_since(), self.progress());
         let state = match (progress.restorable, behind_since) {
+            (None, _) if has_parent => "is restored through its parent until it has a base backup".to_owned(),
             (None, _) => "is not known to restore anything yet".to_owned(),
             (Some(time), None) => format!("restores all writes; the last was {} ago", time.age_text()),
             (Some(time), Some(_)) => format!("restores the writes up to {time}, {} ago", time.age_text()),

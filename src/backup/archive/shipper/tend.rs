@@ -56,7 +56,7 @@ impl Shipper {
                 if now == withdrawn { Ok(()) } else { self.remember(|lineage| lineage.withdrawn = now) }
             });
             self.progress().note(Job::Retention, pruned.as_ref().err());
-            // Marks are empty, so it does not matter if a locked bucket keeps them.
+            // Marks are tiny, so it does not matter if a locked bucket keeps them.
             drop(history.delete_outdated_marks().await);
             let retry_time = if pruned.is_ok() { Duration::MAX } else { PAUSE_MAX.min(10 * self.options.interval) };
             sleep(self.check_interval().min(retry_time)).await;

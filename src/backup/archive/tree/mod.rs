@@ -32,8 +32,9 @@ pub(super) struct Folder {
     pub(super) bases: Vec<Point>,
     /// The files above that are damaged.
     pub(super) faults: Vec<String>,
-    /// 0.3.0 writes no record and no marks. Its origin comes from a manifest, and its log is its only sign of life.
-    unrecorded_origin: Option<String>,
+    /// Where the primary last ran. A history continues when its directory or its host is renamed.
+    origin: Option<String>,
+    /// The end of a log of 0.3.0. That release writes no record and no marks, so this is its only sign of life.
     unrecorded_position: u64,
 }
 
@@ -99,8 +100,7 @@ impl Tree {
         let claims = || folders.values().filter_map(|folder| folder.claim.as_ref().filter(|it| is_valid(it, folder)));
         let recorded = folders.iter().filter_map(|(id, folder)| Some((*id, folder.record.clone()?)));
         let unrecorded = folders.iter().filter_map(|(id, folder)| {
-            let origin = folder.unrecorded_origin.as_deref().unwrap_or_default();
-            Some((*id, Record::new(Reason::Existing, origin, folder.bases.first()?.time, Place::root(*id))))
+            Some((*id, Record::new(Reason::Existing, "", folder.bases.first()?.time, Place::root(*id))))
         });
         for (id, record) in recorded.chain(claims().map(|it| (it.history, it.record.clone()))).chain(unrecorded) {
             tree.add(id, record, folders);
@@ -117,7 +117,10 @@ impl Tree {
     }
 
     fn add(&mut self, id: u64, record: Record, folders: &BTreeMap<u64, Folder>) {
-        self.0.entry(id).or_insert_with(|| Node { id, record, folder: folders.get(&id).cloned().unwrap_or_default() });
+        self.0.entry(id).or_insert_with(|| {
+            let folder = folders.get(&id).cloned().unwrap_or_default();
+            Node { id, record: Record { origin: folder.origin.clone().unwrap_or(record.origin), ..record }, folder }
+        });
     }
 
     /// A promotion by 0.3.0 does not name the new history. Its first run begins right after the promotion, though.
@@ -192,12 +195,19 @@ impl Tree {
         self.node(challenge.history).filter(|it| self.is_current(it) && !it.is_active_since(challenge.activity))
     }
 
+    /// Whether a history is in a main line, or may be meant to replace one that is.
+    pub(super) fn may_be_main(&self, node: &Node) -> bool {
+        successors(Some(node), |it| self.challenged_by(it)).take(self.0.len()).any(|it| it.place().side_of.is_none())
+    }
+
     /// The histories that a user who names none may mean.
     pub(super) fn candidates(&self) -> Vec<&Node> {
         let has_data = |node: &&Node| node.may_have_data() || node.place().rank != Default::default();
-        let current = || self.nodes().filter(|node| self.is_current(node)).filter(has_data);
-        let is_main = |node: &&Node| node.place().side_of.is_none() || self.challenged_by(node).is_some();
-        let main: Vec<_> = current().filter(is_main).collect();
+        // A forced promotion can move a server into another line, which ends the line that it came from.
+        let forced = || self.nodes().filter(|it| it.record.reason == Reason::ForcedPromotion).flat_map(|it| it.record.parent);
+        let continues = |node: &&Node| self.is_current(node) && forced().all(|parent| parent.history != node.id);
+        let current = || self.nodes().filter(continues).filter(has_data);
+        let main: Vec<_> = current().filter(|node| self.may_be_main(node)).collect();
         if main.is_empty() { current().collect() } else { main }
     }
 

@@ -75,12 +75,16 @@ async fn read_folder(known: Folder, history: History) -> Result<(u64, Folder), A
         record: known.record.filter(|_| has(RECORD)),
         marks: Marks::of(&marks),
         promotion: collect_fault(promotion, &mut faults)?.flatten(),
-        unrecorded_origin: known.unrecorded_origin,
+        origin: known.origin,
         unrecorded_position: known.unrecorded_position,
         ..Folder::default()
     };
     if folder.record.is_none() && has(RECORD) {
         folder.record = collect_fault(history.get_json(RECORD).await, &mut faults)?.flatten();
+    }
+    if folder.marks.starts != known.marks.starts {
+        let start = history.get_json(&Mark::Start(folder.marks.starts).key()).await;
+        folder.origin = collect_fault(start, &mut faults)?.flatten();
     }
     if has(SUCCESSOR) {
         folder.claim = collect_fault(history.get_json(SUCCESSOR).await, &mut faults)?.flatten();
@@ -90,9 +94,9 @@ async fn read_folder(known: Folder, history: History) -> Result<(u64, Folder), A
         folder.is_ending = folder.end.is_some() || history.has(ENDING).await?;
     }
     folder.bases = history.bases().await?;
-    if let (None, None, Some(&base)) = (&folder.record, &folder.unrecorded_origin, folder.bases.last()) {
+    if let (None, None, Some(&base)) = (&folder.record, &folder.origin, folder.bases.last()) {
         let manifest = collect_fault(Manifest::get(&history, base).await, &mut Vec::new())?;
-        folder.unrecorded_origin = manifest.map(|manifest| manifest.origin);
+        folder.origin = manifest.map(|manifest| manifest.origin);
     }
     Ok((history.id, Folder { faults, ..folder }))
 }
