@@ -3,4 +3,5 @@
 pub(crate) mod archive;
 #[doc(hidden)]
 pub mod dump;
+pub(crate) mod spool;
 pub(crate) mod transfer;

@@ -425,8 +425,12 @@ config_keys! {
          archived log grows larger than the last base backup. The minimum is 1000.";
     archive_backlog_bytes_max: u64 = 1024 * 1024 * 1024,
         "Maximum disk space in data_dir for writes waiting to be archived. If it is exceeded, the server discards the backlog and uploads a new base backup, leaving a gap in the archive. The minimum is 1 MiB.";
+    archive_restore_if_empty: bool = false,
+        "Whether an empty store is restored from archive_url at startup. If the store is empty and the archive is unreachable, the server does not start.";
+    archive_allow_empty_start: bool = false,
+        "Whether the server may start with an empty store although the archive has data from the same host and path. Set it for one start only. archive_restore_if_empty takes precedence.";
     archive_s3_endpoint: String = String::new(),
-        "URL of the S3 server, such as `http://127.0.0.1:3900`. Defaults to AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL if set, otherwise to Amazon S3.";
+        "URL of the S3 server, such as `http://127.0.0.1:3900`. For virtual-hosted addressing, put `{bucket}` in the host name. Defaults to AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL if set, otherwise to Amazon S3.";
     archive_s3_region: String = String::new(),
         "Region of the S3 bucket. Defaults to AWS_REGION or AWS_DEFAULT_REGION if set, otherwise to us-east-1.";
     archive_s3_credentials_file: PathBuf = PathBuf::new(),
@@ -440,7 +444,7 @@ config_keys! {
     standby_of_archive: String = String::new(),
         "URL of an archive to follow as a standby. The server restores the archive into its empty store and keeps applying new writes from it. The server is read-only until you run `ombak promote`.";
     standby_of_history: String = String::new(),
-        "ID of the history (backup timeline) that a new standby restores, if the archive contains more than one.";
+        "ID of the history (backup timeline) that a standby follows if the archive contains several databases or a fork. The standby still follows later failovers.";
     standby_without_atomix_maps: bool = false,
         "Whether a standby skips the Atomix maps in the archive. This is useful for a standby on Cassandra, because \
          the Cassandra store does not support Atomix maps.";
