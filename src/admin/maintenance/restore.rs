@@ -102,7 +102,7 @@ impl RestoreArgs {
         let mut warnings =
             Vec::from_iter(left_out.as_ref().map(|names| format!("these Atomix maps were left out: {names}")));
         if let (StoreKind::Cassandra, seconds @ 1..) = (config.store, ahead_of_clock(summary).as_secs()) {
-            warnings.push(format!("some writes are {seconds} s ahead of this clock, and cannot be replaced till then"));
+            warnings.push(format!("some writes are {seconds} s ahead of this clock, and cannot be overwritten until the clock catches up"));
         }
         if let Some(kept) = self.only_partitions.as_ref().filter(|_| summary.map_keys == 0 && until.is_none()) {
             warnings.push(format!("the dump has no keys in the partitions {kept}"));

@@ -47,7 +47,7 @@ async fn of_directory(config: &Config) -> Option<String> {
     let mut snapshot = offline::snapshot(&options).ok()?;
     let (identity, backlog) = (offline::identity(&options), Backlog::new(&config.data_dir, 0));
     if identity.is_some_and(|actor| LineageFile::was_replaced(backlog.dir(), actor)) {
-        return Some("this is a former primary, from which a standby has taken over".to_owned());
+        return Some("this is a former primary that a standby has replaced".to_owned());
     }
     let following = Following::find(&snapshot.records().await.ok()?).ok()??;
     // A copy of a standby keeps the record after it has started as an independent server.

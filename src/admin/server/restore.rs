@@ -175,10 +175,10 @@ impl Restore<'_> {
         }
         let slots = slots(config)
             .await
-            .map_err(|error| format!("{error}; `ombak cassandra schema --apply` makes the tables"))?;
+            .map_err(|error| format!("{error}; `ombak cassandra schema --apply` creates the tables"))?;
         if slots.iter().any(|slot| slot.usage == Usage::Held) {
             return Err(
-                "the keyspace is in use: stop its servers, until `ombak cassandra slots` shows none held".to_owned()
+                "the keyspace is in use: stop its servers, and wait until `ombak cassandra slots` shows no held slot".to_owned()
             );
         }
         let store = Arc::new(connect(config).await.map_err(text)?);
@@ -221,7 +221,7 @@ impl Restored {
         let Some((plan, advance)) = plan else { return Ok(()) };
         let at = *self.until.insert(replay.of_plan(plan, advance).await.map_err(unfinished)?);
         if replay.has_left_out_maps {
-            self.left_out.get_or_insert("those that were written after the base".to_owned());
+            self.left_out.get_or_insert("those that were written after the base backup".to_owned());
         }
         if is_standby {
             let record = plan.standby_record(at).map_err(unfinished)?;

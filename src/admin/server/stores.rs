@@ -105,7 +105,7 @@ impl OpenStore {
                     tracing::warn!(
                         target: "ombak::server::stores",
                         %error,
-                        "the next server must wait until the lease of this one ends"
+                        "cannot release this server's Cassandra slot; the slot becomes free when its lease expires"
                     );
                 }
             }

@@ -129,7 +129,7 @@ impl Survey {
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
         match chain.interruption(next.map(|next| (next.position, follows_gap))).or(chain.gap_before(end)) {
             Some(Interruption::Gap(time)) if next.is_some() => self.gaps.push(time),
-            Some(gap @ Interruption::Gap(_)) => self.faults.push(format!("{gap}, and no base after it yet")),
+            Some(gap @ Interruption::Gap(_)) => self.faults.push(format!("{gap}, and no base backup follows the gap yet")),
             fault => self.faults.extend(fault.map(|fault| fault.to_string())),
         }
         let mut from = base.time;
@@ -243,7 +243,7 @@ pub(crate) async fn verify(
             if is_cut_off.load(Ordering::Relaxed) {
                 return Err(error.into());
             }
-            survey.faults.push(format!("in the base of {}, {error}", base.time));
+            survey.faults.push(format!("in the base backup of {}, {error}", base.time));
             survey.leave_out_base(base);
         }
         advance();

@@ -172,7 +172,7 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
     let on_disk =
         || files(&site.path("data/backlog")).iter().flat_map(|file| file.metadata()).map(|it| it.len()).sum::<u64>();
     wait_until("the backlog is small", || on_disk() < 1100 * 1024);
-    wait_for_problem(&server, "it has a gap until its next base is complete");
+    wait_for_problem(&server, "it has a gap until its next base backup is complete");
     assert!(metric(&server, "gaps_total") == Some(1.0) && metric(&server, "lag_seconds") > Some(0.0));
     assert!(server.warnings()[0].contains("it has reached archive_backlog_bytes_max"));
     let puts = site.s3.requests(&["PUT", "/log/"]).len();

@@ -55,7 +55,7 @@ impl Shipper {
         if self.fence.cause() == Some(Cause::Standby) {
             return Notice {
                 name,
-                text: format!("{url} gets a history of this server once it is promoted"),
+                text: format!("this server will archive its writes to {url} after it is promoted"),
                 problem: None,
             };
         }
@@ -65,7 +65,7 @@ impl Shipper {
         let (behind_since, progress) = (self.behind_since(), self.progress());
         let state = match (progress.restorable, behind_since) {
             (None, _) if has_parent => "is restored through its parent until it has a base backup".to_owned(),
-            (None, _) => "is not known to restore anything yet".to_owned(),
+            (None, _) => "has no verified base backup yet".to_owned(),
             (Some(time), None) => format!("restores all writes; the last was {} ago", time.age_text()),
             (Some(time), Some(_)) => format!("restores the writes up to {time}, {} ago", time.age_text()),
         };
@@ -73,7 +73,7 @@ impl Shipper {
         let lag = behind_since
             .filter(|since| since.age() > lag_max)
             .map(|since| format!("it is {} behind", since.age_text()));
-        let gap = progress.has_gap.then(|| "it has a gap until its next base is complete".to_owned());
+        let gap = progress.has_gap.then(|| "it has a gap until its next base backup is complete".to_owned());
         let replaced = self.is_replaced().then(|| Cause::Replaced.error().to_string());
         let clock = progress.restorable.filter(|time| time.is_in_future()).map(|time| {
             format!("the last write is dated {time}, which is in the future: until then, `restore --at` may omit writes")

@@ -120,7 +120,7 @@ impl Shipper {
         match self.check(history, lineage).await? {
             Found::Foreign => Ok(false),
             Found::Whole(_) => Ok(true),
-            Found::Lacking(_) => Err(ArchiveError::Refused("the archive lacks writes after its new base".to_owned())),
+            Found::Lacking(_) => Err(ArchiveError::Refused("writes that followed the new base backup are missing from the archive".to_owned())),
         }
     }
 
@@ -167,7 +167,7 @@ impl Shipper {
             tracing::warn!(
                 target: "ombak::archive::shipper::tend",
                 %error,
-                "the next start may not notice if the archive loses its last base"
+                "the next start may not notice if the archive loses its last base backup"
             );
         }
         self.progress()
@@ -214,7 +214,7 @@ impl Shipper {
         tracing::info!(
             target: "ombak::archive::shipper::tend",
             %time, bytes = manifest.size_bytes,
-            "the archive has a new base"
+            "the archive has a new base backup"
         );
         Ok(())
     }
