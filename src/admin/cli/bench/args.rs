@@ -76,7 +76,7 @@ pub struct BenchArgs {
     /// longer
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = |text: &str| within(parse_duration_in(text, "ms")?, 0, 3_600_000))]
     pub(super) warm_up_ms: u32,
-    /// Use each key exactly once and then exit, with no warm-up
+    /// Skip the warm-up, use each key exactly once, and then exit
     #[arg(long, conflicts_with_all = ["seconds", "requests_min", "warm_up_ms"])]
     pub(super) each_once: bool,
     /// Assume that the objects already exist, and do not load them before a read workload
