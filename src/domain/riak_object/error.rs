@@ -6,7 +6,7 @@ use crate::support::erlang::external::DecodeError;
 
 /// The reason of [`StateError::TooLarge`] in a small process.
 pub(crate) const NO_MEMORY: &str =
-    "the value needs more than half of the server's memory that remains after subtracting store_memory_bytes_max";
+    "the value needs more than half of the server's spare memory (total memory minus store_memory_bytes_max)";
 
 /// Why a state cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

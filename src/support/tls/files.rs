@@ -44,7 +44,7 @@ macro_rules! mistaken {
     };
     ($file:ident, $what:literal, $($test:expr => $found:literal),+) => {
         $(if $test { unfit!($file.path, $what, "expected PEM or DER, found ", $found) } else)+ {
-            unfit!($file.path, $what, "expected PEM or DER, found no line such as -----BEGIN CERTIFICATE-----")
+            unfit!($file.path, $what, "the file is not valid DER and has no recognized PEM header (-----BEGIN ...)")
         }
     };
 }

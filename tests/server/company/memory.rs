@@ -141,8 +141,9 @@ fn a_large_set_is_printed_by_fetch_and_refused_by_an_import_from_riak() {
     assert_eq!(text(&fetched.stdout).matches("base64").count(), 400_000, "{}", text(&fetched.stderr));
 
     let refused = target.ombak(&["import", "riak", "--from", &from, "--type", "sets"]);
-    let is_named = text(&refused.stdout)
-        .contains("sets/b/k: the data type is too large to import: the value needs more than half");
+    let is_named = text(&refused.stdout).contains(
+        "sets/b/k: the data type is too large to import: the value needs more than half of the server's spare memory",
+    );
     assert!(is_named && !refused.status.success(), "{refused:?}");
     assert_eq!(target.printed(&["keys", "sets/b"]), "small\n");
 }

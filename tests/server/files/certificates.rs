@@ -133,7 +133,7 @@ fn mistakes_are_named() {
         ("server.pem", "server.pem", "no key that can be used: expected PEM or DER, found a certificate"),
         ("server.csr", "server.key", "found a certificate request"),
         ("p12", "p12", "found PKCS #12"),
-        ("extensions", "server.key", "found no line such as"),
+        ("extensions", "server.key", "is not valid DER and has no recognized PEM header"),
         ("cut", "server.key", "truncated"),
         ("line", "server.key", "missing line breaks"),
         ("server.pem", "locked", "the key has a passphrase"),
