@@ -19,7 +19,10 @@ pub(in crate::backup::archive) struct Placement {
 }
 
 pub(in crate::backup::archive) enum Step {
-    Ping { history: u64, number: u64 },
+    Ping {
+        history: u64,
+        number: u64,
+    },
     Wait,
     /// Try to become the successor of the history.
     Claim(u64, Claim),
@@ -30,12 +33,12 @@ pub(in crate::backup::archive) enum Step {
 /// How the new store compares with the log of the [incumbent](Placement::incumbent).
 #[derive(Clone, Copy, Default)]
 pub(in crate::backup::archive) struct Comparison {
-    pub(in crate::backup::archive) has_all_writes: bool,
-    pub(in crate::backup::archive) log_end: u64,
+    pub(crate) has_all_writes: bool,
+    pub(crate) log_end: u64,
 }
 
 impl Placement {
-    pub(in crate::backup::archive) fn new(id: u64, source: Source, origin: &str) -> Self {
+    pub(crate) fn new(id: u64, source: Source, origin: &str) -> Self {
         Self { id, source, origin: origin.to_owned(), pinged: None }
     }
 
@@ -44,7 +47,7 @@ impl Placement {
     }
 
     /// The current history that the new one may be meant to replace.
-    pub(in crate::backup::archive) fn incumbent<'a>(&self, tree: &'a Tree) -> Option<&'a Node> {
+    pub(crate) fn incumbent<'a>(&self, tree: &'a Tree) -> Option<&'a Node> {
         if self.fixed_place(tree).is_some() {
             return None;
         }
@@ -71,7 +74,7 @@ impl Placement {
         (is_replaced && self.source.continues.is_some()).then(|| parent.next_step())
     }
 
-    pub(in crate::backup::archive) fn next(&mut self, now: Duration, tree: &Tree, comparison: Comparison) -> Step {
+    pub(crate) fn next(&mut self, now: Duration, tree: &Tree, comparison: Comparison) -> Step {
         let mut claims = tree.nodes().filter_map(|node| node.folder.claim.as_ref());
         if let Some(won) = claims.find(|claim| claim.history == self.id && claim.silent_since.is_some()) {
             return Step::Record(won.record.clone());
@@ -106,7 +109,7 @@ impl Placement {
     }
 
     /// Starts the wait for a response once the ping is in the archive.
-    pub(in crate::backup::archive) fn note_ping_sent(&mut self, now: Duration) {
+    pub(crate) fn note_ping_sent(&mut self, now: Duration) {
         if let Some((.., since)) = &mut self.pinged {
             *since = now;
         }

@@ -82,12 +82,12 @@ pub(in crate::backup::archive) enum Refusal {
 }
 
 impl Promoter {
-    pub(in crate::backup::archive) fn new(mode: PromotionMode, ordered_in: u64, archive_interval: Duration) -> Self {
+    pub(crate) fn new(mode: PromotionMode, ordered_in: u64, archive_interval: Duration) -> Self {
         Self { mode, ordered_in, archive_interval, phase: Phase::Starting, position: 0, progress_at: Duration::ZERO }
     }
 
     /// `read_at` is the time at which the caller began to read the tree.
-    pub(in crate::backup::archive) fn next(
+    pub(crate) fn next(
         &mut self,
         read_at: Duration,
         tree: &Tree,
@@ -139,11 +139,7 @@ impl Promoter {
     }
 
     /// Returns the followed history, unless another server has replaced it or competes with it.
-    fn check_unopposed<'a>(
-        &self,
-        tree: &'a Tree,
-        standby: &Following,
-    ) -> Result<&'a Node, Refusal> {
+    fn check_unopposed<'a>(&self, tree: &'a Tree, standby: &Following) -> Result<&'a Node, Refusal> {
         let node = tree.node(standby.history).ok_or(Refusal::NoHistory)?;
         if fault::is_planted("ignore-rivals") {
             return Ok(node);
@@ -163,7 +159,7 @@ impl Promoter {
     }
 
     /// Records that a step was performed in a history.
-    pub(in crate::backup::archive) fn note_done(&mut self, step: Step, history: u64, now: Duration) {
+    pub(crate) fn note_done(&mut self, step: Step, history: u64, now: Duration) {
         self.phase = match step {
             Step::Ping(marks) => Phase::Pinged(history, marks),
             Step::Claim(_) => Phase::Claimed,
@@ -174,7 +170,7 @@ impl Promoter {
     }
 
     /// Whether to try again after the archive has failed, or has turned out to have a gap.
-    pub(in crate::backup::archive) fn may_retry(&self, now: Duration) -> bool {
+    pub(crate) fn may_retry(&self, now: Duration) -> bool {
         let has_begun = !matches!(self.phase, Phase::Starting);
         (has_begun || self.mode == PromotionMode::Lossless) && now < self.progress_at + STALL_TIME
     }

@@ -7,18 +7,18 @@ use crate::backup::archive::tree::{Node, Tree};
 
 pub(in crate::backup::archive) struct Route {
     /// The standby's own history comes first. Empty while the standby must not apply anything.
-    pub(in crate::backup::archive) stages: Vec<Stage>,
+    pub(crate) stages: Vec<Stage>,
     /// Why these stages do not lead to the current history.
-    pub(in crate::backup::archive) obstacle: Option<String>,
+    pub(crate) obstacle: Option<String>,
 }
 
 pub(in crate::backup::archive) struct Stage {
-    pub(in crate::backup::archive) history: u64,
-    pub(in crate::backup::archive) start: Option<Point>,
+    pub(crate) history: u64,
+    pub(crate) start: Option<Point>,
     /// The position at which the next stage branches off.
-    pub(in crate::backup::archive) until: u64,
+    pub(crate) until: u64,
     /// The base backups up to that position.
-    pub(in crate::backup::archive) bases: Vec<Point>,
+    pub(crate) bases: Vec<Point>,
 }
 
 impl Stage {
@@ -29,15 +29,16 @@ impl Stage {
     }
 }
 
-/// The line that a standby of this history follows. A forced promotion can make a side branch part of the main line.
+/// The line that a standby of this history follows. A forced promotion can continue a history in another line.
 pub(in crate::backup::archive) fn line_of(tree: &Tree, followed: &Node) -> u64 {
-    let has_adopted = |main: &u64| tree.members(*main).flat_map(|it| tree.ancestry(it)).any(|it| it.id == followed.id);
-    followed.place().side_of.filter(has_adopted).unwrap_or(followed.place().line)
+    let line = followed.place().line;
+    let mut others = tree.nodes().filter(|node| node.place().side_of.is_none() && node.place().line != line);
+    others.find(|node| tree.ancestry(node).any(|it| it.id == followed.id)).map_or(line, |node| node.place().line)
 }
 
 impl Route {
     /// `preferred` chooses a side at a fork.
-    pub(in crate::backup::archive) fn of(tree: &Tree, standby: &Following, preferred: Option<u64>) -> Self {
+    pub(crate) fn of(tree: &Tree, standby: &Following, preferred: Option<u64>) -> Self {
         let own = standby.history;
         let is_heir = |it: &&Node| it.place().side_of.is_none() && it.record.parent.is_some_and(|it| it.history == own);
         let Some(line) = tree.node(own).or_else(|| tree.nodes().find(is_heir)).map(|it| line_of(tree, it)) else {
@@ -55,7 +56,8 @@ impl Route {
         let target = tree.last_archived(tip);
         if target.id == own {
             // Writes that arrive from now on may be beyond the branch point, which is not known yet.
-            let event = if tip.record.reason.is_promotion() { "another standby was promoted" } else { "the primary moved" };
+            let event =
+                if tip.record.reason.is_promotion() { "another standby was promoted" } else { "the primary moved" };
             return Self::pause(format!("{event}, but {tip} is not being written to this archive yet"));
         }
         let (mut stages, mut until) = (Vec::new(), u64::MAX);
@@ -73,7 +75,7 @@ impl Route {
     }
 
     /// The route of a standby that has data which the current history may lack.
-    pub(in crate::backup::archive) fn diverged(tree: &Tree, own: u64, current: u64) -> Self {
+    pub(crate) fn diverged(tree: &Tree, own: u64, current: u64) -> Self {
         let current = tree.node(current).map(Node::to_string).unwrap_or_default();
         let obstacle = format!(
             "this standby may have data that the current {current} lacks, so it does not follow that history. Compare \
@@ -83,7 +85,7 @@ impl Route {
         Self::stay(tree, own, Some(obstacle))
     }
 
-    pub(in crate::backup::archive) fn stay(tree: &Tree, own: u64, obstacle: Option<String>) -> Self {
+    pub(crate) fn stay(tree: &Tree, own: u64, obstacle: Option<String>) -> Self {
         Self { stages: vec![Stage::new(tree, own, u64::MAX)], obstacle }
     }
 
@@ -92,7 +94,7 @@ impl Route {
     }
 
     /// The newest base backup on the route that contains everything the standby has, and its history.
-    pub(in crate::backup::archive) fn base_after(&self, standby: &Following) -> Option<(u64, Point)> {
+    pub(crate) fn base_after(&self, standby: &Following) -> Option<(u64, Point)> {
         let first_useful = standby.at.position + u64::from(!standby.is_resyncing);
         let last_bases = self.stages.iter().filter_map(|stage| Some((stage.history, *stage.bases.last()?)));
         last_bases.rev().find(|(history, base)| *history != standby.history || base.position >= first_useful)

@@ -34,24 +34,37 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
     // It is not known what the oldest recorded ancestor has inherited.
     let in_line = ancestry.iter().map(|node| node.place()).filter(|place| place.line == own.place().line);
     let known = in_line.map(|place| place.rank).min().unwrap_or_default()..own.place().rank;
-    let superseded = tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
+    let superseded =
+        tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
     let with_cut = |node: &'a Node| {
         let mut branches = ancestry.iter().filter_map(|child| child.record.parent);
         let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(node.record.start);
         // Restoring an earlier point in time over the primary discards the later writes on purpose.
         let deliberate = node.folder.claim.as_ref().filter(|claim| claim.record.reason != Reason::Recovery);
         let rolled_back = deliberate.filter(|claim| ancestry.iter().any(|it| it.id == claim.history));
-        let accepted = rolled_back.and_then(|it| it.silent_since).map(|it| it.position).max(node.folder.marks.dismissed);
+        let accepted =
+            rolled_back.and_then(|it| it.silent_since).map(|it| it.position).max(node.folder.marks.dismissed);
         (node, inherited.map(|point| point.position).max(accepted).unwrap_or(0))
     };
-    superseded.map(with_cut).collect()
+    // A dump or checkpoint that was forced into the line lacks at least the writes that arrived after its first start.
+    let challenged = ancestry.last().and_then(|oldest| oldest.record.challenge).and_then(|challenge| {
+        let node = tree.members(own.place().line).find(|node| node.id == challenge.history)?;
+        Some((node, challenge.activity.position.max(node.folder.marks.dismissed.unwrap_or(0))))
+    });
+    superseded.map(with_cut).chain(challenged).collect()
 }
 
 /// The earliest branch point of a child that has no base backup, and is therefore restored through this history.
 /// Side branches older than `age_max` count as abandoned.
-pub(in crate::backup::archive) fn needed_from(tree: &Tree, history: u64, now: Moment, age_max: Duration) -> Option<u64> {
+pub(in crate::backup::archive) fn needed_from(
+    tree: &Tree,
+    history: u64,
+    now: Moment,
+    age_max: Duration,
+) -> Option<u64> {
     let is_alive = |node: &&Node| node.place().side_of.is_none() || now.since(node.record.began) < age_max;
-    let branches = tree.nodes().filter(is_alive).filter(|it| it.folder.bases.is_empty()).flat_map(|it| it.record.parent);
+    let branches =
+        tree.nodes().filter(is_alive).filter(|it| it.folder.bases.is_empty()).flat_map(|it| it.record.parent);
     branches.filter(|branch| branch.history == history).map(|branch| branch.point.position).min()
 }
 
@@ -86,15 +99,26 @@ pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty
         _ if folder.marks.dismissed.is_some() => None,
         (_, Some(other)) if record.reason == Reason::Empty && !allows_empty_start => Some(format!(
             "this server started with an empty store, although the archive has data in {other}. To serve that data, \
-             restore it into an empty directory. To keep this separate database, run `ombak archive dismiss --history \
-             {id:016x}`"
+             restore it into an empty directory with `--history {:016x}`. To keep this separate database, run `ombak \
+             archive dismiss --history {id:016x}`",
+            other.id
         )),
         (_, Some(other)) if record.place.side_of.is_some() => Some(format!(
             "this server writes a side branch: standbys and restores follow {other} instead. {dismissal}. To replace \
              that primary with this server, run `ombak promote --force`"
         )),
-        _ => None,
+        _ => replaceable(tree, own).map(|other| {
+            format!(
+                "this server writes a separate database beside {other}, whose primary is silent. {dismissal}. To \
+                 replace that primary with this server, run `ombak promote --force`"
+            )
+        }),
     }
+}
+
+/// The silent primary that a store of unknown source, such as a dump or a checkpoint, may be meant to replace.
+pub(in crate::backup::archive) fn replaceable<'a>(tree: &'a Tree, own: &Node) -> Option<&'a Node> {
+    tree.challenged_by(own).filter(|_| own.record.reason != Reason::Empty)
 }
 
 /// Why a standby that has applied all of a current history may still be out of date.

@@ -3,8 +3,8 @@
 //! The code here exchanges files with the archive and carries out what `decide` returns. It reaches the server's own
 //! store only through [`Local`], so that a simulator can run it.
 
-mod promote;
 mod primary;
+mod promote;
 mod register;
 mod server;
 mod standby;
@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use self::standby::Standby;
 use super::following::Following;
 
-pub(crate) use self::server::{Options, Promoted};
 pub(super) use self::server::{Local, Order, Server, Status};
+pub(crate) use self::server::{Options, Promoted};
 
 /// Runs the server's role, and changes it after a promotion. `following` is the store's record at startup.
 pub(super) async fn run(
@@ -54,11 +54,16 @@ pub(super) async fn run(
 async fn probe(server: &Server<impl Local>) -> Infallible {
     while let Some(storage) = server.followed.as_ref().or(server.written.as_ref()) {
         server.wait_for(|status| status.has_checked).await;
-        if let Ok(is_supported) = storage.has_exclusive_create().await {
-            server.status.send_modify(|status| status.lacks_exclusive_create = !is_supported);
+        let Ok(is_supported) = storage.has_exclusive_create().await else {
+            sleep(server.survey_interval()).await;
+            continue;
+        };
+        server.status.send_modify(|status| status.lacks_exclusive_create = !is_supported);
+        if is_supported {
             break;
         }
-        sleep(server.survey_interval()).await;
+        // A full or locked bucket may refuse the probe only for a while.
+        sleep(6 * server.survey_interval()).await;
     }
     pending().await
 }

@@ -14,7 +14,7 @@ use super::server::{Local, Order, Promoted, Server};
 use super::standby::route;
 use super::watch::Watch;
 use crate::backup::archive::decide::promotion::PromotionMode;
-use crate::backup::archive::decide::standing::replacement;
+use crate::backup::archive::decide::standing::{replaceable, replacement};
 use crate::backup::archive::error::{ArchiveError, Job};
 use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{ENDED, ENDING, End, Ending, History, PROMOTED, Promotion, RECORD};
@@ -277,7 +277,7 @@ impl<L: Local> Primary<'_, L> {
     async fn announce(&self, own: &Node) -> Result<(), ArchiveError> {
         let start = match fault::is_planted("start-without-mark") && own.folder.marks.starts > 0 {
             true => own.folder.marks.starts,
-            false => self.history.mark_start(own.folder.marks).await?,
+            false => self.history.mark_start(own.folder.marks, &self.server.options.origin).await?,
         };
         self.stop_writes(self.history.promotion().await?);
         self.state.send_modify(|state| state.start = Some(start));
@@ -295,7 +295,7 @@ impl<L: Local> Primary<'_, L> {
         let marks = Marks::of(&history.list(MARKS, None, |key, _| Mark::parse(key)).await?);
         match (marks.stopped_at().filter(|_| self.state().promotion.is_none()), moved_from) {
             (None, _) => Ok(()),
-            (Some(_), None) => history.mark_start(marks).await.map(drop),
+            (Some(_), None) => history.mark_start(marks, &self.server.options.origin).await.map(drop),
             // A start mark would mean that the original directory is running.
             (Some(position), Some(_)) => history.delete([Mark::Stop { start: marks.starts, position }.key()]).await,
         }
@@ -307,11 +307,13 @@ impl<L: Local> Primary<'_, L> {
         let Some(position) = self.state().end.filter(|_| self.server.has_one_archive()) else { return Ok(None) };
         let time = self.state().promotion.map_or(local.now(), |promotion| promotion.time);
         let at = Point { position, time, run: self.lineage.run_of(position) };
-        let following = Following { store: Some(local.actor()), ..Following::new(local.random()?, self.history.id, at) };
+        let following =
+            Following { store: Some(local.actor()), ..Following::new(local.random()?, self.history.id, at) };
         let route = route(self.history.storage(), tree, &following, options.preferred_history, counter).await?;
         if route.stages.len() < 2 {
-            let advice = "it may have writes that the new primary lacks, so it does not become a standby until you \
-                          empty its data directory";
+            let advice = "it may have writes that the new primary lacks, so it does not become a standby. Recover the \
+                          stranded writes that `ombak status` reports on the new primary, and only then empty this \
+                          server's data directory";
             self.server.status.send_modify(|status| status.obstacle = route.stages.first().map(|_| advice.to_owned()));
             return Ok(None);
         }
@@ -374,8 +376,8 @@ impl<L: Local> Primary<'_, L> {
         let tree = if is_replaced { tree.unwrap_or_default() } else { tree? };
         let own = tree.node(self.history.id).map(Node::place);
         // The replaced primary of a side branch stays in that branch.
-        let main_line = own.filter(|own| tree.top(own.line).is_some_and(|top| top.id == self.history.id));
-        let main_line = main_line.and_then(|own| own.side_of);
+        let top = own.and_then(|own| tree.top(own.line)).filter(|top| top.id == self.history.id);
+        let main_line = top.and_then(|own| own.place().side_of.or(replaceable(&tree, own).map(|it| it.place().line)));
         let is_unopposed = own.is_none_or(|own| tree.current(own.line).iter().all(|it| it.id == self.history.id));
         if !is_replaced && main_line.is_none() && is_unopposed {
             return Promoted::needless(self.former.is_some());
@@ -391,7 +393,7 @@ impl<L: Local> Primary<'_, L> {
         saved.inspect_err(|_| drop(self.server.local.update_lineage(|lineage| *lineage = before)))?;
         self.server.begin_role(None);
         self.server.local.fence().open();
-        let warning = "this server lacks the other primary's writes. `ombak status` reports them as stranded";
+        let warning = "this server may lack writes of the other primary. `ombak status` reports any as stranded";
         Ok(Promoted { text: "This server is now the primary".to_owned(), warning: Some(warning.to_owned()) })
     }
 }

@@ -14,6 +14,8 @@ use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
 use crate::backup::archive::record::{Claim, Place, Reason, Record, Source};
+use crate::backup::archive::tree::{Node, Tree};
+use crate::support::fault;
 
 /// Runs a standby, and returns its record after a successful promotion.
 pub(super) async fn follow_until_promoted(
@@ -54,6 +56,10 @@ async fn promote(
                     "The primary was told to stop, so no server accepts writes until you run `ombak promote` here \
                      again. --force gives up the missing writes"
                 }
+                _ if has_later_term(&standby.tree, ordered_in) => {
+                    "This server stays a standby, and follows the new primary automatically unless `ombak status` \
+                     reports a problem. --force would stop the new primary and strand its writes"
+                }
                 (false, PromotionMode::Lossless) => "This server is still a standby: see `ombak status`",
                 (false, _) => "--force promotes this server with the writes that it has",
             };
@@ -76,10 +82,16 @@ async fn promote(
         last_write = %time, doubt,
         "this standby is promoted, and accepts writes"
     );
-    let loss = "Any later write of the former primary is lost. If such writes reach the archive, `ombak status` reports \
-                them as stranded";
+    let loss = "Any later write of the former primary is lost. If such writes reach the archive, `ombak status` \
+                reports them as stranded";
     let warning = doubt.map(|doubt| format!("{doubt}. {loss}"));
     Ok(Promoted { text: format!("This server takes writes now, and has {extent}"), warning })
+}
+
+/// Whether a promotion has replaced the primary of a history.
+fn has_later_term(tree: &Tree, history: u64) -> bool {
+    let place = tree.node(history).map(Node::place);
+    place.is_some_and(|own| tree.members(own.line).any(|other| other.place().rank.term > own.rank.term))
 }
 
 /// Wins the right to succeed the primary, stops it, and applies its last writes.
@@ -108,7 +120,7 @@ async fn step(
     let read_at = began.elapsed();
     standby.survey().await?;
     // A standby that is not fit to take over must not stop the primary.
-    standby.catch_up().await?;
+    standby.catch_up().await.or_else(|error| if fault::is_planted("ignore-rivals") { Ok(()) } else { Err(error) })?;
     let has_exclusive_create = standby.storage.has_exclusive_create().await?;
     let step = promoter.next(read_at, &standby.tree, &standby.following, has_exclusive_create);
     let step = step.map_err(|refusal| ArchiveError::Refused(refusal.to_string()))?;

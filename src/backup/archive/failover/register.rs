@@ -88,7 +88,9 @@ pub(super) fn upgraded_record(server: &Server<impl Local>, tree: &Tree, id: u64,
         // An upgrade must not fence a primary because of a guess about earlier promotions.
         let mut others = tree.members(place.line).filter(|other| other.id != id && !other.is_pending());
         let record = Record::new(Reason::Promotion, &root.origin, promotion.time, place);
-        others.all(|other| other.place().rank < place.rank).then_some(Record { parent: Some(former.branch()), ..record })
+        others
+            .all(|other| other.place().rank < place.rank)
+            .then_some(Record { parent: Some(former.branch()), ..record })
     });
     promoted.unwrap_or(root)
 }

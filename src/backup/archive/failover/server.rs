@@ -63,11 +63,11 @@ pub(in crate::backup::archive) trait Local: Send + Sync {
 }
 
 pub(in crate::backup::archive) struct Server<L> {
-    pub(in crate::backup::archive) local: L,
-    pub(in crate::backup::archive) written: Option<Storage>,
-    pub(in crate::backup::archive) followed: Option<Storage>,
-    pub(in crate::backup::archive) options: Options,
-    pub(in crate::backup::archive) status: watch::Sender<Status>,
+    pub(crate) local: L,
+    pub(crate) written: Option<Storage>,
+    pub(crate) followed: Option<Storage>,
+    pub(crate) options: Options,
+    pub(crate) status: watch::Sender<Status>,
 }
 
 #[derive(Clone)]
@@ -85,22 +85,22 @@ pub(crate) struct Options {
 #[derive(Clone, Default)]
 pub(in crate::backup::archive) struct Status {
     /// Whether the present role's first check of the archive has ended, successfully or not.
-    pub(in crate::backup::archive) has_checked: bool,
+    pub(crate) has_checked: bool,
     /// Whether that check has succeeded.
-    pub(in crate::backup::archive) is_verified: bool,
-    pub(in crate::backup::archive) lacks_exclusive_create: bool,
+    pub(crate) is_verified: bool,
+    pub(crate) lacks_exclusive_create: bool,
     /// The history that a standby follows.
-    pub(in crate::backup::archive) followed: Option<u64>,
+    pub(crate) followed: Option<u64>,
     /// The time of a standby's last write.
-    pub(in crate::backup::archive) applied: Moment,
+    pub(crate) applied: Moment,
     /// When a standby last had every archived write.
-    pub(in crate::backup::archive) complete_at: Moment,
+    pub(crate) complete_at: Moment,
     /// Why a standby is not following, or a former primary is not becoming a standby.
-    pub(in crate::backup::archive) obstacle: Option<String>,
+    pub(crate) obstacle: Option<String>,
     /// Why a primary may not be serving the data that its operator expects.
-    pub(in crate::backup::archive) conflict: Option<String>,
+    pub(crate) conflict: Option<String>,
     /// The number of writes in each superseded history that a primary lacks.
-    pub(in crate::backup::archive) stranded: BTreeMap<u64, u64>,
+    pub(crate) stranded: BTreeMap<u64, u64>,
 }
 
 pub(in crate::backup::archive) enum Order {
@@ -120,10 +120,12 @@ pub(crate) struct Promoted {
 
 impl Promoted {
     /// The response of a server that is already a primary.
-    pub(in crate::backup::archive) fn needless(was_standby: bool) -> Result<Self> {
+    pub(crate) fn needless(was_standby: bool) -> Result<Self> {
         match was_standby {
             true => Ok(Self { text: "This server was promoted already".to_owned(), warning: None }),
-            false => Err(ArchiveError::Refused("this server is not a standby: see standby_of_archive".to_owned())),
+            false => Err(ArchiveError::Refused(
+                "this server is not a standby: run the command on the server that has standby_of_archive".to_owned(),
+            )),
         }
     }
 }
@@ -144,7 +146,7 @@ impl<L: Local> Server<L> {
     }
 
     /// Resets the status for a new role. `following` is set for a standby.
-    pub(in crate::backup::archive) fn begin_role(&self, following: Option<&Following>) {
+    pub(crate) fn begin_role(&self, following: Option<&Following>) {
         let (followed, applied) = (following.map(|it| it.history), following.map(|it| it.at.time).unwrap_or_default());
         self.status.send_modify(|status| {
             let lacks_exclusive_create = status.lacks_exclusive_create;
@@ -152,7 +154,7 @@ impl<L: Local> Server<L> {
         });
     }
 
-    pub(in crate::backup::archive) async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) {
+    pub(crate) async fn wait_for(&self, condition: impl FnMut(&Status) -> bool) {
         drop(self.status.subscribe().wait_for(condition).await);
     }
 

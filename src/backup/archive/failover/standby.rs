@@ -5,7 +5,7 @@ use tokio::time::Instant;
 use super::server::{Local, Server};
 use crate::backup::archive::base::interruption;
 use crate::backup::archive::chain::{Chain, Clones, Interruption};
-use crate::backup::archive::decide::route::{Route, Stage};
+use crate::backup::archive::decide::route::{Route, Stage, line_of};
 use crate::backup::archive::decide::standing::doubt;
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::following::Following;
@@ -62,7 +62,12 @@ impl<'a, L: Local> Standby<'a, L> {
     pub(super) async fn round(&mut self) -> Instant {
         let began = Instant::now();
         let surveyed = if began >= self.survey_at { self.survey().await } else { Ok(()) };
-        let obstacle = match async { surveyed?; self.catch_up().await }.await {
+        let obstacle = match async {
+            surveyed?;
+            self.catch_up().await
+        }
+        .await
+        {
             Ok(()) if self.has_begun_promotion() => {
                 Some("the promotion of this standby did not finish: run `ombak promote` again".to_owned())
             }
@@ -98,9 +103,8 @@ impl<'a, L: Local> Standby<'a, L> {
         if self.following.store.is_none() {
             self.save(Following { store: Some(self.server.local.actor()), ..self.following.clone() }).await?;
         }
-        let (tree, own) = (&self.tree, self.tree.node(self.following.history).map(Node::place));
-        // The route from a side branch may lead into another line.
-        let own = own.filter(|own| own.side_of.is_none());
+        let (tree, own) = (&self.tree, self.tree.node(self.following.history));
+        let own = own.filter(|own| line_of(tree, own) == own.place().line).map(Node::place);
         let is_wanted = |node: &Node| {
             own.is_none_or(|own| node.place().line == own.line && node.place().rank.term >= own.rank.term)
                 || tree.challenged_by(node).is_some()
@@ -171,12 +175,14 @@ impl<'a, L: Local> Standby<'a, L> {
         let chain = Chain::follow(at, listed, &mut self.clones);
         let leg = Leg::new(&history, at, &chain, Limit { time: Moment::MAX, position: stage.until });
         let status = &self.server.status;
-        let applied = |at: Point| status.send_modify(|it| (it.applied, it.complete_at) = (at.time, it.complete_at.max(at.time)));
+        let applied =
+            |at: Point| status.send_modify(|it| (it.applied, it.complete_at) = (at.time, it.complete_at.max(at.time)));
         self.server.local.apply(leg, &mut self.following, applied).await?;
         if self.following.at.position >= stage.until {
             return Ok(Applied::All);
         }
-        let end = if stage.until < u64::MAX { stage.until } else { self.tree.node(history.id).map_or(0, Node::known_end) };
+        let end =
+            if stage.until < u64::MAX { stage.until } else { self.tree.node(history.id).map_or(0, Node::known_end) };
         match interruption(&history, &stage.bases, &chain).await?.or(chain.gap_before(end)) {
             None => Ok(Applied::All),
             Some(fork @ Interruption::Fork(_)) => Err(ArchiveError::Refused(format!(

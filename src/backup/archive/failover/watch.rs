@@ -52,7 +52,8 @@ impl<'a, L: Local> Watch<'a, L> {
 
     pub(super) async fn review(&mut self, tree: &Tree, own: &Node) -> Result<(), ArchiveError> {
         self.report_conflict(conflict(tree, own, self.server.options.allows_empty_start));
-        self.settled.extend(tree.nodes().filter(|it| it.place().line != own.place().line).map(|it| it.id));
+        let lines = [own, tree.challenged_by(own).unwrap_or(own)].map(|node| node.place().line);
+        self.settled.extend(tree.nodes().filter(|it| !lines.contains(&it.place().line)).map(|it| it.id));
         let mut fenced = Ok(());
         for id in unfenced(tree, own) {
             let promotion = Promotion { standby: own.id, time: own.record.began };
@@ -105,7 +106,8 @@ impl<'a, L: Local> Watch<'a, L> {
         match tree.node(self.history.id).map(|own| (own, replacement(&tree, own))) {
             Some((own, None)) => return self.review(&tree, own).await,
             Some((_, Some(Promotion { time, .. }))) => self.report_conflict(Some(format!(
-                "another standby of {} was promoted at {time}, so two servers may be accepting writes: stop one of them",
+                "another standby of {} was promoted at {time}, so two servers may be accepting writes: stop one of \
+                 them",
                 self.history.archive_url()
             ))),
             None => self.report_stranded(BTreeMap::new()),

@@ -1,0 +1,224 @@
+//! A host starts, stops and promotes its server in the same way as `admin::server::archive` and `Roles`.
+
+use std::future::pending;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::connection::Connection;
+use super::disk::Disk;
+use super::ledger::Ledger;
+use super::machine::Machine;
+use super::shipper::INTERVAL;
+use super::store::Store;
+use super::world::{Shared, World};
+use crate::backup::archive::failover::{self, Local, Options, Order, Server, Status};
+use crate::backup::archive::lineage::Lineage;
+use crate::backup::archive::record::{Branch, Reason, Source};
+use crate::backup::archive::{ArchiveError, Choice, Following, Overview, Plan, Point, PromotionMode, Storage};
+use crate::support::receipt::Cause;
+
+const CHECK_TIME: Duration = Duration::from_secs(12);
+const STOP_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone)]
+pub(super) struct Process {
+    pub(super) server: Arc<Server<Store>>,
+    orders: mpsc::Sender<Order>,
+    pub(super) began: Instant,
+}
+
+pub(super) struct Host {
+    machine: Arc<Machine>,
+    last_process: Shared<Option<Process>>,
+}
+
+impl Deref for Host {
+    type Target = Machine;
+
+    fn deref(&self) -> &Machine {
+        &self.machine
+    }
+}
+
+impl Host {
+    pub(super) fn new(world: &Arc<World>, ledger: &Arc<Shared<Ledger>>, name: char) -> Arc<Self> {
+        let (disk, state, last_process) = Default::default();
+        let machine = Arc::new(Machine { world: world.clone(), ledger: ledger.clone(), name, disk, state });
+        machine.relocate();
+        Arc::new(Self { machine, last_process })
+    }
+
+    /// The server, while it listens for clients.
+    pub(super) fn process(&self) -> Option<Process> {
+        self.last_process.lock().clone().filter(|_| self.state.lock().is_listening)
+    }
+
+    pub(super) fn accepts_writes(&self) -> bool {
+        self.process().is_some_and(|process| process.server.local.fence().cause().is_none())
+    }
+
+    /// Sends a client's write to the server.
+    pub(super) fn write(&self) {
+        let Some(process) = self.process().filter(|_| self.accepts_writes()) else { return };
+        let (mut ledger, mut disk) = (self.ledger.lock(), self.disk.lock());
+        let Some(write) = ledger.next_write() else { return };
+        disk.append(write, self.now());
+        self.trace(format_args!("write {} at {}", write.trailing_zeros(), disk.position()));
+        ledger.note_write(&self.world, &mut disk, &process.server.status.borrow(), self.had_fault_since(process.began));
+    }
+
+    pub(super) fn storage(&self) -> Storage {
+        Storage::simulated(Arc::new(Connection(self.machine.clone())))
+    }
+
+    pub(super) fn status(&self) -> Option<Status> {
+        self.process().map(|process| process.server.status.borrow().clone())
+    }
+
+    /// Whether the server accepts writes and reports no doubt about its role.
+    pub(super) fn is_primary(&self) -> bool {
+        self.accepts_writes() && self.status().is_some_and(|status| status.is_verified && status.conflict.is_none())
+    }
+
+    pub(super) async fn stop(&self) {
+        let process = self.process();
+        self.state.lock().is_listening = false;
+        if let Some(Process { server, orders, .. }) = process
+            && server.local.fence().cause() != Some(Cause::Standby)
+        {
+            self.trace("stops");
+            let (reply, replied) = oneshot::channel();
+            let stop = async {
+                drop(orders.send(Order::Stop(reply)).await);
+                if replied.await.is_ok() {
+                    server.local.shipper.ship_while(|| !server.local.shipper.is_restorable()).await;
+                }
+            };
+            drop(timeout(STOP_TIME, stop).await);
+        }
+        self.kill();
+    }
+
+    /// Does nothing if the server is running.
+    pub(super) fn start(self: &Arc<Self>) {
+        self.state.lock().task.get_or_insert_with(|| self.world.spawn(self.clone().serve()));
+    }
+
+    async fn serve(self: Arc<Self>) {
+        self.trace("starts");
+        while let Err(error) = self.restore_if_empty().await {
+            self.trace(error.to_string().lines().next().unwrap_or_default());
+            sleep(4 * INTERVAL).await;
+        }
+        let (server, following) = self.open();
+        let (orders, received) = mpsc::channel(1);
+        let process = Process { server: server.clone(), orders, began: Instant::now() };
+        let listen = async {
+            if server.local.fence().cause().is_none() {
+                drop(timeout(CHECK_TIME, server.wait_for(|status| status.has_checked)).await);
+                if server.local.lineage().and_then(|it| it.source).is_some_and(|it| it.reason == Reason::Recovery) {
+                    return;
+                }
+            }
+            let has_crashed = self.state.lock().task.is_none();
+            self.state.lock().is_listening = !has_crashed;
+            *self.last_process.lock() = Some(process);
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            never = Box::pin(failover::run(&*server, following, received)) => match never {},
+            () = listen => self.kill(),
+        }
+    }
+
+    fn open(&self) -> (Arc<Server<Store>>, Option<Following>) {
+        let (local, disk) = (Store::new(self.machine.clone()), &mut *self.disk.lock());
+        let position = disk.seal();
+        if let Some(lineage) = &mut disk.lineage {
+            lineage.restart(disk.actor, position, self.now(), self.world.id());
+            lineage.promotion.iter().for_each(|_| local.fence().close(Cause::Replaced));
+        }
+        match disk.is_standby() {
+            true => local.fence().close(Cause::Standby),
+            false => disk.ensure_backlog(),
+        }
+        let options = Options {
+            interval: INTERVAL,
+            origin: self.origin(),
+            preferred_history: None,
+            allows_empty_start: false,
+            is_partial_standby: false,
+        };
+        let (storage, status) = (Some(self.storage()), watch::Sender::default());
+        let server = Server { local, written: storage.clone(), followed: storage, options, status };
+        (Arc::new(server), disk.following.clone())
+    }
+
+    async fn restore_if_empty(&self) -> Result<(), ArchiveError> {
+        if !self.disk.lock().is_empty() {
+            return Ok(());
+        }
+        let (storage, origin) = (self.storage(), self.origin());
+        let (choice, reason) = match Overview::read(&storage, &origin).await?.was_primary() {
+            true => (Choice::Recovery(&origin), Some(Reason::Recovery)),
+            false => (Choice::Standby(None), None),
+        };
+        let disk = self.restored(&Plan::of(&storage, choice, None).await?, reason);
+        self.world.pause(1000).await;
+        *self.disk.lock() = disk;
+        Ok(())
+    }
+
+    /// The directory that a restore creates. Without a reason, it is a standby's.
+    pub(super) fn restored(&self, plan: &Plan, reason: Option<Reason>) -> Disk {
+        let (world, now, history, mut disk) = (&self.world, self.now(), plan.history.id, Disk::default());
+        let (data, point) = world.bucket.lock().restore(plan);
+        self.trace(format_args!("restores {history:x} up to {} for {reason:?}", point.position));
+        disk.actor = world.id();
+        // A restored store has its own log positions.
+        (0..=world.below(20)).for_each(|_| disk.append(data, now));
+        if let Some(reason) = reason {
+            let parent = Some(Branch { history, point, is_complete: true });
+            let start = Some(Point { position: disk.position(), time: point.time, run: now.0 });
+            let source = Source { parent, start, ..Source::new(reason) };
+            disk.lineage = Some(Lineage::new(disk.actor, world.id(), now, source));
+        } else {
+            disk.following = Some(Following::new(world.id(), history, point));
+        }
+        disk
+    }
+
+    /// Returns whether the server has become a primary.
+    pub(super) async fn promote(&self, mode: PromotionMode) -> bool {
+        let (world, Some(Process { server, orders, .. })) = (&self.world, self.process()) else { return false };
+        self.trace(format_args!("promote {mode:?}"));
+        self.ledger.lock().orders.push(mode);
+        let (followed, (reply, replied)) = (server.status.borrow().followed, oneshot::channel());
+        drop(orders.send(Order::Promote { mode, followed, reply }).await);
+        let result = replied.await;
+        self.trace(format_args!("{result:?}"));
+        let Some(promoted) = result.ok().and_then(Result::ok).filter(|it| !it.text.contains("already")) else {
+            world.count("promotions refused or interrupted");
+            return false;
+        };
+        world.count(match mode {
+            PromotionMode::Lossless => "promotions with --lossless",
+            PromotionMode::Normal => "promotions without a flag",
+            PromotionMode::Forced => "promotions with --force",
+        });
+        if let Some(history) = followed.filter(|_| mode != PromotionMode::Forced && world.has_exclusive_create) {
+            world.require(self.ledger.lock().replaced.insert(history), "two commands to replace a primary succeeded");
+        }
+        if let Some(following) = &self.disk.lock().following
+            && (mode == PromotionMode::Lossless || promoted.warning.is_none())
+        {
+            self.ledger.lock().note_lossless(following, promoted.text.contains("clean stop"));
+        }
+        true
+    }
+}

@@ -1,0 +1,94 @@
+//! Runs the failover roles of up to four servers in simulated time, under events and faults that a seed chooses
+//! (`failover-design.md#the-simulator`). `OMBAK_SEEDS=FROM..TO` selects other seeds. A single seed prints its trace.
+
+mod bucket;
+mod cluster;
+mod connection;
+mod disk;
+mod host;
+mod ledger;
+mod machine;
+mod schedule;
+mod shipper;
+mod store;
+mod verdict;
+mod world;
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use tokio::time::timeout;
+
+use self::cluster::Cluster;
+use self::world::{Counts, Outcome, World};
+use crate::support::fault;
+
+const SCHEDULE_TIME_MAX: Duration = Duration::from_secs(600);
+
+fn play(seed: u64, is_traced: bool) -> Outcome {
+    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
+        let world = World::new(seed, is_traced);
+        let cluster = Cluster::start(&world).await;
+        let schedule = Box::pin(async {
+            if seed.is_multiple_of(4) { schedule::ordinary(&cluster).await } else { schedule::chaotic(&cluster).await }
+        });
+        let verdict = timeout(SCHEDULE_TIME_MAX, schedule).await.unwrap_or(Err("a command hangs".to_owned()));
+        cluster.ledger.lock().check_lossless_promotions(&world);
+        verdict.unwrap_or_else(|violation| world.require(false, &violation));
+        // A machine and its task refer to each other.
+        cluster.hosts.iter().for_each(|host| host.kill());
+        std::mem::take(&mut *world.outcome.lock())
+    })
+}
+
+fn seeds(default: Range<u64>) -> Range<u64> {
+    let Ok(text) = std::env::var("OMBAK_SEEDS") else { return default };
+    let (from, to) = text.split_once("..").expect("OMBAK_SEEDS=FROM..TO");
+    from.parse().unwrap()..to.parse().unwrap()
+}
+
+#[test]
+fn one_promotion_wins_and_every_loss_is_reported() {
+    let (seeds, mut all, mut failed) = (seeds(0..120), Counts::new(), Vec::new());
+    let schedules = seeds.end - seeds.start;
+    for seed in seeds {
+        let Outcome { counts, violation, trace } = play(seed, schedules == 1);
+        print!("{}", trace.unwrap_or_default());
+        counts.into_iter().for_each(|(what, count)| *all.entry(what).or_default() += count);
+        if let Some(violation) = violation {
+            println!("seed {seed}: {violation}");
+            failed.push(seed);
+        }
+    }
+    println!("{schedules} schedules: {all:#?}");
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    assert!(schedules < 120 || all.len() >= 16, "each common case must occur");
+}
+
+#[test]
+fn a_seed_determines_its_schedule() {
+    for seed in 0..4 {
+        assert_eq!(play(seed, true).trace.unwrap(), play(seed, true).trace.unwrap());
+    }
+}
+
+#[test]
+fn each_planted_fault_is_found() {
+    // The search starts at a seed that is known to expose the fault.
+    for (name, expected, first_seed) in [
+        ("ignore-rivals", "two promotions replaced the same primary", 83),
+        ("succeed-without-ping", "a drill replaced a responsive primary", 2),
+        ("lossless-gives-up", "a lossless promotion lost a write", 27),
+        ("start-without-mark", "a lossless promotion lost a write", 326),
+        ("follow-when-ahead", "a standby differs", 2),
+        ("follow-when-ahead", "a standby discarded a write", 397),
+        ("fence-on-move", "a copy fenced a primary", 139),
+        ("miss-late-writes", "a loss is not reported", 7),
+    ] {
+        fault::OF_TEST.set(name);
+        let found =
+            (first_seed..5000).find(|seed| play(*seed, false).violation.is_some_and(|it| it.contains(expected)));
+        println!("{name}: seed {}: {expected}", found.unwrap_or_else(|| panic!("{name} is not found")));
+    }
+}
