@@ -56,17 +56,21 @@ impl TimeoutArgs {
     }
 }
 
-/// Reaches the server. Returns why it is not ready, if it says so.
-async fn probe(server: &ServerArgs, config: &Config) -> Result<Option<String>, CliError> {
+/// Reaches the server. Only the control socket returns its state.
+async fn probe(server: &ServerArgs, config: &Config) -> Result<Option<NodeState>, CliError> {
     if !server.selects_listener() {
-        return Ok(call::<NodeState>(&config.data_dir, &Request::Node).await?.problem);
+        return call(&config.data_dir, &Request::Node).await.map(Some);
     }
     server.server(config).await?.connect().await?.ping().await?;
     Ok(None)
 }
 
 pub(crate) async fn ping(args: &PingArgs, config: &Config) -> Result<Outcome, CliError> {
-    TimeoutArgs { timeout: args.server.timeout() }.bound(probe(&args.server, config)).await?;
+    let state = TimeoutArgs { timeout: args.server.timeout() }.bound(probe(&args.server, config)).await?;
+    // Scripts wait for `pong` before they connect.
+    if let Some(NodeState { is_starting: true, problem: Some(activity), .. }) = state {
+        return Err(CliError::failed(format!("the server is still starting ({activity})")));
+    }
     Ok(Outcome::done("pong\n"))
 }
 
@@ -76,7 +80,7 @@ pub(crate) async fn test(limit: &TimeoutArgs, config: &Config) -> Result<Outcome
 }
 
 pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Outcome, CliError> {
-    let NodeState { node, problem } = limit.bound(call(&config.data_dir, &Request::Node)).await?;
+    let NodeState { node, problem, .. } = limit.bound(call(&config.data_dir, &Request::Node)).await?;
     Ok(match problem {
         None => Outcome::done(format!("TRUE All nodes agree on the ring [{node}]\n")),
         Some(problem) => {
@@ -90,7 +94,7 @@ pub(crate) async fn wait_for_service(args: &WaitArgs, config: &Config) -> Result
     let waiting = async {
         let mut told = String::new();
         loop {
-            let problem = match probe(&args.server, config).await {
+            let problem = match probe(&args.server, config).await.map(|state| state?.problem) {
                 Ok(None) => return Ok(Outcome::done(format!("{service} is up\n"))),
                 Ok(Some(problem)) => problem,
                 Err(error) if is_transient(&error) => error.to_string(),

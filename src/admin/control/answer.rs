@@ -255,7 +255,7 @@ pub(super) fn stop(health: &Health, is_embedded: bool) -> Answer {
 
 fn node_state(admin: &Admin) -> Answer {
     let problem = admin.report.health.check().into_iter().find_map(|checked| checked.problem);
-    Answer::done(NodeState { node: print::atom(&admin.node_name), problem })
+    Answer::done(NodeState { node: print::atom(&admin.node_name), problem, is_starting: false })
 }
 
 fn shown(props: &BucketProps) -> Json {

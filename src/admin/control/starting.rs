@@ -120,7 +120,8 @@ impl StartingServer<'_> {
                 json!(CallReply::Done { result: [Notice { name, text, problem: Some(state) }] })
             }
             Some(Request::Node) => {
-                json!(CallReply::Done { result: NodeState { node: "the server".to_owned(), problem: Some(state) } })
+                let result = NodeState { node: "the server".to_owned(), problem: Some(state), is_starting: true };
+                json!(CallReply::Done { result })
             }
             Some(Request::Stop) => {
                 // The signal cancels this future, so there must be no await between the signal and the reply.

@@ -58,8 +58,10 @@ impl RestoreArgs {
                     let summary = dump::verify(dump, block_bytes_max(config)).map_err(failed)?;
                     return Ok(Outcome::done(format!("The dump is sound\n{summary}")));
                 }
-                let restored =
-                    Restore { dump, plan: None, maps, purpose: Purpose::Command }.run(settings).await.map_err(failed)?;
+                let restored = Restore { dump, plan: None, maps, purpose: Purpose::Command }
+                    .run(settings)
+                    .await
+                    .map_err(failed)?;
                 let text = format!("The dump is restored\n{}", restored.summary);
                 (restored, Outcome::done(text))
             }
@@ -102,7 +104,9 @@ impl RestoreArgs {
         let mut warnings =
             Vec::from_iter(left_out.as_ref().map(|names| format!("these Atomix maps were left out: {names}")));
         if let (StoreKind::Cassandra, seconds @ 1..) = (config.store, ahead_of_clock(summary).as_secs()) {
-            warnings.push(format!("some writes are {seconds} s ahead of this clock, and cannot be overwritten until the clock catches up"));
+            warnings.push(format!(
+                "some writes are {seconds} s ahead of this clock, and cannot be overwritten until the clock catches up"
+            ));
         }
         if let Some(kept) = self.only_partitions.as_ref().filter(|_| summary.map_keys == 0 && until.is_none()) {
             warnings.push(format!("the dump has no keys in the partitions {kept}"));

@@ -178,7 +178,8 @@ impl Restore<'_> {
             .map_err(|error| format!("{error}; `ombak cassandra schema --apply` creates the tables"))?;
         if slots.iter().any(|slot| slot.usage == Usage::Held) {
             return Err(
-                "the keyspace is in use: stop its servers, and wait until `ombak cassandra slots` shows no held slot".to_owned()
+                "the keyspace is in use: stop its servers, and wait until `ombak cassandra slots` shows no held slot"
+                    .to_owned(),
             );
         }
         let store = Arc::new(connect(config).await.map_err(text)?);

@@ -49,9 +49,13 @@ impl OpenStore {
             StoreKind::Cassandra => Kind::Cassandra(Arc::new(open_cassandra(settings, serves).await?.behind(needed))),
         };
         let lineage = match &kind {
-            Kind::Embedded(store) => {
-                LineageFile::open(of_directory.dir(), store.identity(), store.position(), backlog.is_some(), random()? as u64)
-            }
+            Kind::Embedded(store) => LineageFile::open(
+                of_directory.dir(),
+                store.identity(),
+                store.position(),
+                backlog.is_some(),
+                random()? as u64,
+            ),
             Kind::Cassandra(_) => LineageFile::absent(of_directory.dir()),
         };
         let mut store = Self { kind, backlog, lineage: Arc::new(lineage), following: None, fence };

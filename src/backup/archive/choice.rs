@@ -36,7 +36,9 @@ pub(super) async fn choose<'a>(
         (Choice::Command(Some(id)) | Choice::Standby(Some(id)), []) => {
             format!("the archive {url} has no history {id:016x}. It has these:")
         }
-        (Choice::Standby(_), _) => format!("the archive {url} has several histories. Name one with standby_of_history:"),
+        (Choice::Standby(_), _) => {
+            format!("the archive {url} has several histories. Name one with standby_of_history:")
+        }
         (Choice::Command(_), _) => format!("the archive {url} has several histories. Name one with --history:"),
         (Choice::Recovery(_), _) => {
             format!("the archive {url} has several histories. Run `ombak restore --from-archive {url} --history NAME`:")

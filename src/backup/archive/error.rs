@@ -47,7 +47,10 @@ impl ArchiveError {
 }
 
 /// Adds a missing or damaged file to `faults`, and returns any other error.
-pub(super) fn collect_fault<T>(result: Result<T, ArchiveError>, faults: &mut Vec<String>) -> Result<Option<T>, ArchiveError> {
+pub(super) fn collect_fault<T>(
+    result: Result<T, ArchiveError>,
+    faults: &mut Vec<String>,
+) -> Result<Option<T>, ArchiveError> {
     match result {
         Err(fault @ ArchiveError::Piece { .. }) => {
             faults.push(fault.to_string());

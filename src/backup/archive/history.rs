@@ -108,11 +108,12 @@ impl History {
         let listed = self.list(LOG, Some(&Segment::key_after(after)), parse).await?;
         let size_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
         let further: BTreeSet<_> = listed.iter().map(|(piece, _)| *piece).filter(|(_, number)| *number > 0).collect();
-        let segments = listed.into_iter().filter(|((_, number), _)| *number == 0).map(|((segment, _), size_bytes)| Segment {
-            size_bytes,
-            missing: (1..=segment.more).find(|number| !further.contains(&(segment, *number))),
-            ..segment
-        });
+        let segments =
+            listed.into_iter().filter(|((_, number), _)| *number == 0).map(|((segment, _), size_bytes)| Segment {
+                size_bytes,
+                missing: (1..=segment.more).find(|number| !further.contains(&(segment, *number))),
+                ..segment
+            });
         Ok((segments.collect(), size_bytes))
     }
 
@@ -149,7 +150,11 @@ impl History {
     }
 
     /// Writes a file unless it exists, and returns what the file then contains.
-    pub(super) async fn create_json<T: Serialize + DeserializeOwned>(&self, key: &str, content: &T) -> Result<T, ArchiveError> {
+    pub(super) async fn create_json<T: Serialize + DeserializeOwned>(
+        &self,
+        key: &str,
+        content: &T,
+    ) -> Result<T, ArchiveError> {
         let content = serde_json::to_vec(content).map_err(|error| self.fault(key, error))?;
         let stored = self.storage.create(&self.key(key), content.into()).await?;
         serde_json::from_slice(&stored).map_err(|_| self.fault(key, "is damaged"))

@@ -8,7 +8,10 @@ pub(super) enum Mark {
     /// The primary has started for the nth time, and may be accepting writes. The file contains its origin.
     Start(u64),
     /// That run has stopped cleanly, and its writes end at the position.
-    Stop { start: u64, position: u64 },
+    Stop {
+        start: u64,
+        position: u64,
+    },
     /// Another server asks whether the primary is running.
     Ping(u64),
     Pong(u64),

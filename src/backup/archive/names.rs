@@ -70,7 +70,14 @@ impl Segment {
         let name = key.rsplit('/').next()?;
         let (name, of_piece) = name.split_once('.').unwrap_or((name, "0-0"));
         let ([position, time, run, first, parent], [more, piece]) = (numbers(name)?, numbers(of_piece)?);
-        let segment = Self { first, end: Point { position, time: Moment(time), run }, parent, more, missing: None, size_bytes: 0 };
+        let segment = Self {
+            first,
+            end: Point { position, time: Moment(time), run },
+            parent,
+            more,
+            missing: None,
+            size_bytes: 0,
+        };
         (segment.key(piece) == key && (1..=position).contains(&first) && piece <= more).then_some((segment, piece))
     }
 

@@ -125,7 +125,15 @@ impl Plan {
             if let Some(base) = base {
                 let (manifest, warnings) = (Manifest::get(&history, base).await?, Vec::new());
                 let restored = legs.last().map_or(&history, |leg| &leg.history).clone();
-                return Ok(Self { history: restored, base_history: history, base, manifest, legs, known_until, warnings });
+                return Ok(Self {
+                    history: restored,
+                    base_history: history,
+                    base,
+                    manifest,
+                    legs,
+                    known_until,
+                    warnings,
+                });
             }
             branch = parent.map(|parent| parent.point);
         }

@@ -93,7 +93,9 @@ impl LineageFile {
     pub(crate) async fn withdraw_clean_stop(&self, storage: &Storage) -> Result<(), ArchiveError> {
         let Some(Lineage { history, record: Some(_), .. }) = self.get() else { return Ok(()) };
         let tree = TreeReader::new(storage).read_all().await?;
-        let Some(node) = tree.node(history).filter(|node| node.folder.marks.stopped_at().is_some()) else { return Ok(()) };
+        let Some(node) = tree.node(history).filter(|node| node.folder.marks.stopped_at().is_some()) else {
+            return Ok(());
+        };
         History::new(storage.clone(), history).mark_start(node.folder.marks, &node.record.origin).await.map(drop)
     }
 }

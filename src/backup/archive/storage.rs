@@ -134,7 +134,9 @@ impl Storage {
                 return self.try_put(key, content).await.map(|()| content.clone());
             }
             Ok(Creation::Unsupported) => io::Error::other("the storage no longer supports create-if-absent"),
-            Ok(Creation::Exists) => io::Error::other("the storage reports that the file exists, but does not return it"),
+            Ok(Creation::Exists) => {
+                io::Error::other("the storage reports that the file exists, but does not return it")
+            }
             Err(error) if is_refusal(&error) => error,
             Err(error) => return Err(error),
         };

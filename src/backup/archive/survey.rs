@@ -9,16 +9,16 @@ use serde_json::{Value as Json, json};
 
 use super::base::Manifest;
 use super::chain::{Chain, Clones, Interruption};
-use super::error::{ArchiveError, collect_fault};
 use super::decide::standing::cut_off;
-use super::record::Record;
-use super::tree::{Node, Tree, TreeReader};
-use super::write_count::WriteCounter;
+use super::error::{ArchiveError, collect_fault};
 use super::history::History;
 use super::names::{Point, Segment};
+use super::record::Record;
 use super::segment::download;
 use super::storage::{Storage, blocking};
 use super::time::Moment;
+use super::tree::{Node, Tree, TreeReader};
+use super::write_count::WriteCounter;
 use crate::backup::dump;
 use crate::domain::printable;
 
@@ -129,7 +129,9 @@ impl Survey {
         let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
         match chain.interruption(next.map(|next| (next.position, follows_gap))).or(chain.gap_before(end)) {
             Some(Interruption::Gap(time)) if next.is_some() => self.gaps.push(time),
-            Some(gap @ Interruption::Gap(_)) => self.faults.push(format!("{gap}, and no base backup follows the gap yet")),
+            Some(gap @ Interruption::Gap(_)) => {
+                self.faults.push(format!("{gap}, and no base backup follows the gap yet"))
+            }
             fault => self.faults.extend(fault.map(|fault| fault.to_string())),
         }
         let mut from = base.time;

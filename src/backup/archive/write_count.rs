@@ -42,7 +42,8 @@ impl WriteCounter {
         let mut written = known.map_or(Written { count: 0, end: after }, |(_, written)| *written);
         let mut segments = history.segments(written.end).await?;
         segments.sort();
-        let mut downloads = download(&history, if segments.len() > SEGMENTS_MAX { Vec::new() } else { segments.clone() });
+        let mut downloads =
+            download(&history, if segments.len() > SEGMENTS_MAX { Vec::new() } else { segments.clone() });
         for segment in segments {
             written.extend_to(segment.first - 1);
             if let Some(reader) = downloads.next().await {

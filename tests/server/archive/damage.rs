@@ -172,7 +172,10 @@ fn a_backlog_that_a_power_failure_has_torn_is_mended_from_the_log_or_is_a_gap() 
         make(&server, 0..40);
         has_flushed.then(|| server.printed(&["compact"]));
         drop(server);
-        let file = files(&site.path("data/backlog")).into_iter().rfind(|file| file.extension().is_some_and(|it| it != "new")).unwrap();
+        let file = files(&site.path("data/backlog"))
+            .into_iter()
+            .rfind(|file| file.extension().is_some_and(|it| it != "new"))
+            .unwrap();
         fs::File::options().write(true).open(&file).unwrap().set_len(file.metadata().unwrap().len() / 2).unwrap();
         let mut server = site.primary("data", &env);
         wait_until_shipped(&server);

@@ -83,6 +83,7 @@ fn commands_reach_a_standby_during_its_first_restore() {
     for words in [&["export"][..], &["backup", "--to", "-"], &["bucket-type", "list"]] {
         expect_refusal(run(&site, "standby", words), "the server is still starting");
     }
+    expect_refusal(run(&site, "standby", &["ping"]), "the server is still starting");
     assert!(text(&run(&site, "standby", &["ringready"]).stdout).starts_with("FALSE"));
     assert_eq!(succeeded(run(&site, "standby", &["stop"])), "ok\n");
     assert!(standby.0.wait().unwrap().success() && !socket.exists());

@@ -46,7 +46,10 @@ fn standbys_and_restores_follow_a_failover_and_a_failback() {
     first.printed(&["promote", "--lossless"]);
     make(&first, 20..30);
     [&first, &second, &third].into_iter().for_each(|server| wait_until_healthy_with(server, 30));
-    assert_eq!([&["--at", &before][..], &["--at", &between], &[]].map(|at| site.restored(at)), [10, 20, 30].map(State::after));
+    assert_eq!(
+        [&["--at", &before][..], &["--at", &between], &[]].map(|at| site.restored(at)),
+        [10, 20, 30].map(State::after)
+    );
     let histories = site.histories();
     assert_eq!(histories.iter().map(|it| &it["state"]).collect::<Vec<_>>(), ["superseded", "superseded", "current"]);
     assert!(histories[2]["parent"] == histories[1]["history"] && histories[2]["reason"] == "promotion");
@@ -61,7 +64,11 @@ fn a_standby_follows_a_moved_directory_including_its_unarchived_writes() {
         let standby = site.standby("standby", &[]);
         make(&primary, 0..10);
         let before = now();
-        if is_clean_stop { stop(primary) } else { drop(primary) }
+        if is_clean_stop {
+            stop(primary)
+        } else {
+            drop(primary)
+        }
         copy(&site, "old", "new");
         let moved = site.primary("new", &[]);
         make(&moved, 10..20);

@@ -73,7 +73,9 @@ fn a_server_that_cannot_remember_its_last_base_says_so_and_goes_on() {
     let mut server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1s")]);
     wait_until_shipped(&server);
     let spare = site.path("data/backlog/HISTORY.new");
-    wait_until("a directory blocks the file", || std::fs::remove_file(&spare).and_then(|()| std::fs::create_dir(&spare)));
+    wait_until("a directory blocks the file", || {
+        std::fs::remove_file(&spare).and_then(|()| std::fs::create_dir(&spare))
+    });
     make(&server, 0..10);
     wait_until("it warns", || server.warnings().iter().any(|line| line.contains("the next start may not notice")));
     make(&server, 10..20);

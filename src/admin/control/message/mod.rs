@@ -155,6 +155,9 @@ pub(crate) struct NodeState {
     pub(crate) node: String,
     /// Why it is not ready for requests, if so.
     pub(crate) problem: Option<String>,
+    /// Whether the server has not opened its store yet.
+    #[serde(default)]
+    pub(crate) is_starting: bool,
 }
 
 /// Some keys of all Atomix maps.

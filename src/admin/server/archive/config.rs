@@ -57,7 +57,11 @@ impl Archives {
         Ok(Self {
             written: open("archive_url", &extra.archive_url)?,
             followed: open("standby_of_archive", &extra.standby_of_archive)?,
-            origin: format!("{}:{}", System::host_name().unwrap_or_default(), data_dir.components().as_path().display()),
+            origin: format!(
+                "{}:{}",
+                System::host_name().unwrap_or_default(),
+                data_dir.components().as_path().display()
+            ),
         })
     }
 

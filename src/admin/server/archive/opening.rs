@@ -64,7 +64,8 @@ impl<'a> Opening<'a> {
             filled = self.fill() => filled.map_err(StartError::Archive)?,
             never = answer_while_starting(&config.data_dir, || self.state(), is_embedded) => match never {},
         }
-        self.checked(open().await?, Content::Nothing { is_intended: self.settings.extra.archive_allow_empty_start }).await
+        self.checked(open().await?, Content::Nothing { is_intended: self.settings.extra.archive_allow_empty_start })
+            .await
     }
 
     /// Restores an empty store, or checks that it may stay empty.
@@ -173,17 +174,22 @@ impl<'a> Opening<'a> {
         let refused = |reason: &str| Err(ArchiveError::Refused(reason.to_owned()));
         if let Some(history) = store.following.as_ref().filter(|it| !it.is_promoted).map(|it| it.history) {
             if followed.is_none() {
-                return refused("this store is a standby: start it with standby_of_archive, and then run `ombak promote`");
+                return refused(
+                    "this store is a standby: start it with standby_of_archive, and then run `ombak promote`",
+                );
             }
             if let Ok(wanted) = parse_history(&self.settings.extra.standby_of_history)
                 && wanted != history
                 && self.overview(followed.as_ref()).await.is_some_and(|it| it.are_unrelated(wanted, history))
             {
-                let reason = format!("this standby follows history {history:016x}: an unrelated one needs an empty store");
+                let reason =
+                    format!("this standby follows history {history:016x}: an unrelated one needs an empty store");
                 return refused(&reason);
             }
             if config.store == StoreKind::Cassandra && !is_alone(config).await {
-                return refused("another server follows the archive in this keyspace: add servers after `ombak promote`");
+                return refused(
+                    "another server follows the archive in this keyspace: add servers after `ombak promote`",
+                );
             }
         } else if store.fence.cause() == Some(Cause::Replaced) {
             if written.is_none() {
@@ -206,7 +212,10 @@ impl<'a> Opening<'a> {
         match overview {
             Some(overview) if is_new && overview.was_primary() => {
                 let record = store.following.insert(Following::of_primary()).encode()?;
-                store.objects().put_record(records::STANDBY.into(), Some(record), None, &mut Receipt::default()).await?;
+                store
+                    .objects()
+                    .put_record(records::STANDBY.into(), Some(record), None, &mut Receipt::default())
+                    .await?;
             }
             Some(overview) if overview.has_replaced(&store.lineage) => store.fence.close(Cause::Replaced),
             _ => {

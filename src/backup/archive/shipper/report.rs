@@ -60,7 +60,8 @@ impl Shipper {
             };
         }
         let history = self.lineage.get().map(|lineage| format!(", history {:016x},", lineage.history));
-        let record = self.lineage.get().filter(|lineage| lineage.last_base.is_none()).and_then(|lineage| lineage.record);
+        let record =
+            self.lineage.get().filter(|lineage| lineage.last_base.is_none()).and_then(|lineage| lineage.record);
         let has_parent = record.is_some_and(|it| it.start.is_some() && it.parent.is_some_and(|it| it.is_complete));
         let (behind_since, progress) = (self.behind_since(), self.progress());
         let state = match (progress.restorable, behind_since) {
@@ -76,7 +77,9 @@ impl Shipper {
         let gap = progress.has_gap.then(|| "it has a gap until its next base backup is complete".to_owned());
         let replaced = self.is_replaced().then(|| Cause::Replaced.error().to_string());
         let clock = progress.restorable.filter(|time| time.is_in_future()).map(|time| {
-            format!("the last write is dated {time}, which is in the future: until then, `restore --at` may omit writes")
+            format!(
+                "the last write is dated {time}, which is in the future: until then, `restore --at` may omit writes"
+            )
         });
         let problems = replaced.or(gap).or(lag).or(clock).into_iter().chain(progress.failures.values().next().cloned());
         let problem = problems.reduce(|first, second| format!("{first}: {second}"));

@@ -120,7 +120,9 @@ impl Shipper {
         match self.check(history, lineage).await? {
             Found::Foreign => Ok(false),
             Found::Whole(_) => Ok(true),
-            Found::Lacking(_) => Err(ArchiveError::Refused("writes that followed the new base backup are missing from the archive".to_owned())),
+            Found::Lacking(_) => Err(ArchiveError::Refused(
+                "writes that followed the new base backup are missing from the archive".to_owned(),
+            )),
         }
     }
 
@@ -150,7 +152,10 @@ impl Shipper {
             self.progress().note_lack(own.map(|tip| tip.time.max(base.time)));
             return Ok(Found::Lacking(bases));
         };
-        let manifest = async { Manifest::check_readable(history, base).await?; Manifest::get_with_parts(history, base).await };
+        let manifest = async {
+            Manifest::check_readable(history, base).await?;
+            Manifest::get_with_parts(history, base).await
+        };
         let base_bytes = match manifest.await {
             Err(fault @ ArchiveError::Piece { .. }) => {
                 self.progress().note_lack(None);
@@ -160,8 +165,7 @@ impl Shipper {
             manifest => manifest?.size_bytes,
         };
         if self.last_base_time() != Some(base.time)
-            && let Err(error) =
-                self.remember(|lineage| lineage.last_base = Some((self.options.url.clone(), base.time)))
+            && let Err(error) = self.remember(|lineage| lineage.last_base = Some((self.options.url.clone(), base.time)))
         {
             // A full disk must not keep the segments back.
             tracing::warn!(

@@ -204,7 +204,8 @@ impl Tree {
     pub(super) fn candidates(&self) -> Vec<&Node> {
         let has_data = |node: &&Node| node.may_have_data() || node.place().rank != Default::default();
         // A forced promotion can move a server into another line, which ends the line that it came from.
-        let forced = || self.nodes().filter(|it| it.record.reason == Reason::ForcedPromotion).flat_map(|it| it.record.parent);
+        let forced =
+            || self.nodes().filter(|it| it.record.reason == Reason::ForcedPromotion).flat_map(|it| it.record.parent);
         let continues = |node: &&Node| self.is_current(node) && forced().all(|parent| parent.history != node.id);
         let current = || self.nodes().filter(continues).filter(has_data);
         let main: Vec<_> = current().filter(|node| self.may_be_main(node)).collect();

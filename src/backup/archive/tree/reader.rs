@@ -66,8 +66,7 @@ impl TreeReader {
 }
 
 async fn read_folder(known: Folder, history: History) -> Result<(u64, Folder), ArchiveError> {
-    let (keys, promotion) =
-        tokio::join!(history.list(MARKS, None, |key, _| Some(key.to_owned())), history.promotion());
+    let (keys, promotion) = tokio::join!(history.list(MARKS, None, |key, _| Some(key.to_owned())), history.promotion());
     let (keys, mut faults) = (keys?, Vec::new());
     let has = |wanted: &str| keys.iter().any(|key| key == wanted);
     let marks: Vec<_> = keys.iter().filter_map(|key| Mark::parse(key)).collect();
