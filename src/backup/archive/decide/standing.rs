@@ -38,7 +38,10 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
         tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
     let with_cut = |node: &'a Node| {
         let mut branches = ancestry.iter().filter_map(|child| child.record.parent);
-        let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(node.record.start);
+        // A former side branch has brought in earlier writes, which no other history of the line accounts for.
+        let parent = node.record.parent.and_then(|parent| tree.node(parent.history));
+        let start = node.record.start.filter(|_| parent.is_none_or(|parent| parent.place().line == own.place().line));
+        let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(start);
         // Restoring an earlier point in time over the primary discards the later writes on purpose.
         let deliberate = node.folder.claim.as_ref().filter(|claim| claim.record.reason != Reason::Recovery);
         let rolled_back = deliberate.filter(|claim| ancestry.iter().any(|it| it.id == claim.history));

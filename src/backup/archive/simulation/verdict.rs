@@ -94,6 +94,7 @@ fn check_losses(cluster: &Cluster, tree: &Tree, primary: &Host, status: &Status)
     // The server of a side branch reports that its writes are separate, and nobody can know of a deleted backlog.
     let outside_line = (bucket.archived(is_side) | (ledger.deleted & !on_disks)) & !bucket.archived(|id| !is_side(id));
     let stranded = bucket.archived(|id| status.stranded.contains_key(&id));
-    let unreported = ledger.acknowledged & !(primary.data() | stranded | outside_line | ledger.given_up);
-    ensure(unreported == 0, &format!("a loss is not reported: write {}", unreported.trailing_zeros()))
+    let lost = ledger.acknowledged & !(primary.data() | outside_line | ledger.given_up);
+    ensure(lost & !stranded == 0, &format!("a loss is not reported: write {}", (lost & !stranded).trailing_zeros()))?;
+    ensure(status.stranded.values().sum::<u64>() >= u64::from(lost.count_ones()), "the stranded count is too low")
 }
