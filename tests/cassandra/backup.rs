@@ -96,6 +96,7 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     stop(standby);
     let refusal = Server::try_spawn(serve(&keyspace), &keyspace, &dir.path().join("refused.log")).err().unwrap();
     assert!(refusal.contains("the keyspace is a standby"), "{refusal}");
+    expect_refusal(on_cluster(&keyspace).args(["cassandra", "check"]).output().unwrap(), "the keyspace is a standby");
 
     let mut standby = Server::start_on(&keyspace, &[env[0], interval, ("OMBAK_STANDBY_WITHOUT_ATOMIX_MAPS", "true")]);
     assert!(standby.connect().refused(&write(0)).contains("this server is a standby"));

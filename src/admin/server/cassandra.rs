@@ -131,7 +131,8 @@ pub async fn retire_slot(config: &Config, number: u32) -> Result<bool, ServerErr
 /// # Errors
 /// When the configuration names no cluster, or the cluster does not answer.
 pub async fn check_cluster(config: &Config) -> Result<Checked, ServerError> {
-    let store = connect(config).await?;
+    // A standby or a restore may repeat a write, whose index entries the check would have deleted for good.
+    let store = connect_to_complete(config).await?;
     let checked = store.check().await;
     store.leave().await.map_err(ServerError::Cluster)?;
     checked.map_err(ServerError::Cluster)
