@@ -159,7 +159,7 @@ fn what_is_not_supported_or_too_large_is_refused_by_name() {
         ("q", "a_s:/a&b/", "operator &"),
         ("fl", "sum(a_i)", "function"),
         ("sort", "random_1 asc", "RandomSortField"),
-        ("sort", "a_t asc", "tokens"),
+        ("sort", "a_t asc", "tokenized"),
         ("q", &clauses(1025), "too many boolean clauses"),
         ("q", &"(".repeat(100_000), "nested"),
         ("q", &format!("a_s:/{}/", "(".repeat(1000)), "brackets"),

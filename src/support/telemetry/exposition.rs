@@ -166,7 +166,7 @@ mod tests {
         let logins = "# TYPE ombak_logins_total counter\nombak_logins_total{outcome=\"ok\"} 2\n\
                       ombak_logins_total{outcome=\"a \\\"b\\\"\\\\\\n\"} 3\n";
         assert!(text.contains(logins), "{text}");
-        assert!(text.contains("# HELP ombak_panics_total faults"), "{text}");
+        assert!(text.contains("# HELP ombak_panics_total panics"), "{text}");
         assert!(text.contains("\nprocess_cpu_seconds_total 0.25\n"), "{text}");
         for line in ["_bucket{le=\"1\"} 2", "_bucket{le=\"4096\"} 2", "_bucket{le=\"+Inf\"} 3", "_sum 5002", "_count 3"]
         {

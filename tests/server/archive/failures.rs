@@ -31,11 +31,12 @@ fn a_restore_that_has_begun_outlasts_the_retention() {
     wait_until_shipped(&server);
     let mut restore = site.command("restored");
     let restore = restore.args(["restore", "--from-archive", &site.url, "--at", &moment]).stdout(Stdio::null());
-    site.s3.set(Fault::HangsFor("GET", "/parts/"));
-    let mut restore = restore.spawn().unwrap();
+    let slow = site.s3.another_endpoint();
+    slow.set(Fault::HangsFor("GET", "/parts/"));
+    let mut restore = restore.env("OMBAK_ARCHIVE_S3_ENDPOINT", &slow.endpoint).spawn().unwrap();
     wait_until("the base is withdrawn", || !manifest.exists());
     assert!(part.exists());
-    site.s3.set(Fault::None);
+    slow.set(Fault::None);
     assert!(restore.wait().unwrap().success());
     assert_eq!(State::of(&site.start("restored", &[])), State::after(20));
     wait_until("its parts are deleted", || !part.exists());

@@ -78,7 +78,10 @@ fn an_index_follows_an_age_that_goes_back_or_on() {
         let us = (now - Duration::from_hours(hours_ago)).as_micros() as u64;
         let sibling = serde_json::json!({"value": "v", "last_modified_us": us, "indexes": [["n_int", 1]]});
         let line = serde_json::json!({"bucket_type": "aging", "bucket": "b", "key": "k", "siblings": [sibling]});
+        // An import skips objects that have already expired.
+        server.printed(&["bucket-type", "update", "aging", r#"{"props":{"expire_after_ms":"1d"}}"#]);
         crate::export::any_store::imported(&server, line.to_string());
+        server.printed(&["bucket-type", "update", "aging", r#"{"props":{"expire_after_ms":"1h"}}"#]);
         let (_, found) = http_get(server.http.unwrap(), "/types/aging/buckets/b/index/n_int/1", &[]);
         assert_eq!(found.contains(r#""k""#), is_found, "{hours_ago}: {found}");
     }

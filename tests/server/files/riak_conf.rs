@@ -100,7 +100,7 @@ fn what_cannot_be_converted_is_left_out_with_its_reason() {
         ("listener.http.a = 127.0.0.1:2", "listener.https.a = 127.0.0.1:1", "needs tls_certificate_file"),
         ("listener.http.a = 127.0.0.1:1", "listener.http.b = 127.0.0.1:2", "takes one value"),
         ("", "ssl.certfile = $(platform_etc_dir)/cert.pem", "which the file does not set"),
-        ("a = $(b)\nb = $(a)$(a)", "ssl.certfile = $(a)", "circle"),
+        ("a = $(b)\nb = $(a)$(a)", "ssl.certfile = $(a)", "circular"),
         ("", "nodename = a\u{1b}[2J\u{202e}", "the character \\u{1b}"),
         ("", "buckets.default.allow_mult = perhaps", "neither on"),
         ("", "bitcask.expiry = 86400", "lacks a unit"),

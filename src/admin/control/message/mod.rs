@@ -221,7 +221,7 @@ mod tests {
             ("{", "EOF"),
             ("\u{0}\u{1}", "expected value"),
             ("{}", "missing field `version`"),
-            (r#"{"version":2,"body":{"anything":1}}"#, "version 2 is not 1"),
+            (r#"{"version":2,"body":{"anything":1}}"#, "version 2 is not supported"),
             (r#"{"version":1}"#, "missing field `body`"),
             (r#"{"version":1,"body":{"request":"format_disk"}}"#, "unknown variant `format_disk`"),
             (r#"{"version":1,"body":{"request":"bucket_type_status","name":"a","force":1}}"#, "unknown field `force`"),

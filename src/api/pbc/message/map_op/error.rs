@@ -34,7 +34,7 @@ pub enum MapOpDefect {
     #[error(transparent)]
     Undecodable(#[from] prost::DecodeError),
     /// Some parts have the released layout, and others the preview layout.
-    #[error("the operation mixes the released and preview layouts of the MapOp message: use only one layout")]
+    #[error("the operation mixes the released and preview MapOp layouts: use only one layout")]
     MixedLayouts,
     /// An update names no field.
     #[error("an update must specify a field")]
