@@ -189,7 +189,7 @@ async fn a_group_is_split_as_the_runbook_says() {
     }
     assert!(at_primary(&halves[0], "map put m k7 v")["version"].as_u64().unwrap() > last_version);
     let command = whole.command(0);
-    expect_no_member(&mut whole, 0, command, "the group lower has the partitions 1-4 already");
+    expect_no_member(&mut whole, 0, command, "the group lower already owns the partitions 1-4");
 
     // The backup of a member that was not restored does not pass for a whole one either.
     let part = format!("{dump}-lower");
