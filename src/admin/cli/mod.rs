@@ -36,6 +36,7 @@ pub(crate) mod put;
 mod riak_names;
 pub(crate) mod riak_output;
 pub(crate) mod search;
+mod search_query;
 pub(crate) mod security;
 mod serve;
 pub(crate) mod status;

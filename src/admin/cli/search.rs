@@ -7,16 +7,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hyper::{Method, StatusCode};
-use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::{Value as Json, json};
 
-use super::connection::ServerArgs;
 use super::http_client::{Break, HttpClient, lost, refused};
-use super::output::escaped;
+use super::search_query::{HttpArgs, ProblemsArgs, QueryArgs, encoded, shown};
 use super::target::parse_bucket;
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
-use crate::api::json::url_name::segment;
+use crate::admin::config::Effective;
 use crate::domain::key::BucketName;
 use crate::domain::search::{attached_text, bucket_term};
 use crate::support::text_file;
@@ -36,19 +33,12 @@ pub(crate) enum SearchCommand {
     Create(CreateArgs),
     /// Search an index and print the bucket, key and stored fields of each result
     Query(QueryArgs),
+    /// List the objects that are missing from an index or only partly indexed, with the reasons
+    Problems(ProblemsArgs),
     /// List the indexes and their schemas
     List(HttpArgs),
     /// Detach the given buckets and delete the index. The objects are not deleted
     Delete(IndexArgs),
-}
-
-#[derive(Debug, Args)]
-#[command(
-    mut_arg("starttls", |starttls| starttls.hide(true))
-)]
-pub(crate) struct HttpArgs {
-    #[command(flatten)]
-    server: ServerArgs,
 }
 
 #[derive(Debug, Args)]
@@ -72,53 +62,24 @@ pub(crate) struct CreateArgs {
     target: IndexArgs,
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct QueryArgs {
-    /// Name of the index
-    index: String,
-    /// Query in Solr syntax. If the query starts with a minus sign, put `--` before it
-    #[arg(default_value = "*:*")]
-    query: String,
-    /// Field to search when a query term does not specify one
-    #[arg(long, visible_alias = "df", value_name = "NAME")]
-    default_field: Option<String>,
-    /// Sort order, such as 'age_counter desc,name_register asc' [default: score desc]
-    #[arg(long, value_name = "ORDER")]
-    sort: Option<String>,
-    /// Comma-separated list of stored fields to print [default: all]
-    #[arg(long, value_name = "NAMES")]
-    fields: Option<String>,
-    /// Maximum number of results, up to 1000
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    limit: u32,
-    /// Number of results to skip
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    start: u32,
-    /// Print the full JSON response, including the total count and the scores
-    #[arg(long)]
-    json: bool,
-    /// Include each object's value in the JSON output
-    #[arg(long, requires = "json")]
-    values: bool,
-    #[command(flatten)]
-    http: HttpArgs,
-}
-
-pub(crate) async fn run(command: &SearchCommand, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(command: &SearchCommand, effective: &Effective) -> Result<Outcome, CliError> {
     let (http, buckets) = match command {
         SearchCommand::Create(CreateArgs { target, .. }) | SearchCommand::Delete(target) => {
             (&target.http, &target.buckets[..])
         }
-        SearchCommand::Query(QueryArgs { http, .. }) | SearchCommand::List(http) => (http, &[][..]),
+        SearchCommand::Query(QueryArgs { http, .. })
+        | SearchCommand::Problems(ProblemsArgs { http, .. })
+        | SearchCommand::List(http) => (http, &[][..]),
     };
     let buckets: Vec<_> = buckets.iter().map(Bucket::new).collect::<Result<_, _>>()?;
-    let (server, mut outcome) = (http.server.http_server(config).await?, Outcome::default());
+    let (server, mut outcome) = (http.server.http_server(effective).await?, Outcome::default());
     let done = HttpClient::with(&server, async |client| {
         let mut api = Api(client);
         match command {
             SearchCommand::Create(args) => api.create(args, &buckets).await?,
             SearchCommand::Delete(args) => api.delete(&args.index, &buckets).await?,
-            SearchCommand::Query(args) => outcome = api.query(args).await?,
+            SearchCommand::Query(args) => outcome = args.outcome(&api.ask(Method::GET, &args.path(), None).await?),
+            SearchCommand::Problems(args) => outcome = args.outcome(&api.ask(Method::GET, &args.path(), None).await?),
             SearchCommand::List(_) => {
                 let line = |index: &Json| format!("{}\t{}\n", shown(&index["name"]), shown(&index["schema"]));
                 outcome.text = api.indexes().await?.iter().map(line).collect();
@@ -134,14 +95,6 @@ pub(crate) async fn run(command: &SearchCommand, config: &Config) -> Result<Outc
             Err(CliError::failed(format!("HTTP request to {} failed: {reason}", server.address)))
         }
     }
-}
-
-fn encoded(name: impl AsRef<[u8]>) -> String {
-    percent_encode(name.as_ref(), NON_ALPHANUMERIC).to_string()
-}
-
-fn shown(value: &Json) -> String {
-    escaped(value.as_str().map_or_else(|| value.to_string(), Into::into).as_bytes())
 }
 
 struct Bucket {
@@ -305,33 +258,5 @@ impl Api<'_> {
             }
         }
         deleted
-    }
-
-    async fn query(&mut self, args: &QueryArgs) -> Result<Outcome, Break> {
-        let QueryArgs { index, query, limit, start, values, .. } = args;
-        let mut path = format!(
-            "/v1/search/{}?q={}&limit={limit}&start={start}&values={values}",
-            segment(index.as_bytes()),
-            encoded(query)
-        );
-        for (name, value) in [("sort", &args.sort), ("fields", &args.fields), ("default_field", &args.default_field)] {
-            path.extend(value.as_ref().map(|value| format!("&{name}={}", encoded(value))));
-        }
-        let page = self.ask(Method::GET, &path, None).await?;
-        if args.json {
-            return Ok(Outcome::json(&page));
-        }
-        let line = |hit: &Json| {
-            let [bucket_type, bucket, key, fields] = ["type", "bucket", "key", "fields"].map(|name| shown(&hit[name]));
-            format!("{bucket_type}/{bucket}\t{key}\t{fields}\n")
-        };
-        let warning = page["next"]
-            .as_u64()
-            .map(|next| format!("there are {} hits: use --start {next} for the next page", page["total"]));
-        Ok(Outcome {
-            text: page["hits"].as_array().into_iter().flatten().map(line).collect(),
-            warning,
-            ..Outcome::default()
-        })
     }
 }

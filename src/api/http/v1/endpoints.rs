@@ -3,8 +3,9 @@
 use hyper::Method;
 
 use super::parameters::Parameter::{
-    self, After, AfterField, Context, DefaultField, Documents, Etags, Events, Field, Filter, From, IgnoreAbsent, Limit,
-    Prefix, Query, ReturnBody, Since, Sort, Start, StoredFields, Term, To, ValueBytesMax, Values, Wait,
+    self, After, AfterField, Consistent, Context, DefaultField, Documents, Etags, Events, Facet, FacetLimit, Field,
+    Filter, From, IgnoreAbsent, Limit, LimitOrZero, Prefix, Query, ReturnBody, Since, Sort, Start, StoredFields, Term,
+    To, ValueBytesMax, Values, Wait,
 };
 use crate::security::Permission;
 
@@ -18,6 +19,7 @@ pub(super) enum Action {
     Index,
     Changes,
     Search,
+    SearchProblems,
     Props,
     GetMany,
     WriteMany,
@@ -86,7 +88,7 @@ macro_rules! of_key {
     };
 }
 
-pub(super) static ENDPOINTS: [Endpoint; 21] = [
+pub(super) static ENDPOINTS: [Endpoint; 22] = [
     Endpoint {
         action: Action::Document,
         name: "v1_openapi",
@@ -177,7 +179,10 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
             Sort,
             StoredFields,
             Start,
-            Limit,
+            LimitOrZero,
+            Facet,
+            FacetLimit,
+            Consistent,
             Values,
             ValueBytesMax,
             Etags,
@@ -186,6 +191,17 @@ pub(super) static ENDPOINTS: [Endpoint; 21] = [
         body: None,
         answer: Some("SearchPage"),
         summary: "Query a search index",
+    },
+    Endpoint {
+        action: Action::SearchProblems,
+        name: "v1_search_problems",
+        method: Method::GET,
+        path: "/v1/search/{search_index}/problems",
+        need: Need::OnIndex(Permission::SEARCH_QUERY),
+        parameters: &[After, LimitOrZero, Consistent],
+        body: None,
+        answer: Some("IndexingProblems"),
+        summary: "List the objects that are missing from a search index or only partly indexed",
     },
     Endpoint {
         action: Action::Props,

@@ -17,6 +17,7 @@ mod props;
 mod route;
 mod schemas;
 mod search;
+mod search_problems;
 mod status;
 mod values;
 mod watch;
@@ -121,6 +122,7 @@ impl V1 {
             Action::Index => Box::pin(lists::index(call)).await,
             Action::Changes => Box::pin(changes::changes(call)).await,
             Action::Search => Box::pin(search::search(call)).await,
+            Action::SearchProblems => Box::pin(search_problems::list(call)).await,
             Action::Props => props::props(&call),
             Action::GetMany => Box::pin(batches::get(call)).await,
             Action::WriteMany => Box::pin(batches::write(call)).await,

@@ -27,6 +27,7 @@ pub(super) enum Parameter {
     After,
     AfterField,
     Limit,
+    LimitOrZero,
     Field,
     Context,
     ReturnBody,
@@ -47,6 +48,9 @@ pub(super) enum Parameter {
     Sort,
     StoredFields,
     Start,
+    Facet,
+    FacetLimit,
+    Consistent,
 }
 
 impl Parameter {
@@ -54,7 +58,7 @@ impl Parameter {
         match self {
             Self::Prefix => "prefix",
             Self::After | Self::AfterField => "after",
-            Self::Limit => "limit",
+            Self::Limit | Self::LimitOrZero => "limit",
             Self::Field => "field",
             Self::Context => "context",
             Self::ReturnBody => "return_body",
@@ -75,6 +79,9 @@ impl Parameter {
             Self::Sort => "sort",
             Self::StoredFields => "fields",
             Self::Start => "start",
+            Self::Facet => "facet",
+            Self::FacetLimit => "facet_limit",
+            Self::Consistent => "consistent",
         }
     }
 
@@ -84,15 +91,19 @@ impl Parameter {
                              previous response.";
         let text = json!({ "type": "string" });
         let switch = json!({ "type": "boolean", "default": false });
+        let texts = json!({ "type": "array", "items": text });
+        let limit =
+            |min: usize| json!({ "type": "integer", "minimum": min, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT });
         let (schema, description) = match self {
             Self::Prefix => (text, "Return only names that start with this prefix."),
             Self::After => (text, AFTER),
             Self::AfterField => (schema("FieldName"), AFTER),
             Self::Limit => (
-                json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": LIMIT_DEFAULT }),
+                limit(1),
                 "Maximum number of items per page. A page of large items may be shorter, even if it is not the last \
                  page.",
             ),
+            Self::LimitOrZero => (limit(0), "Maximum number of items per page. With 0, only the counts are returned."),
             Self::Field => (
                 json!({ "type": "array", "items": schema("FieldName"), "maxItems": DEPTH_MAX }),
                 "The name of a map field. Repeat the parameter to select a field in a nested map.",
@@ -129,9 +140,12 @@ impl Parameter {
                  existing keys.",
             ),
             Self::Query => {
-                (text, "A query in Solr syntax, such as `age_counter:[18 TO *]`. If omitted, all documents match.")
+                (text, "A query in Solr syntax, such as `age_counter:[18 TO *]`. If empty, all documents match.")
             }
-            Self::Filter => (text, "An additional query that results must match. It does not affect the score."),
+            Self::Filter => (texts, "Additional queries that results must match. They do not affect the score."),
+            Self::Facet => (texts, "Fields whose values are counted over all matches."),
+            Self::FacetLimit => (limit(1), "Maximum number of values per facet. The most frequent are returned."),
+            Self::Consistent => (switch, "Wait until the index contains all acknowledged writes, or fail with 503."),
             Self::DefaultField => (text, "The field to search when a query term does not specify one."),
             Self::Sort => {
                 (text, "The sort order, such as `age_counter desc,name_register asc`. The default is `score desc`.")
@@ -176,6 +190,7 @@ pub(super) struct Parameters {
     pub(super) since: Option<Bytes>,
     pub(super) wait: Duration,
     pub(super) start: usize,
+    pub(super) is_consistent: bool,
     /// Those of a search, under Solr's names.
     pub(super) search: Vec<(&'static str, Bytes)>,
 }
@@ -193,7 +208,8 @@ impl Parameters {
                 let takes = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
                 return Err(refuse(&format!("is unknown; supported parameters: {takes}")));
             };
-            if parameter != Parameter::Field && given.contains(&parameter) {
+            let may_repeat = matches!(parameter, Parameter::Field | Parameter::Filter | Parameter::Facet);
+            if !may_repeat && given.contains(&parameter) {
                 return Err(refuse("appears more than once"));
             }
             given.push(parameter);
@@ -217,6 +233,7 @@ impl Parameters {
                 Parameter::After => read.after = Some(value.clone()),
                 Parameter::AfterField => read.after_field = Some(field()?),
                 Parameter::Limit => read.limit = number(1, LIMIT_MAX)?,
+                Parameter::LimitOrZero => read.limit = number(0, LIMIT_MAX)?,
                 Parameter::Events => read.events = Some(number(1, EVENTS_MAX)?),
                 Parameter::Field if read.path.fields().len() == DEPTH_MAX => {
                     return Err(refuse("is repeated too many times"));
@@ -238,6 +255,9 @@ impl Parameters {
                 Parameter::Query => read.search.push(("q", value.clone())),
                 Parameter::Filter => read.search.push(("fq", value.clone())),
                 Parameter::DefaultField => read.search.push(("df", value.clone())),
+                Parameter::Facet => read.search.push(("facet.field", value.clone())),
+                Parameter::FacetLimit => read.search.push(("facet.limit", number(1, LIMIT_MAX)?.to_string().into())),
+                Parameter::Consistent => read.is_consistent = switch()?,
                 Parameter::Sort => read.search.push(("sort", value.clone())),
                 Parameter::StoredFields => read.search.push(("fl", value.clone())),
             }

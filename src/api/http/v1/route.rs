@@ -73,7 +73,7 @@ impl Route {
             name: ObjectName { bucket, key: named("key") },
             member: named(match endpoint.action {
                 Action::Index => "index",
-                Action::Search => "search_index",
+                Action::Search | Action::SearchProblems => "search_index",
                 _ => "member",
             }),
         }))

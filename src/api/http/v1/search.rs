@@ -3,8 +3,9 @@
 use std::io::{self, Write};
 
 use hyper::StatusCode;
+use serde_json::{Value as Json, json};
 
-use super::call::{Call, require};
+use super::call::{Call, Shared, require};
 use super::endpoints::READ;
 use super::lists::PAGE_BYTES_MAX;
 use super::parameters::Parameters;
@@ -13,9 +14,12 @@ use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::api::json::text::push_bytes;
 use crate::domain::key::ObjectName;
-use crate::search::solr::answer::separated;
+use crate::search::solr::answer::{FacetCounts, separated, write_json_value};
+use crate::search::solr::query::Target;
+use crate::search::solr::request::Dialect;
+use crate::search::solr::value::Scalar;
 use crate::search::solr::{Answer, request};
-use crate::search::{Output, SearchError};
+use crate::search::{Output, Search, SearchError};
 
 /// JavaScript cannot hold larger integers.
 const INTEGER_MAX: u64 = (1 << 53) - 1;
@@ -26,15 +30,28 @@ struct Page {
     hits: Vec<(ObjectName, usize)>,
 }
 
-pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> {
-    let shared = &call.api.shared;
+/// Returns the search handle. With `consistent=true`, first waits until the index contains all acknowledged writes.
+pub(super) async fn ready_search<'a>(
+    shared: &'a Shared,
+    index: &[u8],
+    asked: &Parameters,
+) -> Result<&'a Search, Problem> {
     let search = shared
         .search
         .as_ref()
         .ok_or_else(|| Problem::new(Code::DISABLED, "search is disabled: see the `search` configuration key"))?;
-    let parameters = solr_parameters(&call.parameters)?;
+    if asked.is_consistent {
+        search.wait_for_writes(index).await?;
+    }
+    Ok(search)
+}
+
+pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> {
+    let (shared, parameters) = (&call.api.shared, solr_parameters(&call.parameters)?);
+    let search = ready_search(shared, call.member, &call.parameters).await?;
+    let bytes_max = shared.service.reply_size_bytes_max;
     let (mut json, Page { total, mut hits }) =
-        search.query(call.member, &parameters, shared.service.reply_size_bytes_max, call.receipt, write_hits).await?;
+        search.query(call.member, &parameters, Dialect::Checked, bytes_max, call.receipt, write_hits).await?;
     if call.parameters.values {
         let (objects, count) = objects(&mut call, &hits, json.len()).await?;
         hits.truncate(count);
@@ -42,27 +59,62 @@ pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> 
         json.extend(b"],\"objects\":[");
         json.extend(objects);
     }
-    let next = Some((call.parameters.start + hits.len()) as u64).filter(|next| *next < total);
-    json.extend(format!("],\"next\":{}}}\n", serde_json::json!(next)).bytes());
+    let next =
+        Some((call.parameters.start + hits.len()) as u64).filter(|next| *next < total && call.parameters.limit > 0);
+    json.extend(format!("],\"next\":{}}}\n", json!(next)).bytes());
     json.shrink_to_fit();
     Ok(response::json(StatusCode::OK, json))
 }
 
 fn solr_parameters(asked: &Parameters) -> Result<Vec<(String, String)>, SearchError> {
-    let given = asked.search.iter().cloned();
-    let lacks = |wanted| asked.search.iter().all(|(name, _)| *name != wanted);
+    // An HTML form sends its empty inputs too. They count as omitted.
+    let given = asked.search.iter().filter(|(_, value)| !value.trim_ascii().is_empty());
+    let lacks = |wanted| given.clone().all(|(name, _)| *name != wanted);
     let defaults = [("q", "*:*"), ("fl", "*")]
         .into_iter()
         .filter(|(name, _)| lacks(*name))
         .map(|(name, value)| (name, value.into()));
     let page =
         [("fl", "score".into()), ("start", asked.start.to_string().into()), ("rows", asked.limit.to_string().into())];
-    Ok(request::parameters(given.chain(defaults).chain(page))?)
+    let facets = [("facet", (!lacks("facet.field")).to_string().into()), ("facet.mincount", "1".into())];
+    Ok(request::parameters(given.clone().cloned().chain(defaults).chain(page).chain(facets))?)
+}
+
+/// Writes the members that describe the whole result rather than one page.
+fn write_summary(answer: &Answer, out: &mut Output) -> io::Result<()> {
+    write!(out, r#"{{"total":{}"#, answer.found)?;
+    let (missing, incomplete) = (answer.problems.missing, answer.problems.incomplete);
+    if missing > 0 || incomplete > 0 {
+        write!(out, r#","missing":{missing},"incomplete":{incomplete}"#)?;
+    }
+    if !answer.warnings.is_empty() {
+        let warnings =
+            answer.warnings.iter().map(|warning| json!({ "code": warning.code, "message": warning.message }));
+        write!(out, r#","warnings":{}"#, warnings.collect::<Json>())?;
+    }
+    answer.facets.as_ref().map_or(Ok(()), |facets| write_facets(answer, facets, out))
+}
+
+fn write_facets(answer: &Answer, facets: &FacetCounts, out: &mut Output) -> io::Result<()> {
+    out.write_all(br#","facets":{"#)?;
+    separated(out, &facets.fields, |out, (name, counts)| {
+        let scalar = Target::named(&answer.schema, name).map_or(Scalar::Str, |target| target.scalar);
+        write!(out, "{}:[", json!(name))?;
+        let counts = counts.iter().filter_map(|(value, count)| Some((value.as_ref()?, count)));
+        separated(out, counts, |out, (value, count)| {
+            out.write_all(br#"{"value":"#)?;
+            write_json_value(out, scalar, value, INTEGER_MAX)?;
+            write!(out, r#","count":{count}}}"#)
+        })?;
+        out.write_all(b"]")
+    })?;
+    out.write_all(b"}")
 }
 
 /// Writes the beginning of the answer. The list of hits stays open.
 fn write_hits(answer: &Answer, out: &mut Output) -> io::Result<Page> {
-    write!(out, r#"{{"total":{},"hits":["#, answer.found)?;
+    write_summary(answer, out)?;
+    out.write_all(br#","hits":["#)?;
     let mut hits = Vec::new();
     for hit in &answer.hits {
         let mut head = if hits.is_empty() { Vec::new() } else { b",".to_vec() };

@@ -3,10 +3,12 @@
 use std::ops::Bound;
 use std::time::Duration;
 
-use super::pattern;
 use super::tree::{Condition, Occur, Query, Slot, Target};
+use super::{mistakes, pattern};
 use crate::search::solr::error::QueryError;
+use crate::search::solr::request::Dialect;
 use crate::search::solr::schema::{Field, Text};
+use crate::search::solr::value::Scalar;
 
 const SIZE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const NODE_BYTES: usize = 128;
@@ -26,6 +28,7 @@ impl Size {
 pub(super) struct Conditions<'a> {
     pub(super) field: &'a Field,
     pub(super) target: Target,
+    pub(super) dialect: Dialect,
     pub(super) now: Duration,
     pub(super) size: &'a mut Size,
 }
@@ -105,17 +108,23 @@ impl Conditions<'_> {
 
     fn normalize(&mut self, value: &str) -> Result<String, QueryError> {
         self.count(value)?;
-        Ok(self.field.text().map_or_else(|| value.into(), |text| text.multi_term.normalize(value)))
+        Ok(self.field.normalize(value))
     }
 
     fn term(&mut self, value: &str) -> Result<String, QueryError> {
-        let scalar = self.target.scalar;
-        scalar.term(&self.normalize(value)?, self.now).map(Into::into).ok_or_else(|| scalar.invalid(value))
+        let (scalar, is_checked) = (self.target.scalar, self.dialect == Dialect::Checked);
+        let value =
+            if is_checked && scalar == Scalar::Bool { mistakes::boolean(&self.target.name, value)? } else { value };
+        scalar.term(&self.normalize(value)?, self.now).map(Into::into).ok_or_else(|| {
+            let error = scalar.invalid(value);
+            if is_checked { mistakes::invalid_value(error, &self.target.name, value) } else { error }
+        })
     }
 
     fn slots(&mut self, text: &Text, value: &str) -> Result<Vec<Slot>, QueryError> {
         let mut slots: Vec<Slot> = Vec::new();
-        text.query.tokens(value, |position, token| {
+        let error = |reason: &str| QueryError(reason.into());
+        text.query.tokens(value, error, |position, token| {
             match slots.last_mut() {
                 Some(slot) if slot.position == position => slot.terms.push(token.into()),
                 _ => slots.push(Slot { position, terms: vec![token.into()] }),

@@ -2,9 +2,13 @@
 
 mod conditions;
 mod lexer;
+mod mistakes;
 mod parser;
 mod pattern;
+mod review;
 mod tree;
 
+pub(crate) use self::mistakes::Warning;
 pub(crate) use self::parser::Parser;
+pub(crate) use self::review::SUGGESTED_NAME_BYTES_MAX;
 pub(crate) use self::tree::{Condition, Occur, Query, Slot, Target};

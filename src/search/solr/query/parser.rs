@@ -4,10 +4,13 @@ use std::ops::Bound;
 
 use super::conditions::{Conditions, Size};
 use super::lexer::{Lexer, Token, first_wildcard};
+use super::mistakes::{self, Operators, Warning};
+use super::review::{Review, Usage};
 use super::tree::{Occur, Query, Target};
 use crate::search::solr::error::QueryError;
-use crate::search::solr::request::Request;
+use crate::search::solr::request::{Dialect, Request};
 use crate::search::solr::schema::Schema;
+use crate::search::solr::value::Scalar;
 
 /// Solr's limit for one list.
 const CLAUSES_MAX: usize = 1024;
@@ -20,13 +23,32 @@ pub(crate) struct Parser<'a> {
     /// What a clause is without an operator.
     unmarked: Occur,
     size: Size,
+    /// Present only during [`review`](Self::review).
+    review: Option<Review>,
 }
 
 impl<'a> Parser<'a> {
     pub(crate) fn new(schema: &'a Schema, request: &'a Request) -> Self {
         let unmarked =
             if request.requires_all.unwrap_or(schema.requires_all) { Occur::Required } else { Occur::Optional };
-        Self { schema, request, unmarked, size: Size::default() }
+        Self { schema, request, unmarked, size: Size::default(), review: None }
+    }
+
+    /// Parses the request only to collect its warnings and the fields that it uses.
+    pub(crate) fn review(mut self) -> Result<Review, QueryError> {
+        self.review = Some(Review::new(self.schema, self.request));
+        if self.filtered_query()?.has_negative_group() {
+            self.warn(|| Some(Warning::negative_group()));
+        }
+        Ok(self.review.unwrap_or_default())
+    }
+
+    fn warn(&mut self, warning: impl FnOnce() -> Option<Warning>) {
+        if let Some(review) = &mut self.review
+            && let Some(warning) = warning()
+        {
+            review.warn(warning);
+        }
     }
 
     /// The request's query together with its filters, which add nothing to a score.
@@ -58,6 +80,7 @@ impl<'a> Parser<'a> {
         }
         let mut clauses: Vec<(Occur, Query)> = Vec::new();
         let (mut is_first, mut begins_unmarked) = (true, false);
+        let mut operators = Operators::default();
         while is_first || !matches!(lexer.token, Token::Close | Token::End) {
             let conjunction =
                 if !is_first && matches!(lexer.token, Token::And | Token::Or) { Some(lexer.advance()?) } else { None };
@@ -71,6 +94,7 @@ impl<'a> Parser<'a> {
                 *last = joined;
             }
             let mark = if matches!(lexer.token, Token::Plus | Token::Not) { Some(lexer.advance()?) } else { None };
+            operators.add(conjunction, mark, self.unmarked == Occur::Required);
             let occur = match mark {
                 Some(Token::Not) => Occur::Forbidden,
                 Some(_) => joined.unwrap_or(Occur::Required),
@@ -85,6 +109,7 @@ impl<'a> Parser<'a> {
             }
             is_first = false;
         }
+        self.warn(|| operators.warning());
         Ok(match clauses.len() {
             0 => None,
             1 if begins_unmarked => clauses.pop().map(|(_, query)| query),
@@ -101,6 +126,9 @@ impl<'a> Parser<'a> {
         let own_field = field_name(lexer)?;
         let field = own_field.as_deref().or(field);
         self.size.add(field.map_or(0, str::len))?;
+        if let (None, Token::Word(word)) = (&own_field, lexer.token) {
+            self.warn(|| Warning::literal_word(word));
+        }
         let (query, boost) = match lexer.token {
             Token::Open => {
                 lexer.advance()?;
@@ -137,7 +165,13 @@ impl<'a> Parser<'a> {
     ) -> Result<Option<Query>, QueryError> {
         let Some(name) = field.or(self.request.default_field.as_deref()).or(self.schema.default_field.as_deref())
         else {
-            return Err(QueryError("no field name specified in query and no default specified via 'df' param".into()));
+            return match self.request.dialect {
+                Dialect::Checked if token == Token::Wildcard("*") => Ok(Some(Query::All)),
+                Dialect::Checked => Err(mistakes::missing_field(token)),
+                Dialect::Solr => {
+                    Err(QueryError("no field name specified in query and no default specified via 'df' param".into()))
+                }
+            };
         };
         if token == Token::Wildcard("*") && matches!(field, None | Some("*")) {
             return Ok(Some(Query::All));
@@ -145,9 +179,24 @@ impl<'a> Parser<'a> {
         if matches!(name, "_query_" | "_val_") {
             return Err(QueryError::unsupported(name));
         }
+        if let Some(review) = &mut self.review {
+            review.add_field(self.schema, name, Usage::Searched);
+            // An undefined field is reported later, when the index can suggest another name.
+            let Some(field) = self.schema.field(name) else { return Ok(Some(Query::Nothing)) };
+            match (field.scalar(), is_pattern(token, distance.is_some())) {
+                (Scalar::Bool, true) => return Err(mistakes::not_boolean(name, "a pattern or fuzzy term")),
+                (scalar, true) if scalar.is_numeric() => review.warn(Warning::numeric_pattern(name)),
+                _ => {}
+            }
+        }
         let field = self.schema.searchable(name)?;
-        let mut on =
-            Conditions { field, target: Target::new(name, field), now: self.request.now, size: &mut self.size };
+        let mut on = Conditions {
+            field,
+            target: Target::new(name, field),
+            dialect: self.request.dialect,
+            now: self.request.now,
+            size: &mut self.size,
+        };
         let unescaped = |bound| match bound {
             Bound::Included(text) => lexer.unescape(text).map(Bound::Included),
             Bound::Excluded(text) => lexer.unescape(text).map(Bound::Excluded),
@@ -171,6 +220,16 @@ impl<'a> Parser<'a> {
             (Token::Range(lower, upper), _) => on.range(unescaped(lower)?, unescaped(upper)?)?,
             _ => return Err(lexer.unexpected()),
         }))
+    }
+}
+
+/// Whether a term matches values by their spelling.
+fn is_pattern(token: Token<'_>, has_tilde: bool) -> bool {
+    match token {
+        Token::Wildcard(text) => text != "*",
+        Token::Regex(text) => text != ".*",
+        Token::Word(_) => has_tilde,
+        _ => false,
     }
 }
 

@@ -17,6 +17,20 @@ pub(crate) enum Query {
     Boost(Box<Query>, f32),
 }
 
+impl Query {
+    /// Whether any list of clauses has only forbidden ones, and so matches nothing.
+    pub(super) fn has_negative_group(&self) -> bool {
+        match self {
+            Self::Boost(query, _) => query.has_negative_group(),
+            Self::Clauses(clauses) => {
+                clauses.iter().all(|(occur, _)| *occur == Occur::Forbidden)
+                    || clauses.iter().any(|(_, query)| query.has_negative_group())
+            }
+            _ => false,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Occur {
     Required,

@@ -18,7 +18,7 @@ fn permission_of(operation: &str) -> Option<&str> {
         "buckets" => Some("list_buckets"),
         "keys" | "changes" => Some("list_keys"),
         "index" => Some("index"),
-        "search" => Some("query"),
+        "search" | "search_problems" => Some("query"),
         "props" => Some("get_bucket"),
         "get" | "get_many" | "value" | "fields" | "members" | "member" | "count" | "watch" => Some("get"),
         "put" | "update" | "write_many" => Some("put"),
@@ -57,7 +57,7 @@ fn operations(server: &Server) -> Vec<[String; 4]> {
             ]);
         }
     }
-    assert_eq!(operations.len(), 21);
+    assert_eq!(operations.len(), 22);
     operations
 }
 

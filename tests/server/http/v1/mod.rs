@@ -3,6 +3,7 @@
 mod access;
 mod any_store;
 mod applications;
+mod search;
 mod watch;
 
 use serde_json::json;

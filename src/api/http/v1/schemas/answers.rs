@@ -33,14 +33,7 @@ pub(super) fn schemas() -> Named {
     let keys = object(json!({ "keys": list(bytes()), "objects": items(), "next": next() }), &["objects"]);
     let hits = json!({ "keys": list(bytes()), "terms": list(bytes()), "objects": items(), "next": next_of(text()) });
     let result = object(json!({ "key": bytes(), "status": count(), "error": schema("Problem") }), &["error"]);
-    let search_hit = json!({ "type": bytes(), "bucket": bytes(), "key": bytes(), "score": of_type("number"), "fields": of_type("object") });
-    let next_start =
-        described("Pass this value as `start` to get the next page. Null on the last page.", or_null(count()));
-    let search_page =
-        json!({ "total": count(), "hits": list(schema("SearchHit")), "objects": items(), "next": next_start });
     vec![
-        ("SearchHit", all(search_hit)),
-        ("SearchPage", object(search_page, &["objects"])),
         ("Status", all(status)),
         ("Types", all(json!({ "types": list(bucket_type), "next": next() }))),
         ("Buckets", all(json!({ "buckets": list(bytes()), "next": next() }))),

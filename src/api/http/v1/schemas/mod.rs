@@ -10,6 +10,7 @@
 mod answers;
 mod forms;
 mod requests;
+mod search;
 mod values;
 
 use serde_json::Value as Json;
@@ -19,5 +20,8 @@ pub(super) use self::values::PLAIN;
 
 /// A batch may have `items_max` items.
 pub(super) fn schemas(items_max: usize) -> Json {
-    [values::schemas(), answers::schemas(), requests::schemas(items_max)].into_iter().flatten().collect()
+    [values::schemas(), answers::schemas(), search::schemas(), requests::schemas(items_max)]
+        .into_iter()
+        .flatten()
+        .collect()
 }

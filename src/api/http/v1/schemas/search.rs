@@ -1,0 +1,41 @@
+//! The schemas of search results and indexing problems.
+
+use serde_json::json;
+
+use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema};
+
+pub(super) fn schemas() -> Named {
+    let (bytes, text) = (|| schema("Bytes"), || of_type("string"));
+    let count = || json!({ "type": "integer", "minimum": 0 });
+    let missing = described("The number of objects that could not be indexed, in the whole index.", count());
+    let incomplete = described("The number of objects that are only partly indexed, in the whole index.", count());
+    let hit = json!({
+        "type": bytes(), "bucket": bytes(), "key": bytes(), "score": of_type("number"), "fields": of_type("object"),
+    });
+    let value = any_of([text(), of_type("number"), of_type("boolean")]);
+    let facets = json!({ "type": "object", "additionalProperties": list(schema("FacetCount")) });
+    let page = json!({
+        "total": count(), "missing": missing, "incomplete": incomplete,
+        "warnings": described("Probable mistakes in the request. Omitted if empty.", list(schema("SearchWarning"))),
+        "facets": described("The most frequent values of each `facet` field among all matches.", facets),
+        "hits": list(schema("SearchHit")), "objects": list(schema("Item")),
+        "next": described("Pass this value as `start` to get the next page. Null on the last page.", or_null(count())),
+    });
+    let page = object(page, &["missing", "incomplete", "warnings", "facets", "objects"]);
+    let problem = json!({
+        "type": bytes(), "bucket": bytes(), "key": bytes(),
+        "state": { "enum": ["missing", "incomplete"] }, "reasons": list(text()),
+    });
+    let problems = json!({
+        "missing": missing, "incomplete": incomplete, "objects": list(schema("IndexingProblem")),
+        "next": described("Pass this value as `after` to get the next page. Null on the last page.", or_null(text())),
+    });
+    vec![
+        ("SearchHit", all(hit)),
+        ("SearchWarning", all(json!({ "code": text(), "message": text() }))),
+        ("FacetCount", all(json!({ "value": value, "count": count() }))),
+        ("SearchPage", described("Search results. `missing` and `incomplete` are omitted if both are 0.", page)),
+        ("IndexingProblem", all(problem)),
+        ("IndexingProblems", all(problems)),
+    ]
+}

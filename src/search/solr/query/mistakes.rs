@@ -1,0 +1,149 @@
+//! Explains common mistakes in the syntax of a query. Solr accepts most of them silently.
+
+use super::lexer::Token;
+use crate::search::solr::error::{QueryError, excerpt};
+
+const TRUE_WORDS: [&str; 8] = ["true", "on", "yes", "enable", "enabled", "1", "t", "y"];
+const FALSE_WORDS: [&str; 8] = ["false", "off", "no", "disable", "disabled", "0", "f", "n"];
+const COMPARISON_SIGNS: [char; 4] = ['<', '>', '=', '!'];
+
+/// A valid query probably does not mean what its author intended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Warning {
+    pub(crate) code: &'static str,
+    pub(crate) message: String,
+}
+
+impl Warning {
+    pub(super) fn numeric_pattern(field: &str) -> Self {
+        let message = format!(
+            "the field '{}' contains numbers or dates, so a pattern or fuzzy term matches nothing: use a range, as in \
+             [10 TO 19]",
+            excerpt(field)
+        );
+        Self { code: "numeric_pattern", message }
+    }
+
+    pub(super) fn negative_group() -> Self {
+        let message =
+            "parentheses that contain only negated clauses match nothing: write (*:* NOT b) instead of (NOT b)";
+        Self { code: "negation", message: message.into() }
+    }
+
+    /// For a word that is searched as text, although it looks like an operator or a comparison.
+    pub(super) fn literal_word(word: &str) -> Option<Self> {
+        let advice = correction(word)?;
+        Some(Self { code: "literal_operator", message: format!("'{}' is searched as text: {advice}", excerpt(word)) })
+    }
+}
+
+/// The operators in one list of clauses.
+#[derive(Default)]
+pub(super) struct Operators {
+    has_and: bool,
+    has_or: bool,
+    has_implicit_or: bool,
+    has_negated_alternative: bool,
+    /// `None` before the first clause.
+    is_last_negated: Option<bool>,
+}
+
+impl Operators {
+    /// Records the tokens that precede a clause. `requires_all` is true if the default operator is `AND`.
+    pub(super) fn add(&mut self, conjunction: Option<Token<'_>>, mark: Option<Token<'_>>, requires_all: bool) {
+        let is_negated = mark == Some(Token::Not);
+        let Some(was_negated) = self.is_last_negated.replace(is_negated) else { return };
+        match conjunction {
+            Some(Token::And) => self.has_and = true,
+            Some(_) => {
+                self.has_or = true;
+                self.has_negated_alternative |= is_negated || was_negated;
+            }
+            None if mark.is_some() || was_negated => {}
+            None if requires_all => self.has_and = true,
+            None => self.has_implicit_or = true,
+        }
+    }
+
+    pub(super) fn warning(&self) -> Option<Warning> {
+        let (code, message) = if self.has_and && self.has_or {
+            (
+                "mixed_operators",
+                "AND and OR are mixed without parentheses, and neither takes precedence: write (a AND b) OR c, or a \
+                 AND (b OR c)",
+            )
+        } else if self.has_and && self.has_implicit_or {
+            (
+                "mixed_operators",
+                "AND is mixed with clauses that have no operator between them: add the missing operator, and use \
+                 parentheses if it is OR",
+            )
+        } else if self.has_negated_alternative {
+            ("negation", "a OR NOT b finds the same objects as a AND NOT b: write a OR (*:* NOT b)")
+        } else {
+            return None;
+        };
+        Some(Warning { code, message: message.into() })
+    }
+}
+
+/// Translates a common word for the state of a flag to `true` or `false`.
+pub(super) fn boolean(field: &str, word: &str) -> Result<&'static str, QueryError> {
+    let is_in = |words: &[&str]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
+    match (is_in(&TRUE_WORDS), is_in(&FALSE_WORDS)) {
+        (true, _) => Ok("true"),
+        (_, true) => Ok("false"),
+        _ => Err(not_boolean(field, &format!("'{}'", excerpt(word)))),
+    }
+}
+
+pub(super) fn not_boolean(field: &str, found: &str) -> QueryError {
+    QueryError(format!("the field '{}' is a flag or boolean: use true or false instead of {found}", excerpt(field)))
+}
+
+/// The error for a term without a field, if there is no default field.
+pub(super) fn missing_field(token: Token<'_>) -> QueryError {
+    let term = match token {
+        Token::Word(text) | Token::Wildcard(text) => excerpt(text),
+        Token::Quoted(text) => format!("\"{}\"", excerpt(text)),
+        Token::Regex(text) => format!("/{}/", excerpt(text)),
+        _ => "[... TO ...]".to_owned(),
+    };
+    let advice = matches!(token, Token::Word(_) | Token::Wildcard(_)).then(|| correction(&term)).flatten();
+    let advice = advice.as_deref().unwrap_or(r#"write FIELD:VALUE, FIELD:"several words" or FIELD:[LOW TO HIGH]"#);
+    QueryError(format!("no field name is specified for '{term}': {advice}"))
+}
+
+/// Adds the correct form to the error for a clause such as `age_counter:>5`.
+pub(super) fn invalid_value(error: QueryError, field: &str, value: &str) -> QueryError {
+    match comparison(field, value) {
+        Some(advice) => QueryError(format!("{error}: {advice}")),
+        None => error,
+    }
+}
+
+/// Advice for a word that is an operator or a comparison in other query languages.
+fn correction(word: &str) -> Option<String> {
+    if let Some(operator) = ["AND", "OR", "NOT"].into_iter().find(|operator| operator.eq_ignore_ascii_case(word)) {
+        return Some(format!("write the operator in uppercase, as {operator}"));
+    }
+    let (field, rest) = word.split_at(word.find(COMPARISON_SIGNS)?);
+    comparison(if field.is_empty() { "FIELD" } else { field }, rest)
+}
+
+/// Translates a condition such as `>=5` to Solr's syntax.
+fn comparison(field: &str, condition: &str) -> Option<String> {
+    let value = condition.trim_start_matches(COMPARISON_SIGNS);
+    let sign = condition.strip_suffix(value)?;
+    let (field, value) = (excerpt(field), excerpt(if value.is_empty() { "VALUE" } else { value }));
+    let escape = if value.starts_with('-') { "\\" } else { "" };
+    Some(match sign {
+        "=" | "==" => format!("write {field}:{escape}{value}"),
+        "!=" | "<>" => format!("write -{field}:{escape}{value}"),
+        ">" => format!("write {field}:{{{value} TO *]"),
+        ">=" => format!("write {field}:[{value} TO *]"),
+        "<" => format!("write {field}:[* TO {value}}}"),
+        "<=" => format!("write {field}:[* TO {value}]"),
+        _ => return None,
+    })
+}

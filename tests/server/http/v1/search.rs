@@ -1,0 +1,169 @@
+//! Search warnings, facets and indexing problems, in `/v1` and in `ombak search`.
+
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value as Json, json};
+
+use crate::support::{Server, http_get, text};
+use crate::v1::{Client, key};
+
+/// Starts a server with three maps in the index `i`.
+fn start() -> Server {
+    let server = Server::start();
+    let mut client = Client::of(&server);
+    for (name, score, is_ok) in [("Ann", 3, true), ("Bo", 3, false), ("Cy", 1_i64 << 60, true)] {
+        let home = json!({ "update": { "city_register": "Ubud" } });
+        let fields = json!({ "name_register": name, "score_counter": score, "ok_flag": is_ok, "home_map": home });
+        client.write("POST", &key("maps", name), json!({ "update": fields }));
+    }
+    server.printed(&["search", "create", "i", "maps/b"]);
+    server
+}
+
+fn get(server: &Server, path: &str) -> Json {
+    serde_json::from_str(&http_get(server.http.unwrap(), path, &[]).1).unwrap()
+}
+
+/// `request` is a query, optionally followed by `&` and further parameters.
+fn search(server: &Server, request: &str) -> Json {
+    let (query, rest) = request.split_at(request.find('&').unwrap_or(request.len()));
+    get(server, &format!("/v1/search/i?q={}{rest}", utf8_percent_encode(query, NON_ALPHANUMERIC)))
+}
+
+#[test]
+fn v1_understands_flag_words_and_empty_queries_while_riak_routes_follow_solr() {
+    let server = start();
+    for (words, total) in [("true on YES enable Enabled 1 \"on\"", 2), ("false Off no disable disabled 0", 1)] {
+        for word in words.split(' ') {
+            assert_eq!(search(&server, &format!("ok_flag:{word}"))["total"], total, "{word}");
+        }
+    }
+    assert_eq!(search(&server, "&filter=ok_flag:on")["total"], 2);
+    for request in ["", " ", "*", "ok_flag:*", "ok_flag:[off TO on]", "&filter=&sort=&fields=&default_field=&facet="] {
+        assert_eq!(search(&server, request), get(&server, "/v1/search/i"), "{request}");
+    }
+    for (query, total) in [("ok_flag:on", 1), ("ok_flag:maybe", 1), ("", 0)] {
+        assert_eq!(get(&server, &format!("/search/query/i?wt=json&q={query}"))["response"]["numFound"], total);
+    }
+}
+
+#[test]
+fn errors_show_the_correct_form() {
+    let server = start();
+    for (request, expected) in [
+        ("ok_flag:maybe", "use true or false instead of 'maybe'"),
+        ("ok_flag:tr*", "use true or false instead of a pattern"),
+        ("Ann", "for 'Ann': write FIELD:VALUE"),
+        ("name_register:Ann Lee", "for 'Lee': write FIELD:VALUE, FIELD:\"several words\""),
+        ("score_counter>5", "write score_counter:{5 TO *]"),
+        ("score_counter:<=5", "write score_counter:[* TO 5]"),
+        ("score_counter!=-5", "write -score_counter:\\-5"),
+        ("name_register=Cy", "write name_register:Cy"),
+        ("ok_flag:on and name_register:Cy", "for 'and': write the operator in uppercase, as AND"),
+        ("&sort=name+asc", "'name' is not indexed: did you mean 'name_register'?"),
+    ] {
+        let problem = search(&server, request);
+        assert_eq!(problem["status"], 422, "{request}: {problem}");
+        assert!(problem["detail"].as_str().unwrap().contains(expected), "{request}: {problem}");
+    }
+}
+
+#[test]
+fn unknown_fields_get_a_warning_with_the_nearest_name() {
+    let server = start();
+    for (request, ending) in [
+        ("name:Ann", "the field 'name' is not indexed: did you mean 'name_register'?"),
+        ("name_regster:Ann", "'name_register'?"),
+        ("-nme:Ann", "'name_register'?"),
+        ("Name_set:(Ann Bo)", "no indexed object has the field 'Name_set': did you mean 'name_register'?"),
+        ("home.city:Ubud", "'home_map.city_register'?"),
+        ("key:Ann", "'_yz_rk'?"),
+        ("_yz_key:Ann", "'_yz_rk'?"),
+        ("age:31", "'age_i' for an integer"),
+        ("zip_register:1", "no indexed object has the field 'zip_register'"),
+        ("Ann&default_field=name", "'name_register'?"),
+        ("&filter=ok:on", "'ok_flag'?"),
+        ("&facet=ok", "'ok_flag'?"),
+        ("&fields=ok", "'ok_flag'?"),
+        ("&sort=scor_counter+desc", "'score_counter'?"),
+    ] {
+        let warnings = &search(&server, request)["warnings"];
+        assert_eq!(json!([warnings[0]["code"], warnings[1]]), json!(["unknown_field", null]), "{request}");
+        assert!(warnings[0]["message"].as_str().unwrap().ends_with(ending), "{request}: {warnings}");
+    }
+    let many: String = (0..30).map(|number| format!("f{number}:x ")).collect();
+    assert_eq!(search(&server, &many)["warnings"].as_array().unwrap().len(), 10);
+}
+
+#[test]
+fn only_misleading_syntax_gets_a_warning() {
+    let server = start();
+    for (query, code) in [
+        ("a AND b OR c", Some("mixed_operators")),
+        ("a OR (b OR c AND d)", Some("mixed_operators")),
+        ("a AND b c", Some("mixed_operators")),
+        ("a AND (NOT b)", Some("negation")),
+        ("a OR NOT b", Some("negation")),
+        ("a and b", Some("literal_operator")),
+        ("score_counter>5", Some("literal_operator")),
+        ("score_counter:3*", Some("numeric_pattern")),
+        ("(a AND b) OR c d", None),
+        ("a AND b NOT c", None),
+        ("a OR (*:* NOT b)", None),
+        ("(NOT b)", None),
+        ("name_register:or name_register:a=b \"and\" score_counter:* _yz_err:1&sort=score+desc&fields=*_x", None),
+    ] {
+        let page = search(&server, &format!("{query}&default_field=name_register"));
+        assert!(page["total"].is_u64(), "{query}: {page}");
+        assert_eq!(page["warnings"][0]["code"].as_str(), code, "{query}: {page}");
+    }
+}
+
+#[test]
+fn facets_count_all_matches_of_all_filters() {
+    let server = start();
+    let facets = json!({
+        "ok_flag": [{ "value": true, "count": 2 }, { "value": false, "count": 1 }],
+        "score_counter": [{ "value": 3, "count": 2 }, { "value": "1152921504606846976", "count": 1 }],
+        "name_register": [{ "value": "Ann", "count": 1 }, { "value": "Bo", "count": 1 }],
+    });
+    let page =
+        search(&server, "&limit=0&values=true&facet=ok_flag&facet=score_counter&facet=name_register&facet_limit=2");
+    assert_eq!(page, json!({ "total": 3, "facets": facets, "hits": [], "objects": [], "next": null }));
+
+    let command = "search query i --limit 0 --filter ok_flag:on --filter score_counter:3 --facet name_register";
+    assert_eq!(server.printed(&command.split(' ').collect::<Vec<_>>()), "1\n\nname_register\tAnn\t1\n");
+}
+
+#[test]
+fn indexing_problems_are_counted_and_listed_until_they_are_fixed() {
+    let server = start();
+    let mut client = Client::of(&server);
+    assert_eq!(server.printed(&["search", "problems", "i"]), "");
+    for name in ["Ann", "Bo"] {
+        client.write("POST", &key("maps", name), json!({ "update": { "photo_register": { "base64": "/w==" } } }));
+    }
+    let page = search(&server, "&consistent=true");
+    assert_eq!(json!([page["total"], page["missing"], page["incomplete"]]), json!([3, 0, 2]));
+    let first = client.get("/v1/search/i/problems?limit=1");
+    let last = client.get(&format!("/v1/search/i/problems?after={}", first["next"].as_str().unwrap()));
+    assert_eq!(
+        json!([first["objects"][0]["key"], last["objects"][0]["key"], last["next"]]),
+        json!(["Ann", "Bo", null])
+    );
+    assert_eq!(client.refused("GET", "/v1/search/i/problems?after=!", ""), "422 invalid");
+    assert_eq!(client.refused("GET", "/v1/search/j/problems", ""), "404 no_such_index");
+
+    let warnings = text(&server.ombak(&["search", "query", "i", "name:Ann"]).stderr);
+    assert!(warnings.contains("'name_register'?") && warnings.contains("0 missing and 2 incomplete"), "{warnings}");
+    let listed = server.ombak(&["search", "problems", "i", "--limit", "1"]);
+    assert!(text(&listed.stdout).starts_with("maps/b\tAnn\tincomplete\tfield 'photo_register'"), "{listed:?}");
+    let hint = text(&listed.stderr);
+    let after = hint.split(' ').find(|word| word.starts_with("--after=")).unwrap();
+    assert!(server.printed(&["search", "problems", "i", after]).starts_with("maps/b\tBo\t"));
+
+    for name in ["Ann", "Bo"] {
+        client.write("POST", &key("maps", name), json!({ "update": { "photo_register": "none" } }));
+    }
+    let fixed = server.ombak(&["search", "query", "i", "photo_register:none", "--consistent", "--limit", "0"]);
+    assert_eq!([text(&fixed.stdout), text(&fixed.stderr)], ["2\n", ""]);
+}
