@@ -226,7 +226,7 @@ export default {
       await route.fulfill({ body: body.replace('"unset"', "null") });
     });
     await tab.open("#/types/maps/buckets/users");
-    await tab.sees("{name: empty}");
+    await tab.page.getByRole("cell", { name: "empty", exact: true }).waitFor();
     await tab.follow("alice");
     await becomes(() => tab.value("register name"), "empty");
   },

@@ -11,9 +11,10 @@ import search from "./search.mjs";
 import lists from "./lists.mjs";
 import objects from "./objects.mjs";
 import { Server } from "./server.mjs";
+import table from "./table.mjs";
 import views from "./views.mjs";
 
-const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...search, ...views, ...access });
+const tests = Object.entries({ ...dataTypes, ...objects, ...conflicts, ...bytes, ...lists, ...feed, ...search, ...table, ...views, ...access });
 const context = await launch();
 let passed = 0;
 let failed = 0;

@@ -31,7 +31,7 @@ export default {
     await hasKeys(tab, keys.slice(5, 105));
     await tab.follow("Next page");
     await hasKeys(tab, keys.slice(105));
-    await tab.sees("{age: 109}");
+    await tab.page.getByRole("cell", { name: "109", exact: true }).waitFor();
     await search(tab, "age_counter:<b>");
     await tab.sees("Invalid Number: <b>");
     await tab.page.goBack();
@@ -39,5 +39,22 @@ export default {
     assert.equal(await box(tab).inputValue(), "age_counter:[5 TO *]");
     await tab.follow("All keys");
     await hasKeys(tab, keys.slice(0, 100));
+  },
+
+  async "search: warnings and indexing problems are shown"(tab, server) {
+    const keys = Array.from({ length: 101 }, (_, i) => `k${100 + i}`);
+    const body = JSON.stringify({ writes: keys.map((key) => ({ key, update: { name_register: key, photo_register: { base64: "/w==" } } })) });
+    await fetch(`${server.origin}/v1${BUCKET.slice(1)}/write`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+    server.run(["search", "create", "people", `maps/${NAME}`, "--host", server.http]);
+    await tab.open(BUCKET);
+    await search(tab, "name:k100");
+    await tab.sees(/Warning: .*did you mean 'name_register'/);
+    await tab.page.getByText("0 missing objects and 101 incomplete objects").click();
+    await tab.sees(/field 'photo_register'/);
+    await tab.click("Show more");
+    await becomes(() => tab.list("Indexing problems"), keys.map((key) => `maps / ${NAME} / ${key}`));
+    await search(tab, "name_register:k100");
+    await hasKeys(tab, ["k100"]);
+    assert.equal(await tab.page.getByText("Warning:").count(), 0);
   },
 };

@@ -37,6 +37,8 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ("sibling.js", include_str!("files/sibling.js")),
     ("siblings.js", include_str!("files/siblings.js")),
     ("status.js", include_str!("files/status.js")),
+    ("table.js", include_str!("files/table.js")),
+    ("unindexed.js", include_str!("files/unindexed.js")),
     ("warning.js", include_str!("files/warning.js")),
     ("watch.js", include_str!("files/watch.js")),
     ("welcome.js", include_str!("files/welcome.js")),

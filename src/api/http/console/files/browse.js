@@ -8,11 +8,12 @@ import { bytesEditor } from "./editors.js";
 import { followKeys } from "./feed.js";
 import { loader } from "./live.js";
 import { keepPlace, pageLinks } from "./place.js";
-import { getWithValues, keyTable } from "./previews.js";
+import { getWithValues } from "./previews.js";
 import { propertiesPanel } from "./properties.js";
 import { heading, linkTo } from "./route.js";
-import { searchBox } from "./search.js";
+import { indexOf, searchBox } from "./search.js";
 import { showBytes } from "./show.js";
+import { bucketTable } from "./table.js";
 
 /** @import { Bytes } from "./bytes.js" */
 
@@ -52,7 +53,9 @@ export function listView(route, signal) {
   const pagers = ["Pages", "Bottom pagination"].map((label) => pageLinks(route, label));
   const none = names.length ? `No ${level}` : "You do not have permission to list any bucket types";
   const empty = h("p", { class: "hint", hidden: true }, `${none}${prefix ? " with this prefix" : ""}.`);
-  const table = keyTable(names);
+  const table = bucketTable(route);
+  // If this request fails, the properties panel shows the error.
+  const hasIndex = level === "keys" && indexOf(names, signal).then(Boolean, () => false);
   const list = h("ul", { class: "names", "aria-label": title });
   const showNames = keyedRows(
     list,
@@ -67,7 +70,8 @@ export function listView(route, signal) {
     const read = level === "keys" && hasValues ? getWithValues : get;
     const page = await read(`${pathOf(names)}/${level}`, [["prefix", prefix], ["after", after]], signal);
     hasValues = Boolean(page.objects);
-    if (hasValues) table.show(page.objects);
+    // A query cannot express a binary prefix.
+    if (hasValues) table.show(page.objects, (await hasIndex) && typeof prefix !== "object");
     else showNames(page[level]);
     const shown = hasValues ? table.node : list;
     if (!shown.parentNode) fill(slot, shown);
@@ -92,6 +96,6 @@ export function listView(route, signal) {
     names.length > 0 && button("New key", () => createKey(names), { class: "primary" }),
   );
   const state = level === "keys" && followKeys(route, signal, refresh);
-  const byFields = level === "keys" && searchBox(route, signal, refresh);
+  const byFields = hasIndex && searchBox(route, hasIndex, refresh);
   return [heading(names, state, buttons), level === "keys" && propertiesPanel(names, signal), h("div", { class: "card" }, search, byFields, problem, results)];
 }

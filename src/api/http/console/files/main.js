@@ -31,7 +31,7 @@ function showView() {
   byId("to-health").setAttribute("aria-current", route ? "false" : "page");
   byId("to-data").setAttribute("aria-current", route ? "page" : "false");
   if (!route) fill(main, ...healthView(view.signal));
-  else if (route.query && route.names.length === 2) fill(main, ...searchView(route, view.signal));
+  else if ((route.query || route.sort) && route.names.length === 2) fill(main, ...searchView(route, view.signal));
   else fill(main, ...(route.names.length === 3 ? keyView(route.names, view.signal) : listView(route, view.signal)));
   const start = (searching && main.querySelector("input")) || main.querySelector("h1");
   scrollTo(0, 0);

@@ -48,10 +48,22 @@ function outline(kind, value) {
   }
 }
 
+/** @param {string} text */
+function line(text) {
+  return showSummary(text.replace(/[\r\n]\s*/g, " ").trim() || text);
+}
+
+/**
+ * @param {string} kind of a map field
+ * @param {any} value
+ */
+export function previewField(kind, value) {
+  return kind === "register" ? showBytes(value ?? "") : line(outline(kind, value));
+}
+
 /** @param {Listed} listed */
-function preview({ type, value, siblings = [], too_large, error }) {
+export function preview({ type, value, siblings = [], too_large, error }) {
   const hint = (text = "") => h("span", { class: "hint" }, text);
-  const line = (text = "") => showSummary(text.replace(/[\r\n]\s*/g, " ").trim() || text);
   if (error) return h("span", { class: "problem" }, error.detail ?? error.title);
   if (type === null) return hint("Deleted");
   if (too_large) return hint("Too large for a preview");

@@ -5,9 +5,11 @@ import { toSegment } from "./bytes.js";
 import { fill, form, h, labelled, setText } from "./dom.js";
 import { loader } from "./live.js";
 import { keepPlace, pageLinks } from "./place.js";
-import { getWithValues, keyTable } from "./previews.js";
+import { getWithValues } from "./previews.js";
 import { heading, linkTo } from "./route.js";
 import { plural, showBytes, spell } from "./show.js";
+import { bucketTable } from "./table.js";
+import { unindexedPanel } from "./unindexed.js";
 
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Route } from "./route.js" */
@@ -17,7 +19,7 @@ import { plural, showBytes, spell } from "./show.js";
  * @param {AbortSignal} signal
  * @returns {Promise<string | undefined>}
  */
-async function indexOf(bucket, signal) {
+export async function indexOf(bucket, signal) {
   const { search_index } = (await get(`${pathOf(bucket)}/props`, [], signal)).props;
   return search_index === "_dont_index_" ? undefined : search_index;
 }
@@ -28,15 +30,15 @@ function textOf(bytes) {
 }
 
 /**
- * An empty query leads back to the list of keys.
+ * An empty query leads back to the list of keys. A new query keeps the sort order.
  * @param {Route} route
  * @param {() => void} refresh
  */
-function queryForm({ names, query = "" }, refresh) {
+function queryForm({ names, query = "", sort }, refresh) {
   const input = h("input", { placeholder: "age_counter:[18 TO *]", spellcheck: "false", autocapitalize: "off" });
   input.value = textOf(query);
   const node = form([labelled("Keys whose fields match", input)], [h("button", {}, "Search")], () => {
-    const link = linkTo({ names, query: input.value.trim() });
+    const link = linkTo({ names, query: input.value.trim(), sort });
     if (link === location.hash) refresh();
     else location.hash = link;
   });
@@ -48,45 +50,50 @@ function queryForm({ names, query = "" }, refresh) {
 /**
  * It stays empty unless the bucket has an index.
  * @param {Route} route
- * @param {AbortSignal} signal
+ * @param {Promise<boolean>} hasIndex
  * @param {() => void} refresh
  */
-export function searchBox(route, signal, refresh) {
+export function searchBox(route, hasIndex, refresh) {
   const node = h("div");
-  // The panel of properties shows the failure of the same request.
-  indexOf(route.names, signal).then((index) => index && fill(node, queryForm(route, refresh)), () => {});
+  hasIndex.then((found) => found && fill(node, queryForm(route, refresh)));
   return node;
 }
 
 /**
- * @param {Route} route of a bucket, with a query
+ * @param {Route} route of a bucket, with a query or a sort order
  * @param {AbortSignal} signal
  */
 export function searchView(route, signal) {
-  const { names, query, after } = route;
+  const { names, prefix, query, sort, after } = route;
   // Other buckets may share the index.
   const [type, bucket] = names.map((name) => textOf(name).replace(/["\\]/g, "\\$&"));
-  const filter = `_yz_rt:"${type}" AND _yz_rb:"${bucket}"`;
+  const ofPrefix = prefix ? ` AND _yz_rk:${textOf(prefix).replace(/\W/gu, "\\$&")}*` : "";
+  const filter = `_yz_rt:"${type}" AND _yz_rb:"${bucket}"${ofPrefix}`;
+  const warnings = h("div", { class: "warnings" });
   const [count, slot] = [h("p", { class: "hint", role: "status" }), h("div")];
   const pager = pageLinks(route, "Pages");
-  const results = h("div", {}, count, slot, pager.node);
+  const results = h("div", {}, warnings, count, slot, pager.node);
   const restorePlace = keepPlace(results, signal);
   const { problem, refresh } = loader(signal, async () => {
     const index = await indexOf(names, signal);
     if (!index) throw new Error("This bucket has no search index.");
-    const page = await getWithValues(`/search/${toSegment(index)}`, [["q", query], ["filter", filter], ["fields", "_yz_rk"], ["start", after]], signal);
+    const path = `/search/${toSegment(index)}`;
+    const page = await getWithValues(path, [["q", query], ["filter", filter], ["sort", sort], ["fields", "_yz_rk"], ["start", after]], signal);
+    /** @param {{message: string}} warning */
+    const show = ({ message }) => h("p", { class: "warning", role: "alert" }, `Warning: ${message}`);
+    fill(warnings, ...(page.warnings ?? []).map(show), "missing" in page && unindexedPanel(path, page, signal));
     // Each sibling that matches is a hit.
     /** @type {any[]} */
     const items = [...new Map((page.objects ?? page.hits).map((/** @type {any} */ item) => [item.key, item])).values()];
     if (page.objects) {
-      const table = keyTable(names);
-      table.show(items);
+      const table = bucketTable(route);
+      table.show(items, true);
       fill(slot, table.node);
     } else {
       const links = items.map(({ key }) => h("li", {}, h("a", { href: linkTo({ names: [...names, key] }) }, showBytes(key))));
       fill(slot, h("ul", { class: "names", "aria-label": "Keys" }, ...links));
     }
-    setText(count, plural(page.total, "hit"));
+    setText(count, plural(page.total, "hit") + (prefix ? ` among the keys that begin with ${spell(prefix)}` : ""));
     pager.show(page.next === null ? null : String(page.next));
     restorePlace();
   });

@@ -1,0 +1,45 @@
+// The table of a bucket of maps.
+
+import assert from "node:assert/strict";
+import { becomes } from "./browser.mjs";
+
+const BUCKET = "#/types/maps/buckets/b";
+const rows = (tab) => tab.page.locator("tr").evaluateAll((all) => all.map((row) => [...row.cells].map((cell) => cell.textContent)));
+
+export default {
+  async "table: each field has a column, and the rarest fields share one"(tab, server) {
+    server.client(["update", "maps/b", "a", '{"update": {"z_counter": 9007199254740993, "z_flag": false}}']);
+    server.update("maps/b", "b", { update: { z_counter: 0, "<i>_set": { add: ["x"] } } });
+    server.update("maps/b", "c", { update: { long_register: "x".repeat(50000) } });
+    await tab.open(BUCKET);
+    await becomes(() => rows(tab), [
+      ["Key", "<i>_set", "z_counter", "z_flag"],
+      ["a", "", "9,007,199,254,740,993", "off"],
+      ["b", "[x]", "0", ""],
+      ["c", "Too large for a preview"],
+    ]);
+    assert.equal(await tab.page.locator("thead button").count(), 0);
+
+    server.update("maps/b", "d", { update: Object.fromEntries(Array.from({ length: 19 }, (_, i) => [`f${10 + i}_counter`, i])) });
+    await tab.click("List");
+    await becomes(async () => (await rows(tab)).map((row) => row.at(-1)), ["Other fields", "", "", "Too large for a preview", "{f27: 17, f28: 18}"]);
+    assert.ok(await tab.page.evaluate("document.documentElement.scrollWidth <= innerWidth"));
+  },
+
+  async "table: with an index, a header sorts all pages and keeps the prefix"(tab, server) {
+    const keys = Array.from({ length: 105 }, (_, i) => `u: ${100 + i}`);
+    const body = JSON.stringify({ writes: [...keys, "z"].map((key, i) => ({ key, update: { n_counter: -i, s_set: { add: ["x"] } } })) });
+    await fetch(`${server.origin}/v1${BUCKET.slice(1)}/write`, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+    server.run(["search", "create", "i", "maps/b", "--host", server.http]);
+    await tab.open(`${BUCKET}?prefix=u%3A%20`);
+    await becomes(() => tab.page.locator("thead button").allTextContents(), ["Key", "n_counter"]);
+    const sort = () => tab.page.locator("thead button").last().click();
+    await sort();
+    await becomes(() => tab.list("Keys"), keys.toReversed().slice(0, 100));
+    await tab.follow("Next page");
+    await becomes(() => tab.list("Keys"), keys.toReversed().slice(100));
+    await sort();
+    await becomes(() => tab.list("Keys"), keys.slice(0, 100));
+    assert.equal(await tab.page.locator("[aria-sort=descending]").textContent(), "n_counter");
+  },
+};
