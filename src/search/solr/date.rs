@@ -32,29 +32,38 @@ pub(super) fn parse(text: &str, now: Duration) -> Option<i64> {
     DateTime::from_timestamp_millis(date).map(|_| date)
 }
 
-/// Prints a date without trailing zeros.
+/// Prints a date without trailing zeros. Like Solr, it prints a year BC without a sign, so that such a date does not
+/// parse back to the same value.
 pub(super) fn print(date: i64) -> String {
-    let text = DateTime::from_timestamp_millis(date).unwrap_or_default().format("%Y-%m-%dT%H:%M:%S%.3f").to_string();
-    format!("{}Z", text.trim_start_matches('+').trim_end_matches('0').trim_end_matches('.'))
+    let date = DateTime::from_timestamp_millis(date).unwrap_or_default();
+    let text = date.format("%m-%dT%H:%M:%S%.3f").to_string();
+    format!("{:04}-{}Z", date.year_ce().1, text.trim_end_matches('0').trim_end_matches('.'))
 }
 
 fn number(digits: &str) -> Option<i64> {
     digits.parse::<u32>().ok().filter(|_| !digits.starts_with('+')).map(i64::from)
 }
 
-fn three(text: &str, separator: char) -> Option<[i64; 3]> {
-    let mut parts = text.splitn(3, separator).map(number);
-    Some([parts.next()??, parts.next()??, parts.next()??])
+fn split_digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
-/// As in Java's calendar, a part that is too large carries over: 30 February is in March.
-fn literal(text: &str) -> Option<i64> {
-    let (date, time) = text.split_once('T')?;
-    let (time, fraction) = time.split_once('.').unwrap_or((time, ""));
-    let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
-    if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
+/// Consumes a number and the separator after it. Java allows blanks and a minus sign before each number.
+fn component(text: &mut &str, separator: &str) -> Option<i64> {
+    let signed = text.trim_start_matches([' ', '\t']);
+    let (sign, unsigned) = signed.strip_prefix('-').map_or((1, signed), |unsigned| (-1, unsigned));
+    let (digits, rest) = split_digits(unsigned);
+    *text = rest.strip_prefix(separator)?;
+    Some(sign * number(digits)?)
+}
+
+/// As in Java's calendar, a part that is too large carries over: 30 February is in March. As in Solr, any text after
+/// the seconds and their fraction is ignored, even a UTC offset.
+fn literal(mut text: &str) -> Option<i64> {
+    let mut next = |separator| component(&mut text, separator);
+    let (year, month, day) = (next("-")?, next("-")?, next("T")?);
+    let (hour, minute, second) = (next(":")?, next(":")?, next("")?);
+    let fraction = text.strip_prefix('.').map_or("", |rest| split_digits(rest).0);
     let month = add(0, (year - 1970) * 12 + month - 1, Unit::Months(1))?;
     Some(
         month

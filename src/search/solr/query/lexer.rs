@@ -155,11 +155,13 @@ impl<'a> Lexer<'a> {
 
     fn bound(&mut self) -> Result<Option<&'a str>, QueryError> {
         self.skip_blanks();
-        let text = if self.rest.starts_with('"') {
-            self.take(1);
-            Some(self.until('"')?)
+        // As in Solr, the longer token wins. Quotes that do not form a quoted bound are ordinary characters.
+        let unquoted_bytes = self.rest.find([' ', ']', '}']).unwrap_or(self.rest.len());
+        let text = if let Some(quoted) = quoted_bound(self.rest).filter(|quoted| quoted.len() + 2 >= unquoted_bytes) {
+            self.take(quoted.len() + 2);
+            Some(quoted)
         } else {
-            match self.take(self.rest.find([' ', ']', '}']).unwrap_or(self.rest.len())) {
+            match self.take(unquoted_bytes) {
                 "" | "TO" => return Err(self.error_here("a bound is missing in the range")),
                 "*" => None,
                 text => Some(text),
@@ -168,6 +170,15 @@ impl<'a> Lexer<'a> {
         self.skip_blanks();
         Ok(text)
     }
+}
+
+/// The content of the quoted range bound at the start of `text`. It must have at least one character. It ends at the
+/// first quote that does not follow a backslash or, if there is none, at the last quote.
+fn quoted_bound(text: &str) -> Option<&str> {
+    let text = text.strip_prefix('"')?;
+    let mut candidates = text.match_indices('"').map(|(end, _)| &text[..end]);
+    let content = candidates.clone().find(|content| !content.ends_with('\\')).or_else(|| candidates.next_back());
+    content.filter(|content| !content.is_empty())
 }
 
 fn ends_word(character: char) -> bool {

@@ -96,8 +96,11 @@ impl Reader<'_> {
     }
 
     fn atom(&mut self, depth: usize) -> Result<(), QueryError> {
-        if let Some(operator) = self.rest.chars().next().filter(|sign| "&~@#<".contains(*sign)) {
+        if let Some(operator) = self.rest.chars().next().filter(|sign| "&~#<".contains(*sign)) {
             Err(QueryError::unsupported(format_args!("the regular expression operator {operator}")))
+        } else if self.skip('@') {
+            self.out += "(.*)";
+            Ok(())
         } else if self.copy('.') {
             Ok(())
         } else if self.copy('(') {

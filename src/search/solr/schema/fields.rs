@@ -34,7 +34,9 @@ pub(in crate::search::solr) struct Field {
 #[derive(Debug)]
 pub(in crate::search::solr) enum Kind {
     Scalar(Scalar),
-    Text(Text),
+    /// A string that is converted to lowercase.
+    Uuid,
+    Text(Box<Text>),
     /// `lat,lon`. With a suffix, its halves go to fields of their own.
     Place {
         suffix: Option<String>,
@@ -64,7 +66,13 @@ pub(super) struct CopyField {
 
 impl Schema {
     pub(in crate::search::solr) fn field(&self, name: &str) -> Option<&Field> {
-        let by_pattern = || self.dynamic.iter().find(|(pattern, _)| starred(pattern, name).is_some());
+        // The default schema's `random_*` is longer than these suffixes, and would make such map fields unsearchable.
+        let hides_map_field = |field: &Field| {
+            matches!(&*field.kind, Kind::Unsupported(class) if class.contains("RandomSortField"))
+                && ["_flag", "_set"].iter().any(|suffix| name.ends_with(suffix))
+        };
+        let by_pattern =
+            || self.dynamic.iter().find(|(pattern, field)| starred(pattern, name).is_some() && !hides_map_field(field));
         self.named.get(name).or_else(|| by_pattern().map(|(_, field)| field))
     }
 
@@ -80,6 +88,21 @@ impl Schema {
             }
             _ => Ok(field),
         }
+    }
+
+    /// Describes the named, indexed fields that cannot be searched because they need an unsupported class.
+    pub(crate) fn unsupported_fields(&self) -> Option<String> {
+        const LISTED_MAX: usize = 20;
+        let mut fields = Vec::from_iter(self.named.iter().filter_map(|(name, field)| match &*field.kind {
+            Kind::Unsupported(class) if field.is_indexed => Some(format!("{} needs {class}", excerpt(name))),
+            _ => None,
+        }));
+        fields.sort_unstable();
+        if fields.len() > LISTED_MAX {
+            let omitted = fields.split_off(LISTED_MAX).len();
+            fields.push(format!("and {omitted} more"));
+        }
+        (!fields.is_empty()).then(|| fields.join("; "))
     }
 
     /// The other fields that get a value of this one, each with its part of the value.
@@ -114,6 +137,26 @@ impl Field {
 
     pub(in crate::search::solr) fn text(&self) -> Option<&Text> {
         if let Kind::Text(text) = &*self.kind { Some(text) } else { None }
+    }
+
+    /// The form of a document's value that is stored and indexed.
+    pub(in crate::search::solr) fn canonical_value<'a>(&self, value: &'a str) -> Cow<'a, str> {
+        match (&*self.kind, value) {
+            (Kind::Uuid, "" | "NEW") => {
+                uuid::Builder::from_random_bytes(fastrand::u128(..).to_le_bytes()).into_uuid().to_string().into()
+            }
+            (Kind::Uuid, _) => self.normalize(value).into(),
+            _ => value.into(),
+        }
+    }
+
+    /// Normalizes query text that is not tokenized, such as a pattern or a range bound.
+    pub(in crate::search::solr) fn normalize(&self, value: &str) -> String {
+        match &*self.kind {
+            Kind::Text(text) => text.multi_term.normalize(value),
+            Kind::Uuid => value.to_ascii_lowercase(),
+            _ => value.into(),
+        }
     }
 
     /// Whether a document has at most one term in it.

@@ -12,12 +12,19 @@ use crate::search::solr::xml::Element;
 
 /// Each value is compared with all dynamic fields and copies.
 const PATTERNS_MAX: usize = 1024;
+/// Each regular expression is compiled and stays in memory.
+const REGEXES_MAX: usize = 64;
 
 type Types<'a> = HashMap<&'a str, (&'a Element, Arc<Kind>)>;
 
 impl Schema {
     pub(crate) fn parse(xml: &[u8]) -> Result<Self, SchemaError> {
         let root = check::checked(xml)?;
+        let analyzers = declared(&root, &["fieldType", "fieldtype"]).flat_map(|element| element.all("analyzer"));
+        let regexes = analyzers.flat_map(|analyzer| &analyzer.children).filter_map(|part| part.get("pattern"));
+        if regexes.count() > REGEXES_MAX {
+            return Err(SchemaError(format!("the analyzers have more than {REGEXES_MAX} regular expressions")));
+        }
         let mut types = Types::new();
         for element in declared(&root, &["fieldType", "fieldtype"]) {
             types.insert(attribute(element, "name")?, (element, Arc::new(classes::kind(element))));
@@ -63,9 +70,6 @@ impl Schema {
             check_pattern(element, name)?;
             self.dynamic.push((name.into(), field));
             return Ok(());
-        }
-        if let (Kind::Unsupported(class), true) = (&**kind, field.is_indexed) {
-            return Err(problem(element, name, &format!("needs {class}, which is not supported")));
         }
         // Riak fills these in each document, so a schema may require them.
         let stays_empty = ["_yz_ed", "_yz_pn", "_yz_fpn"].contains(&name);
