@@ -1,8 +1,10 @@
 //! Search on the embedded store: the rate of a build, the time of a query, what an index costs writers, the delay until a
 //! write is found, that delay beside a large set, and the memory.
 //!
-//! `cargo bench --bench search [query] [rates] [delay] [set] [memory]`. `KEYS` is the number of maps and of members, and `DURATION`
-//! that of each load in seconds.
+//! `cargo bench --bench search [query] [costs] [text] [rates] [delay] [set] [memory]`. `KEYS` is the number of maps and of
+//! members, and `DURATION` that of each load in seconds. `OMBAK` selects another program, such as an earlier release.
+//!
+//! `costs` measures the time and memory of paging, facets, statistics and grouping. `text` indexes and queries text fields.
 
 #[path = "../tests/support/mod.rs"]
 mod support;
@@ -38,7 +40,7 @@ fn quantile(figures: &[f64], share: f64) -> f64 {
 
 fn summary(seconds: &[f64]) -> String {
     let [p50, p99, most] = [0.5, 0.99, 1.0].map(|share| 1000.0 * quantile(seconds, share));
-    format!("p50 {p50:.1} ms, p99 {p99:.1} ms, at most {most:.1} ms of {}", seconds.len())
+    format!("p50 {p50:.2} ms, p99 {p99:.1} ms, at most {most:.1} ms of {}", seconds.len())
 }
 
 fn count(client: &mut Client, query: &str) -> usize {
@@ -72,23 +74,23 @@ fn with_memory(server: &Server, work: impl FnOnce() + Send) {
     println!("  the server's memory, with the store's caches: {before} MiB before, and at most {peak} MiB");
 }
 
-fn fill(server: &Server) {
-    let (client, cities) = (&mut Client::patient(server), keys() / HITS);
-    let write = |key: usize| {
-        let update = json!({
-            "name_register": format!("user {key}"),
-            "city_register": format!("c{}", key % cities),
-            "age_counter": fastrand::u8(1..100),
-            "active_flag": true,
-            "tags_set": { "add_all": [format!("t{}", key % 7), format!("u{}", key % 101)] },
-        });
-        json!({ "key": format!("user-{key:08}"), "update": update })
-    };
-    for first in (0..keys()).step_by(HITS) {
-        let writes = json!({ "writes": Vec::from_iter((first..first + HITS).map(write)) });
-        let (status, answer) = client.text("POST", "/v1/types/maps/buckets/b/write", &writes.to_string());
+fn write_maps(server: &Server, bucket: &str, count: usize, fields: impl Fn(usize) -> String) {
+    let (client, path) = (&mut Client::patient(server), format!("/v1/types/maps/buckets/{bucket}/write"));
+    let write = |key| format!(r#"{{"key":"user-{key:08}","update":{{{}}}}}"#, fields(key));
+    for first in (0..count).step_by(HITS) {
+        let writes = Vec::from_iter((first..count.min(first + HITS)).map(write)).join(",");
+        let (status, answer) = client.text("POST", &path, &format!(r#"{{"writes":[{writes}]}}"#));
         assert!(status == 200 && !answer.contains("detail"), "{answer}");
     }
+}
+
+fn fill(server: &Server) {
+    let cities = keys() / HITS;
+    write_maps(server, "b", keys(), |key| {
+        let registers = format!(r#""name_register":"user {key}","city_register":"c{}""#, key % cities);
+        let tags = format!(r#""tags_set":{{"add_all":["t{}","u{}"]}}"#, key % 7, key % 101);
+        format!(r#"{registers},"age_counter":{},"active_flag":true,{tags}"#, fastrand::u8(1..100))
+    });
     server.printed(&["compact"]);
 }
 
@@ -111,6 +113,88 @@ fn query(server: &Server) {
         };
         println!("ten rows of {HITS} hits by {field}: {}", summary(&Vec::from_iter((0..1000).map(time))));
     }
+}
+
+/// Repeats a query for a second, and prints its times. Returns the median, or `None` if the query is rejected.
+fn measure(server: &Server, index: &str, label: &str, parameters: &str) -> Option<f64> {
+    let (client, path) = (&mut Client::patient(server), format!("/search/query/{index}?wt=json&{parameters}&q=*:*"));
+    let (first, mut seconds) = (Instant::now(), Vec::new());
+    while seconds.len() < 2 || (first.elapsed() < Duration::from_secs(1) && seconds.len() < keys() / HITS) {
+        let began = Instant::now();
+        let (status, body) = client.text("GET", &path, "");
+        seconds.push(began.elapsed().as_secs_f64());
+        if status != 200 {
+            let error: Json = serde_json::from_str(&body).unwrap();
+            println!("{label}: status {status} after {:.1?}, {}", began.elapsed(), error["error"]["msg"]);
+            return None;
+        }
+    }
+    println!("{label}: {}", summary(&seconds));
+    Some(quantile(&seconds, 0.5))
+}
+
+fn paging(server: &Server, sort: &str) {
+    const ROWS: usize = 100;
+    let (query, start) = (format!("sort={sort}&rows={ROWS}"), keys() - ROWS);
+    let time =
+        |label: &str, page: &str| measure(server, "i", &format!("{label}, by {sort}"), &format!("{query}&{page}"));
+    time("first page by start", "start=0");
+    time("last page by start", &format!("start={start}"));
+    let Some(first) = time("first page by cursorMark", "cursorMark=*") else { return };
+    // A mark depends only on the sort and the last hit, so the earlier pages need not be read.
+    let get = |more: String| Client::patient(server).get(&format!("/search/query/i?wt=json&{query}&{more}&q=*:*"));
+    let docs = get(format!("start={}", start - 1))["response"]["docs"].take();
+    let previous = get(format!("cursorMark=*&q=_yz_rk:{}", docs[0]["_yz_rk"].as_str().unwrap()));
+    let cursor = format!("cursorMark={}", previous["nextCursorMark"].as_str().unwrap());
+    assert_eq!(get(cursor.clone())["response"]["docs"][0], docs[1]);
+    let last = time("last page by cursorMark", &cursor).unwrap();
+    println!("  the last page by cursorMark costs {:.2} times the first", last / first);
+}
+
+fn costs(server: &Server) {
+    let ranges = "facet=on&facet.range=age_counter&facet.range.start=0&facet.range.end=100&facet.range.gap=1";
+    for (label, parameters) in [
+        ("a term and a range", "q=tags_set:t1+AND+age_counter:[20+TO+40]"),
+        ("a fuzzy term", "q=city_register:c123~1"),
+        ("facet of cities", "facet=on&facet.field=city_register"),
+        (
+            "facet of unique names, one hit",
+            "q=_yz_rk:user-00000007&facet=on&facet.field=name_register&facet.mincount=1",
+        ),
+        ("range facet with 100 steps", ranges),
+        ("stats of ages", "stats=on&stats.field=age_counter"),
+        ("stats of unique names", "stats=on&stats.field=name_register"),
+        ("ten groups of cities", "group=on&group.field=city_register&group.limit=10&sort=age_counter+desc"),
+        ("ten groups of unique names, with ngroups", "group=on&group.field=name_register&group.ngroups=on"),
+        ("all groups of unique names", "group=on&group.field=name_register&rows=100000000"),
+        ("all hits of one group", "group=on&group.field=active_flag&group.limit=-1"),
+        ("200,000 keys", "rows=200000&fl=_yz_rk"),
+    ] {
+        with_memory(server, || _ = measure(server, "i", label, parameters));
+    }
+    for sort in ["_yz_id+asc", "age_counter+desc,_yz_id+asc"] {
+        with_memory(server, || paging(server, sort));
+    }
+}
+
+fn text(server: &Server) {
+    let (client, count, schema) = (&mut Client::patient(server), keys() / 10, tempfile::NamedTempFile::new().unwrap());
+    let word = |_| format!("w{} ", fastrand::u32(..1 << fastrand::u32(1..16)));
+    let words = |most: usize| String::from_iter((0..fastrand::usize(1..most)).map(word));
+    write_maps(server, "texts", count, |_| {
+        format!(r#""title_register":"{}","body_register":"{}""#, words(10), words(80))
+    });
+    let fields = ["title", "body"].map(|name| format!(r#"<field name="{name}_register" type="text_general"/>"#));
+    let (_, default) = client.text("GET", "/search/schema/_yz_default", "");
+    std::fs::write(&schema, default.replace("</fields>", &(fields.concat() + "</fields>"))).unwrap();
+    let began = Instant::now();
+    server.printed(&["search", "create", "t", "maps/texts", "--schema", schema.path().to_str().unwrap()]);
+    assert_eq!(client.get("/search/query/t?wt=json&q=*:*")["response"]["numFound"], count);
+    println!("a build of {count} maps with text: {:.0} a second", count as f64 / began.elapsed().as_secs_f64());
+    for (label, query) in [("a common word", "w1"), ("a rare word", "w500"), ("a phrase", "%22w1+w20%22")] {
+        measure(server, "t", label, &format!("q=body_register:{query}"));
+    }
+    server.printed(&["search", "delete", "t", "maps/texts"]);
 }
 
 /// Updates so many maps, and returns the rate.
@@ -194,6 +278,10 @@ fn set(server: &Server) {
 }
 
 fn main() {
+    if let Some(program) = std::env::var_os("OMBAK") {
+        // SAFETY: No other thread has started yet.
+        unsafe { std::env::set_var("OMBAK_TEST_PROGRAM", program) };
+    }
     let wanted: Vec<_> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let dir = tempfile::tempdir().unwrap();
     // Each part has a new process, whose allocator has kept no memory.
@@ -214,7 +302,14 @@ fn main() {
     println!("writing {} maps", keys());
     run(fill);
     run(build);
-    for (name, part) in [("query", query as fn(&Server)), ("rates", rates), ("delay", delay), ("set", set)] {
+    for (name, part) in [
+        ("query", query as fn(&Server)),
+        ("costs", costs),
+        ("text", text),
+        ("rates", rates),
+        ("delay", delay),
+        ("set", set),
+    ] {
         if is_wanted(name) {
             run(part);
         }

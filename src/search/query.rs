@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use super::error::SearchError;
 use super::handle::Search;
 use super::index::{Index, IndexError, Keys, Limits};
+use crate::search::solr::request::Dialect;
 use crate::search::solr::{Answer, QueryError, Request};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::request::Severity;
@@ -18,9 +19,10 @@ use crate::support::telemetry::request::Severity;
 const MIB: usize = 1024 * 1024;
 /// The memory for the work of a query, and again for its worded answer.
 const FIRST_BYTES: usize = MIB;
+/// A query may use half of the response size limit instead, if that is more.
 const BYTES_MAX: usize = 64 * MIB;
 const GROWTH_TIMES: usize = 8;
-/// For all runs together, without waits.
+/// Elapsed time, not CPU time, for all runs together. Waiting for memory or for a turn does not count.
 const TIME_MAX: Duration = Duration::from_secs(20);
 
 /// An answer as it is sent. A write beyond its limit fails.
@@ -58,6 +60,7 @@ impl Search {
         &self,
         index: &[u8],
         parameters: &[(String, String)],
+        dialect: Dialect,
         reply_bytes_max: usize,
         receipt: &mut Receipt,
         word: impl Fn(&Answer, &mut Output) -> io::Result<T> + Send + Sync + 'static,
@@ -69,7 +72,7 @@ impl Search {
             out.bytes.shrink_to_fit();
             Ok((out.bytes.len(), (out.bytes, more)))
         };
-        self.run(index, parameters, receipt, work).await
+        self.run(index, parameters, dialect, BYTES_MAX.max(reply_bytes_max / 2), receipt, work).await
     }
 
     /// The names of all matches. The receipt gets the memory for them.
@@ -82,7 +85,7 @@ impl Search {
         let work = |index: &Index, request: &Request, limits| {
             index.keys(request, limits).map(|keys| (keys.memory_bytes(), keys))
         };
-        self.run(index, parameters, receipt, work).await
+        self.run(index, parameters, Dialect::Solr, BYTES_MAX, receipt, work).await
     }
 
     /// `work` also returns the size of its result.
@@ -90,11 +93,15 @@ impl Search {
         &self,
         index: &[u8],
         parameters: &[(String, String)],
+        dialect: Dialect,
+        bytes_max: usize,
         receipt: &mut Receipt,
         work: impl Fn(&Index, &Request, Limits) -> Result<(usize, T), IndexError> + Send + Sync + 'static,
     ) -> Result<T, SearchError> {
         self.index(index).ok_or(SearchError::NoIndex)?;
-        let job = Arc::new((Request::parse(parameters, UNIX_EPOCH.elapsed().unwrap_or_default())?, work));
+        let mut request = Request::parse(parameters, UNIX_EPOCH.elapsed().unwrap_or_default())?;
+        request.dialect = dialect;
+        let job = Arc::new((request, work));
         let (mut limits, mut reserved_bytes) = (Limits { memory_bytes: FIRST_BYTES, time: TIME_MAX }, 0);
         loop {
             self.shared.engine.afford(reserved_bytes, receipt).await?;
@@ -106,8 +113,8 @@ impl Search {
                 let memory_bytes = match work(index, request, limits) {
                     Ok((bytes, done)) if memory.try_take(bytes) => return Ok(Ok((done, memory))),
                     Ok(_) => limits.memory_bytes,
-                    Err(IndexError::TooLarge(bytes)) if bytes == limits.memory_bytes && bytes < BYTES_MAX => {
-                        bytes * GROWTH_TIMES
+                    Err(IndexError::TooLarge(bytes)) if bytes == limits.memory_bytes && bytes < bytes_max => {
+                        bytes.saturating_mul(GROWTH_TIMES).min(bytes_max)
                     }
                     Err(error) => return Err(error),
                 };

@@ -192,8 +192,8 @@ impl From<SearchError> for Problem {
         let code = match &error {
             SearchError::Engine(error) => return Self::of_engine(error),
             SearchError::NoIndex => Code::NO_SUCH_INDEX,
-            SearchError::Unavailable(_) => Code::UNAVAILABLE,
-            SearchError::Query(IndexError::TooLarge(_) | IndexError::TooSlow) => Code::TOO_LARGE,
+            SearchError::Unavailable(_) | SearchError::Query(IndexError::TooSlow) => Code::UNAVAILABLE,
+            SearchError::Query(IndexError::TooLarge(_)) => Code::TOO_LARGE,
             SearchError::Query(IndexError::Query(error)) => return Self::new(Code::INVALID, error.without_class()),
             _ => Code::INVALID,
         };

@@ -67,7 +67,7 @@ impl Automaton for Pattern {
 pub(super) struct Fuzzy {
     dfa: DFA,
     word: String,
-    edits: usize,
+    pub(super) edits: usize,
 }
 
 impl Fuzzy {
@@ -82,13 +82,13 @@ impl Fuzzy {
         Ok(Self { dfa, word: word.into(), edits: edits.into() })
     }
 
-    /// Lucene also wants fewer edits than the shorter word has characters.
-    pub(super) fn is_near(&self, term: &[u8], meter: &Meter) -> bool {
+    /// The number of edits to a term that matches. Lucene also wants fewer edits than the shorter word has characters.
+    pub(super) fn distance(&self, term: &[u8], meter: &Meter) -> Option<usize> {
         let term = String::from_utf8_lossy(term);
         let (wanted, found) = (self.word.chars().count(), term.chars().count());
-        wanted.abs_diff(found) <= self.edits
-            && meter.step(wanted * found)
-            && strsim::osa_distance(&self.word, &term) < wanted.min(found).min(self.edits + 1)
+        (wanted.abs_diff(found) <= self.edits && meter.step(wanted * found))
+            .then(|| strsim::osa_distance(&self.word, &term))
+            .filter(|distance| *distance < wanted.min(found).min(self.edits + 1))
     }
 }
 

@@ -45,3 +45,9 @@ impl Columns {
         found
     }
 }
+
+/// Calls `take` with the term of each ordinal. The ordinals must be sorted.
+pub(super) fn read_terms(column: &BytesColumn, ordinals: &[u64], take: impl FnMut(&[u8])) -> Result<(), IndexError> {
+    let has_all = column.dictionary().sorted_ords_to_term_cb(ordinals, take)?;
+    if has_all { Ok(()) } else { Err(IndexError::Damaged("a term is missing from an index column".into())) }
+}

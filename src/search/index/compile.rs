@@ -1,5 +1,6 @@
 //! Turns a parsed query into one of tantivy, and runs it on a segment.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use tantivy::query::{
@@ -12,7 +13,7 @@ use super::error::IndexError;
 use super::files::{Segment, View};
 use super::leaf::{Finder, Leaf};
 use super::meter::Meter;
-use super::{layout, terms};
+use super::{layout, lengths, terms};
 use crate::search::solr::query::{Condition, Occur, Query, Target};
 
 /// The buffers of a union.
@@ -35,7 +36,8 @@ impl Compiled {
     ) -> Result<Self, IndexError> {
         let scoring =
             if has_scores { EnableScoring::enabled_from_searcher } else { EnableScoring::disabled_from_searcher };
-        let weight = Compiler { view, meter }.query(query, has_scores)?.weight(scoring(&view.searcher))?;
+        let mut compiler = Compiler { view, meter, mean_lengths: HashMap::new() };
+        let weight = compiler.query(query, has_scores)?.weight(scoring(&view.searcher))?;
         Ok(Self { weight, has_scores, meter: Arc::clone(meter) })
     }
 
@@ -49,7 +51,7 @@ impl Compiled {
         self.meter.check()?;
         let mut doc = scorer.doc();
         while doc != TERMINATED {
-            if !segment.reader.is_deleted(doc) {
+            if !segment.reader.is_deleted(doc) && !segment.markers.contains(doc) {
                 take(doc, if self.has_scores { scorer.score().min(Score::MAX) } else { 0.0 })?;
             }
             doc = scorer.advance();
@@ -61,13 +63,15 @@ impl Compiled {
 struct Compiler<'a> {
     view: &'a Arc<View>,
     meter: &'a Arc<Meter>,
+    mean_lengths: HashMap<Arc<str>, f32>,
 }
 
 impl Compiler<'_> {
-    fn query(&self, query: Query, has_scores: bool) -> Result<Box<dyn lucene::Query>, IndexError> {
+    fn query(&mut self, query: Query, has_scores: bool) -> Result<Box<dyn lucene::Query>, IndexError> {
         self.meter.check()?;
+        let (view, meter) = (self.view, self.meter);
         let leaf = |condition, relevance| {
-            Box::new(Leaf { condition, relevance, view: Arc::clone(self.view), meter: Arc::clone(self.meter) })
+            Box::new(Leaf { condition, relevance, view: Arc::clone(view), meter: Arc::clone(meter) })
         };
         Ok(match query {
             Query::All => leaf(None, None),
@@ -107,7 +111,7 @@ impl Compiler<'_> {
     }
 
     /// BM25 for terms and phrases. A phrase counts as its rarest word, once for each of its words.
-    fn relevance(&self, target: &Target, condition: &Condition) -> Result<Option<Bm25Weight>, IndexError> {
+    fn relevance(&mut self, target: &Target, condition: &Condition) -> Result<Option<Bm25Weight>, IndexError> {
         let words: Vec<_> = match condition {
             Condition::Term(term) => vec![term],
             Condition::Phrase { slots, .. } => slots.iter().filter_map(|slot| slot.terms.first()).collect(),
@@ -115,14 +119,15 @@ impl Compiler<'_> {
         };
         self.meter.keep(RELEVANCE_BYTES)?;
         let (searcher, field) = (&self.view.searcher, layout::field_of(target));
-        let all = searcher.total_num_docs()?;
+        let all = searcher.total_num_docs()? - self.view.marker_count();
         let mut rarest = all;
         for word in &words {
             rarest = rarest.min(searcher.doc_freq(&Term::from_field_bytes(field, &layout::term(&target.name, word)))?);
         }
-        let mean_length = if target.is_text { searcher.total_num_tokens(field)? as f32 / all as f32 } else { 1.0 };
-        Ok(Some(
-            Bm25Weight::for_one_term_without_explain(rarest, all, mean_length.max(1.0)).boost_by(words.len() as f32),
-        ))
+        if target.is_text && !self.mean_lengths.contains_key(&target.name) {
+            self.mean_lengths.insert(Arc::clone(&target.name), lengths::mean(self.view, &target.name)?);
+        }
+        let mean_length = self.mean_lengths.get(&target.name).copied().unwrap_or(1.0);
+        Ok(Some(Bm25Weight::for_one_term_without_explain(rarest, all, mean_length).boost_by(words.len() as f32)))
     }
 }

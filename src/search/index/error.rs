@@ -16,11 +16,13 @@ pub(crate) enum IndexError {
         "the query needs more than {0} bytes of memory: ask for fewer rows, fields or values, or use fewer patterns"
     )]
     TooLarge(usize),
-    #[error("the query exceeded its time limit")]
+    #[error("the query timed out because the server is busy or the query is expensive: retry later, or simplify it")]
     TooSlow,
     /// Only a new build helps.
     #[error("the index is damaged: {0}")]
     Damaged(String),
+    #[error("the index files use the format of another version of Ombak")]
+    OtherFormat,
     #[error(transparent)]
     Io(io::Error),
 }

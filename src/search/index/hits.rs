@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tantivy::TantivyDocument;
 use tantivy::schema::Value as _;
+use tantivy::{DocAddress, TantivyDocument};
 
 use super::error::IndexError;
 use super::files::View;
@@ -11,7 +11,7 @@ use super::layout;
 use super::meter::Meter;
 use super::ranking::Match;
 use crate::search::solr::answer::Hit;
-use crate::search::solr::packed::{self, Fields};
+use crate::search::solr::packed::{self, Fields, Items};
 use crate::search::solr::request::FieldList;
 
 /// While it is read, a document is there as a block, as a value, and in tantivy's form.
@@ -31,18 +31,32 @@ pub(super) fn read(view: &View, found: &Match, list: &FieldList, meter: &Arc<Met
             packed::push_field(&mut stored, field, &values);
         }
     } else {
-        let sizes = &view.segments[found.address.segment_ord as usize].columns.sizes;
-        let _copies = meter.lend(READ_COPIES * sizes.first(found.address.doc_id).unwrap_or_default() as usize)?;
-        let document: TantivyDocument = view.searcher.doc(found.address)?;
-        let all = document.get_first(layout::VALUES).and_then(|value| str::from_utf8(value.as_bytes()?).ok());
-        for (field, values) in Fields(all.ok_or_else(|| IndexError::Damaged("a document has no values".into()))?) {
-            meter.work(list.patterns.len() * field.len() + values.0.len())?;
-            if list.has(field) {
+        for_each_field(view, found.address, meter, |field, values| {
+            if meter.step(list.patterns.len() * field.len()) && list.has(field) {
                 packed::push_field(&mut stored, field, values.0);
             }
-        }
+        })?;
     }
     stored.shrink_to_fit();
     meter.keep(HIT_BYTES + found.name_term().len() + stored.len())?;
     Ok(Hit { name, score: list.has_score.then(|| found.score()), stored })
+}
+
+pub(super) fn stored_bytes(view: &View, address: DocAddress) -> usize {
+    view.segments[address.segment_ord as usize].columns.sizes.first(address.doc_id).unwrap_or_default() as usize
+}
+
+/// Calls `take` with the name and values of each stored field of a document.
+pub(super) fn for_each_field(
+    view: &View,
+    address: DocAddress,
+    meter: &Arc<Meter>,
+    mut take: impl FnMut(&str, Items<'_>),
+) -> Result<(), IndexError> {
+    let _copies = meter.lend(READ_COPIES * stored_bytes(view, address))?;
+    let document: TantivyDocument = view.searcher.doc(address)?;
+    let all = document.get_first(layout::VALUES).and_then(|value| str::from_utf8(value.as_bytes()?).ok());
+    let all = all.ok_or_else(|| IndexError::Damaged("a document has no values".into()))?;
+    Fields(all).for_each(|(field, values)| take(field, values));
+    meter.work(all.len())
 }

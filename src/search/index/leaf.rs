@@ -4,7 +4,6 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use tantivy::fieldnorm::FieldNormReader;
 use tantivy::postings::{Postings, SegmentPostings};
 use tantivy::query::{
     AllScorer, BitSetDocSet, Bm25Weight, EmptyScorer, EnableScoring, Explanation, Query, Scorer, Weight,
@@ -18,6 +17,7 @@ use super::automata::{AfterName, Fuzzy, Pattern};
 use super::columns::Columns;
 use super::error::IndexError;
 use super::files::View;
+use super::lengths::Lengths;
 use super::meter::{Loan, Meter};
 use super::terms::{self, Terms};
 use super::{layout, phrase};
@@ -38,7 +38,7 @@ pub(super) enum Finder {
 pub(super) struct Leaf {
     /// `None` finds all documents.
     pub(super) condition: Option<Arc<(Target, Finder)>>,
-    /// Without it, each document scores 1.
+    /// Without it, each document scores 1, unless the condition is a fuzzy term.
     pub(super) relevance: Option<Bm25Weight>,
     pub(super) view: Arc<View>,
     pub(super) meter: Arc<Meter>,
@@ -48,15 +48,13 @@ impl Leaf {
     fn open(&self, reader: &SegmentReader, boost: Score) -> Result<Box<dyn Scorer>, IndexError> {
         self.meter.check()?;
         let loan = self.meter.lend(size_of::<SegmentPostings>())?;
-        let mut scoring = Scoring { loan, boost, relevance: None };
+        let mut scoring = Scoring { loan, boost, relevance: None, by_distance: Vec::new() };
         let Some((target, finder)) = self.condition.as_deref() else {
             return Ok(scoring.of(AllScorer::new(reader.max_doc()), |_| 1));
         };
         if let Some(relevance) = &self.relevance {
-            let lengths = match target.is_text {
-                true => reader.get_fieldnorms_reader(layout::WORDS)?,
-                false => FieldNormReader::constant(reader.max_doc(), 1),
-            };
+            let lengths = if target.is_text { Lengths::open(reader, &target.name)? } else { None };
+            scoring.loan.grow(lengths.as_ref().map_or(0, |_| size_of::<SegmentPostings>()))?;
             scoring.relevance = Some((relevance.clone(), lengths));
         }
         let index = reader.inverted_index(layout::field_of(target))?;
@@ -74,11 +72,13 @@ impl Leaf {
             Finder::Range(range) if range.is_empty() => Ok(Box::new(EmptyScorer)),
             Finder::Range(range) => match self.in_column(reader, target, range)? {
                 Some(docs) => Ok(scoring.of(docs, |_| 1)),
-                None => scoring.of_terms(reader, target, range, AlwaysMatch, |_| true),
+                None => scoring.of_terms(reader, target, range, AlwaysMatch, |_| Some(0)),
             },
-            Finder::Pattern(pattern) => scoring.of_terms(reader, target, &all_terms(), &**pattern, |_| true),
+            Finder::Pattern(pattern) => scoring.of_terms(reader, target, &all_terms(), &**pattern, |_| Some(0)),
             Finder::Fuzzy(fuzzy) => {
-                scoring.of_terms(reader, target, &all_terms(), fuzzy, |term| fuzzy.is_near(term, &self.meter))
+                scoring.loan.grow(fuzzy.edits * reader.max_doc() as usize / 8)?;
+                scoring.by_distance = vec![BitSet::with_max_value(reader.max_doc()); fuzzy.edits];
+                scoring.of_terms(reader, target, &all_terms(), fuzzy, |term| fuzzy.distance(term, &self.meter))
             }
         }
     }
@@ -133,7 +133,9 @@ impl Weight for Leaf {
 struct Scoring {
     loan: Loan,
     boost: Score,
-    relevance: Option<(Bm25Weight, FieldNormReader)>,
+    relevance: Option<(Bm25Weight, Option<Lengths>)>,
+    /// For a fuzzy term, the documents at each edit distance below the maximum. A document scores 1 / (1 + distance).
+    by_distance: Vec<BitSet>,
 }
 
 impl Scoring {
@@ -141,14 +143,14 @@ impl Scoring {
         Box::new(Scored { doc: docs.doc(), docs, frequency, scoring: self })
     }
 
-    /// The documents of all terms in a range that both the automaton and `accepts` accept.
+    /// The documents of all terms in a range that the automaton accepts, and for which `distance` returns a value.
     fn of_terms(
         mut self,
         reader: &SegmentReader,
         target: &Target,
         range: &Terms,
         automaton: impl Automaton<State: Clone>,
-        accepts: impl Fn(&[u8]) -> bool,
+        distance: impl Fn(&[u8]) -> Option<usize>,
     ) -> Result<Box<dyn Scorer>, IndexError> {
         self.loan.grow(reader.max_doc() as usize / 8)?;
         let mut docs = BitSet::with_max_value(reader.max_doc());
@@ -157,8 +159,11 @@ impl Scoring {
         let automaton = AfterName { name_bytes, inner: automaton, meter: &meter };
         let mut stream = index.terms().search(automaton).ge(&range.start).lt(&range.end).into_stream()?;
         while let Some((term, postings)) = stream.next() {
-            if accepts(&term[name_bytes..]) {
+            if let Some(distance) = distance(&term[name_bytes..]) {
                 terms::for_each_doc(&index, postings, &meter, |doc| _ = docs.insert(doc))?;
+                if let Some(docs) = self.by_distance.get_mut(distance) {
+                    terms::for_each_doc(&index, postings, &meter, |doc| _ = docs.insert(doc))?;
+                }
             }
         }
         Ok(self.of(BitSetDocSet::from(docs), |_| 1))
@@ -207,12 +212,15 @@ impl<D: DocSet> DocSet for Scored<D> {
 
 impl<D: DocSet + 'static> Scorer for Scored<D> {
     fn score(&mut self) -> Score {
-        let Scoring { boost, relevance, .. } = &self.scoring;
+        let Scoring { boost, relevance, by_distance, .. } = &mut self.scoring;
         match relevance {
-            Some((weight, lengths)) if self.doc != TERMINATED => {
-                boost * weight.score(lengths.fieldnorm_id(self.doc), (self.frequency)(&self.docs))
+            _ if self.doc == TERMINATED => *boost,
+            Some((weight, lengths)) => {
+                let length = lengths.as_mut().map_or(1, |lengths| lengths.code(self.doc));
+                *boost * weight.score(length, (self.frequency)(&self.docs))
             }
-            _ => *boost,
+            None if by_distance.is_empty() => *boost,
+            None => *boost / (1 + by_distance.iter().take_while(|docs| !docs.contains(self.doc)).count()) as Score,
         }
     }
 }

@@ -100,6 +100,14 @@ impl Loan {
         self.meter.keep(bytes).map(|()| self.bytes += bytes)
     }
 
+    /// Frees the spare capacity of a list that was allocated with [`Self::reserve`].
+    pub(super) fn shrink<T>(&mut self, list: &mut Vec<T>) {
+        let bytes = self.bytes.min((list.capacity() - list.len()) * size_of::<T>());
+        list.shrink_to_fit();
+        self.bytes -= bytes;
+        self.meter.give_back(bytes);
+    }
+
     /// Makes room for more items in a list, and counts what that allocates.
     pub(super) fn reserve<T>(&mut self, list: &mut Vec<T>, more: usize) -> Result<(), IndexError> {
         if list.len() + more > list.capacity() {

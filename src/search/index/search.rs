@@ -6,62 +6,81 @@ use tantivy::BitSet;
 
 use super::compile::Compiled;
 use super::error::IndexError;
-use super::facets::Counter;
-use super::files::Index;
+use super::files::{Index, View};
+use super::groups::Grouper;
+use super::matches::Matches;
 use super::meter::{Limits, Meter};
-use super::ranking::{Best, Ranking};
-use super::{hits, layout};
+use super::ranking::{Best, Match, Ranking};
+use super::{facets, hits, layout};
 use crate::domain::key::ObjectName;
 use crate::search::solr::answer::Hit;
+use crate::search::solr::grouping::Format;
 use crate::search::solr::query::Parser;
 use crate::search::solr::sort::{self, By};
-use crate::search::solr::{Answer, Request};
+use crate::search::solr::{Answer, Request, cursor};
 
 impl Index {
     pub(crate) fn search(&self, request: &Request, limits: Limits) -> Result<Answer, IndexError> {
         let (view, meter, schema) = (&self.view(), &Meter::new(limits), self.schema());
+        let warnings = self.review(request, meter)?;
         let mut parser = Parser::new(schema, request);
         let query = parser.filtered_query()?;
         let sort = sort::parse(schema, &request.sort)?;
-        let has_scores = request.fields.has_score || sort.iter().any(|key| key.by == By::Score);
+        let grouping = request.grouping.as_ref();
+        let sort_within = grouping.map_or(Ok(Vec::new()), |grouping| sort::parse(schema, &grouping.sort))?;
+        let after = request.cursor.as_ref().map_or(Ok(Vec::new()), |mark| cursor::decode(mark, &sort))?;
+        let has_scores = request.fields.has_score || sort.iter().chain(&sort_within).any(|key| key.by == By::Score);
         let query = Compiled::new(query, has_scores, view, meter)?;
-        let end = request.start.saturating_add(request.rows);
 
-        let (mut found, mut max_score, mut ranking, mut matches) = (0_usize, 0.0, Ranking::default(), Vec::new());
+        let (mut found, mut max_score, mut ranked, mut docs) = (0_usize, 0.0, Vec::new(), Vec::new());
         for segment in &view.segments {
-            let mut best = (request.rows > 0).then(|| Best::new(&segment.columns, &sort, end, meter)).transpose()?;
-            if request.facets.is_some() {
+            let best = || Best::new(&segment.columns, &sort, request.page().end, meter)?.after(&after);
+            let mut best = (request.rows > 0 && grouping.is_none()).then(best).transpose()?;
+            if request.facets.is_some() || request.stats_fields.is_some() || grouping.is_some() {
                 meter.keep(segment.reader.max_doc() as usize / 8)?;
-                matches.push(BitSet::with_max_value(segment.reader.max_doc()));
+                docs.push(BitSet::with_max_value(segment.reader.max_doc()));
             }
             query.run(segment, |doc, score| {
                 (found, max_score) = (found + 1, score.max(max_score));
-                if let Some(matches) = matches.last_mut() {
-                    matches.insert(doc);
+                if let Some(docs) = docs.last_mut() {
+                    docs.insert(doc);
                 }
                 best.as_mut().map_or(Ok(()), |best| best.offer(doc, score))
             })?;
-            best.map_or(Ok(()), |best| ranking.add(best))?;
+            best.as_mut().map_or(Ok(()), Best::finish)?;
+            ranked.extend(best);
         }
+        let (mut hits, last) = read_page(view, ranked, request, meter)?;
+        // An empty page repeats the mark, which tells the client to stop.
+        let next_cursor =
+            request.cursor.clone().map(|mark| last.map_or(mark, |last| cursor::encode(last.terms(), &sort)));
 
-        let rows = found.min(end).saturating_sub(request.start);
-        meter.keep(rows * size_of::<Hit>())?;
-        let (mut hits, mut passed) = (Vec::with_capacity(rows), 0);
-        while hits.len() < rows
-            && let Some(next) = ranking.pop()?
-        {
-            if passed < request.start {
-                passed += 1;
-            } else {
-                hits.push(hits::read(view, &next, &request.fields, meter)?);
+        let (matches, mut grouped) = (&Matches { schema, view, docs: &docs, meter }, Vec::new());
+        if let Some(grouping) = grouping {
+            let grouper = Grouper { matches, query: &query, request, grouping, sort: &sort, sort_within: &sort_within };
+            grouped = grouping.fields.iter().map(|field| grouper.group_by(field)).collect::<Result<_, _>>()?;
+            if grouping.format == Format::Main {
+                hits = grouped.pop().and_then(|field| field.flat_hits).unwrap_or_default();
             }
         }
-        drop(ranking);
-
-        let counter = Counter { view, matches: &matches, meter };
-        let facets = request.facets.as_ref().map(|facets| counter.count(facets, schema, &mut parser)).transpose()?;
+        let facets = request.facets.as_ref().map(|facets| facets::count(matches, facets, &mut parser)).transpose()?;
+        let of_field = |field: &String| facets::stats(matches, field).map(|figures| (field.clone(), figures));
+        let stats = request.stats_fields.as_ref().map(|fields| fields.iter().map(of_field).collect()).transpose()?;
         let max_score = has_scores.then_some(max_score);
-        Ok(Answer { schema: Arc::clone(schema), found: found as u64, start: request.start, max_score, hits, facets })
+        let (schema, problems) = (Arc::clone(schema), view.problem_counts());
+        Ok(Answer {
+            schema,
+            found: found as u64,
+            start: request.start,
+            max_score,
+            hits,
+            facets,
+            stats,
+            grouped,
+            next_cursor,
+            problems,
+            warnings,
+        })
     }
 
     /// The names of all matches, in order. That of an object comes once for each matching sibling.
@@ -87,6 +106,25 @@ impl Index {
         list.shrink_to_fit();
         Ok(Keys { list: list.into_iter(), last })
     }
+}
+
+/// Returns the hits of the requested page, and the page's last match.
+fn read_page(
+    view: &View,
+    ranked: Vec<Best<'_>>,
+    request: &Request,
+    meter: &Arc<Meter>,
+) -> Result<(Vec<Hit>, Option<Match>), IndexError> {
+    let (mut ranking, rows) = Ranking::of_page(ranked, &request.page())?;
+    meter.keep(rows * size_of::<Hit>())?;
+    let (mut hits, mut last) = (Vec::with_capacity(rows), None);
+    while hits.len() < rows
+        && let Some(next) = ranking.pop()?
+    {
+        hits.push(hits::read(view, &next, &request.fields, meter)?);
+        last = Some(next);
+    }
+    Ok((hits, last))
 }
 
 /// Names of objects. They hold on to nothing of the index.

@@ -4,7 +4,10 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use super::packed::{Fields, Items};
+use super::problem::ProblemCounts;
+use super::query::Warning;
 use super::schema::{Field, Schema};
+use super::stats::Figure;
 use super::value::Scalar;
 use crate::domain::key::ObjectName;
 
@@ -18,6 +21,13 @@ pub(crate) struct Answer {
     pub(crate) max_score: Option<f32>,
     pub(crate) hits: Vec<Hit>,
     pub(crate) facets: Option<FacetCounts>,
+    /// A field has no figures if no match has a value in it.
+    pub(crate) stats: Option<Vec<(String, Vec<Figure>)>>,
+    /// If this is not empty, it replaces `hits`.
+    pub(crate) grouped: Vec<GroupedField>,
+    pub(crate) next_cursor: Option<String>,
+    pub(crate) problems: ProblemCounts,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 #[derive(Debug)]
@@ -33,6 +43,37 @@ pub(crate) struct Hit {
 pub(crate) struct FacetCounts {
     pub(crate) queries: Vec<(String, u64)>,
     pub(crate) fields: Vec<(String, ValueCounts)>,
+    pub(crate) dates: Vec<(String, RangeCounts)>,
+    pub(crate) ranges: Vec<(String, RangeCounts)>,
+}
+
+#[derive(Debug)]
+pub(crate) struct RangeCounts {
+    /// Each step is labelled with its lower bound.
+    pub(crate) counts: ValueCounts,
+    /// `gap`, `start` and `end`, followed by the counts that the option `other` requests.
+    pub(crate) figures: Vec<Figure>,
+}
+
+#[derive(Debug)]
+pub(crate) struct GroupedField {
+    pub(crate) name: String,
+    pub(crate) scalar: Scalar,
+    pub(crate) group_count: Option<u64>,
+    /// The number of hits that were skipped in each group.
+    pub(crate) offset: usize,
+    pub(crate) groups: Vec<Group>,
+    /// In the simple format, this replaces `groups`.
+    pub(crate) flat_hits: Option<Vec<Hit>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Group {
+    /// `None` for the documents without a value.
+    pub(crate) value: Option<String>,
+    pub(crate) found: u64,
+    pub(crate) max_score: f32,
+    pub(crate) hits: Vec<Hit>,
 }
 
 /// `None` stands for the documents without a value.
@@ -55,17 +96,19 @@ impl<'a> StoredField<'a> {
     pub(crate) fn write_json(&self, out: &mut dyn Write, integer_max: u64) -> io::Result<()> {
         serde_json::to_writer(&mut *out, self.name)?;
         out.write_all(if self.is_multi_valued { b":[" } else { b":" })?;
-        separated(out, self.values(), |out, value| {
-            let is_string = match self.scalar {
-                Scalar::Str | Scalar::Date => true,
-                Scalar::Bool | Scalar::Int => false,
-                Scalar::Long => !value.parse().is_ok_and(|integer: i64| integer.unsigned_abs() <= integer_max),
-                Scalar::Float | Scalar::Double => value.ends_with(char::is_alphabetic),
-            };
-            if is_string { Ok(serde_json::to_writer(out, value)?) } else { out.write_all(value.as_bytes()) }
-        })?;
+        separated(out, self.values(), |out, value| write_json_value(out, self.scalar, value, integer_max))?;
         out.write_all(if self.is_multi_valued { b"]" } else { b"" })
     }
+}
+
+pub(crate) fn write_json_value(out: &mut dyn Write, scalar: Scalar, value: &str, integer_max: u64) -> io::Result<()> {
+    let is_string = match scalar {
+        Scalar::Str | Scalar::Date => true,
+        Scalar::Bool | Scalar::Int => false,
+        Scalar::Long => !value.parse().is_ok_and(|integer: i64| integer.unsigned_abs() <= integer_max),
+        Scalar::Float | Scalar::Double => value.ends_with(char::is_alphabetic),
+    };
+    if is_string { Ok(serde_json::to_writer(out, value)?) } else { out.write_all(value.as_bytes()) }
 }
 
 impl Answer {

@@ -4,16 +4,24 @@
 
 mod analysis;
 pub(crate) mod answer;
+pub(crate) mod cursor;
 mod date;
 pub(crate) mod document;
 mod error;
 pub(crate) mod extract;
+pub(crate) mod grouping;
+pub(crate) mod local_params;
 pub(crate) mod packed;
+mod parameters;
+pub(crate) mod problem;
 pub(crate) mod query;
+pub(crate) mod ranges;
 pub(crate) mod request;
 pub(crate) mod response;
 mod schema;
 pub(crate) mod sort;
+pub(crate) mod stats;
+pub(crate) mod usage;
 pub(crate) mod value;
 mod xml;
 

@@ -1,17 +1,31 @@
 //! The parameters of a query. Those that would change the result and are not implemented are refused by name.
 
-use std::str::FromStr;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::error::{QueryError, excerpt};
+use super::grouping::Grouping;
+use super::local_params::strip_hints;
+use super::parameters::{Parameters, invalid};
+use super::ranges::RangeFacet;
 
 const PARAMETERS_MAX: usize = 1024;
 const REQUEST_BYTES_MAX: usize = 256 * 1024;
 const LISTED_FIELDS_MAX: usize = 1024;
 const GLOB_BYTES_MAX: usize = 256;
 
+/// How a request treats probable mistakes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    /// Exactly as Solr does.
+    Solr,
+    /// With a warning, or an error that shows the correct form.
+    Checked,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
+    pub(crate) dialect: Dialect,
     pub(super) query: String,
     pub(super) filters: Vec<String>,
     pub(super) default_field: Option<String>,
@@ -23,12 +37,16 @@ pub(crate) struct Request {
     pub(crate) rows: usize,
     pub(crate) fields: FieldList,
     pub(crate) facets: Option<Facets>,
+    pub(crate) stats_fields: Option<Vec<String>>,
+    pub(crate) grouping: Option<Grouping>,
+    pub(crate) cursor: Option<String>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Facets {
     pub(crate) queries: Vec<String>,
     pub(crate) fields: Vec<FieldFacet>,
+    pub(crate) ranges: Vec<RangeFacet>,
 }
 
 #[derive(Clone, Debug)]
@@ -49,58 +67,47 @@ pub(crate) struct FieldList {
     pub(crate) has_score: bool,
 }
 
-/// Names and values. Where one value is expected, the first counts.
-#[derive(Clone, Copy)]
-pub(crate) struct Parameters<'a>(pub(crate) &'a [(String, String)]);
-
-impl<'a> Parameters<'a> {
-    pub(crate) fn all(self, wanted: &str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value.as_str())
-    }
-
-    pub(crate) fn get(self, name: &str) -> Option<&'a str> {
-        self.all(name).next()
-    }
-
-    pub(crate) fn flag(self, name: &str) -> Result<bool, QueryError> {
-        match self.get(name) {
-            Some("true" | "on" | "yes") => Ok(true),
-            None | Some("false" | "off" | "no") => Ok(false),
-            Some(value) => Err(invalid(name, value)),
-        }
-    }
-
-    fn number<N: FromStr>(self, name: &str) -> Result<Option<N>, QueryError> {
-        self.get(name).map(|value| value.parse().map_err(|_| invalid(name, value))).transpose()
-    }
-
-    fn distinct(self, name: &str) -> Vec<&'a str> {
-        let mut seen = std::collections::HashSet::new();
-        self.all(name).filter(|value| seen.insert(*value)).collect()
-    }
-}
-
-fn invalid(name: &str, value: &str) -> QueryError {
-    QueryError(format!("invalid value of {}: '{}'", excerpt(name), excerpt(value)))
-}
-
 impl Request {
     /// `now` is the time since 1970.
     pub(crate) fn parse(parameters: &[(String, String)], now: Duration) -> Result<Self, QueryError> {
         let given = Parameters(parameters);
         refuse_unsupported(given)?;
-        Ok(Self {
-            query: given.get("q").unwrap_or_default().into(),
-            filters: given.all("fq").filter(|filter| !filter.trim().is_empty()).map(Into::into).collect(),
+        let now = given.number("NOW")?.map_or(now, Duration::from_millis);
+        let request = Self {
+            dialect: Dialect::Solr,
+            query: strip_hints(given.get("q").unwrap_or_default()).into(),
+            filters: given
+                .all("fq")
+                .map(strip_hints)
+                .filter(|filter| !filter.trim().is_empty())
+                .map(Into::into)
+                .collect(),
             default_field: given.get("df").map(Into::into),
             requires_all: given.get("q.op").map(|operator| operator == "AND"),
-            now: given.number("NOW")?.map_or(now, Duration::from_millis),
+            now,
             sort: given.get("sort").unwrap_or_default().into(),
             start: given.number("start")?.unwrap_or(0),
             rows: given.number("rows")?.unwrap_or(10),
             fields: FieldList::parse(given)?,
-            facets: given.flag("facet")?.then(|| facets(given)).transpose()?,
-        })
+            facets: given.flag("facet")?.then(|| facets(given, now)).transpose()?,
+            stats_fields: given
+                .flag("stats")?
+                .then(|| given.distinct("stats.field").into_iter().map(Into::into).collect()),
+            grouping: given.flag("group")?.then(|| Grouping::parse(given)).transpose()?,
+            cursor: given.get("cursorMark").map(Into::into),
+        };
+        if request.cursor.is_some() && request.start > 0 {
+            return Err(QueryError("Cursor functionality requires start=0".into()));
+        }
+        if request.cursor.is_some() && request.grouping.is_some() {
+            return Err(QueryError("Can not use Grouping with cursorMark".into()));
+        }
+        Ok(request)
+    }
+
+    /// The positions of the requested hits or groups.
+    pub(crate) fn page(&self) -> Range<usize> {
+        self.start..self.start.saturating_add(self.rows)
     }
 }
 
@@ -132,15 +139,20 @@ pub(crate) fn check_size(parameters: usize, bytes: usize) -> Result<(), QueryErr
 fn refuse_unsupported(given: Parameters<'_>) -> Result<(), QueryError> {
     for (name, value) in given.0 {
         let is_refused = match name.as_str() {
-            "group" | "stats" | "hl" | "mlt" | "expand" | "debugQuery" => given.flag(name)?,
-            "facet.range" | "facet.date" | "facet.pivot" | "facet.interval" => true,
-            "cursorMark" | "shards" | "qt" | "rq" | "ids" | "json.wrf" => true,
+            "hl" | "mlt" | "expand" | "debugQuery" => given.flag(name)?,
+            "facet.pivot" | "facet.interval" => true,
+            "group.query" | "group.func" => given.flag("group")?,
+            "group.truncate" | "group.facet" => given.flag("group")? && given.flag(name)?,
+            "qt" => !matches!(value.as_str(), "" | "standard" | "search" | "select" | "/select"),
+            "shards" | "rq" | "ids" | "json.wrf" => true,
             "debug" => value != "false",
             "defType" => value != "lucene",
-            "wt" => value != "json" && value != "xml",
+            "wt" => !matches!(value.as_str(), "json" | "xml" | "standard"),
             "json.nl" => value != "flat" && value != "map",
-            "TZ" => value != "UTC" && value != "GMT",
-            "facet.field" => value.starts_with("{!"),
+            "TZ" => !matches!(value.as_str(), "UTC" | "GMT" | "Etc/UTC" | "Etc/GMT"),
+            "facet.field" | "facet.range" | "facet.date" | "stats.field" => value.starts_with("{!"),
+            _ if name.ends_with("stats.facet") => given.flag("stats")?,
+            _ if name.ends_with("stats.calcdistinct") => given.flag("stats")? && given.flag(name)?,
             _ => name.starts_with("stream."),
         };
         if is_refused {
@@ -150,21 +162,25 @@ fn refuse_unsupported(given: Parameters<'_>) -> Result<(), QueryError> {
     Ok(())
 }
 
-fn facets(given: Parameters<'_>) -> Result<Facets, QueryError> {
+fn facets(given: Parameters<'_>, now: Duration) -> Result<Facets, QueryError> {
     let fields = given.distinct("facet.field");
     // Each field gets a copy of the prefix.
     check_size(0, fields.len() * given.get("facet.prefix").map_or(0, str::len))?;
+    let mut ranges = Vec::new();
+    for parameter in ["facet.date", "facet.range"] {
+        for name in given.distinct(parameter) {
+            ranges.push(RangeFacet::parse(given, parameter, name, now)?);
+        }
+    }
     Ok(Facets {
+        ranges,
         queries: given.distinct("facet.query").into_iter().map(Into::into).collect(),
         fields: fields.into_iter().map(|name| field_facet(given, name)).collect::<Result<_, _>>()?,
     })
 }
 
 fn field_facet(given: Parameters<'_>, name: &str) -> Result<FieldFacet, QueryError> {
-    let option = |option: &str| {
-        let own = format!("f.{name}.facet.{option}");
-        if given.get(&own).is_some() { own } else { format!("facet.{option}") }
-    };
+    let option = |option: &str| given.for_field(name, &format!("facet.{option}"));
     let limit: i64 = given.number(&option("limit"))?.unwrap_or(100);
     let hides_zeros = given.get(&option("zeros")).is_some() && !given.flag(&option("zeros"))?;
     Ok(FieldFacet {

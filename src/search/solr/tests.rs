@@ -70,7 +70,8 @@ fn a_schema_must_have_what_riak_needs() {
 fn an_unknown_class_matters_only_where_it_is_needed() {
     let with = |field: &str| schema_with(&(text_type("Standard", &["Phonetic"]) + field));
     assert!(with("<field name='x' type='own' indexed='false'/>").is_ok());
-    assert!(with("<field name='x' type='own'/>").unwrap_err().contains("solr.PhoneticFilterFactory"));
+    let by_name = with("<field name='x' type='own'/>").unwrap();
+    assert!(parsed(&by_name, "q", "x:a").unwrap_err().0.contains("solr.PhoneticFilterFactory"));
     let by_pattern = with("<dynamicField name='x*' type='own'/>").unwrap();
     assert!(parsed(&by_pattern, "q", "xy:a").unwrap_err().0.contains("solr.PhoneticFilterFactory"));
     assert!(with("<field name='x' type='none'/>").unwrap_err().contains("unknown fieldType"));
@@ -106,10 +107,13 @@ fn analyzers_make_tokens_at_their_positions() {
 fn values_are_flattened_marked_as_malformed_or_rejected() {
     let schema = schema_with("<copyField source='c_*' dest='*_s' maxChars='2'/>").unwrap();
     for (value, expected) in [
-        ("<n:a xmlns:n='u' n:b_s='&#49;'> <c_s>x&amp;<![CDATA[<]]></c_s></n:a>", "a@b_s:1@0 a.c_s:x&<@0"),
+        (
+            "<n:a xmlns:n='u' n:b_s='&#49;'> <c_ss>x&amp;<![CDATA[<]]></c_ss></n:a>",
+            "a@b_s:1@0 a.c_ss:x&@0 a.c_ss:<@0",
+        ),
         ("<!DOCTYPE a [<!ENTITY e SYSTEM 'other.xml'>]><a_s>&e;</a_s>", "_yz_err:1@0"),
         ("<a><b_i>x</b_i>", "_yz_err:1@0"),
-        ("<a/><b/>", "_yz_err:1@0"),
+        ("<a_s>x</a_s><b/>", "a_s:x@0"),
         (&"[".repeat(1000), "_yz_err:1@0"),
         (r#"{"c_x": "éab"}"#, "x_s:éa@0"),
         (r#"{"\n_i": 2147483648}"#, r"field '\n_i': the value is not of the type int"),
@@ -146,7 +150,7 @@ fn terms_sort_as_their_values_and_give_them_back() {
 #[test]
 fn what_is_not_supported_or_too_large_is_refused_by_name() {
     let schema = schema_with("").unwrap();
-    let names = "defType group stats hl mlt cursorMark shards qt stream.url facet.range facet.date facet.pivot facet.interval wt TZ";
+    let names = "defType hl mlt shards qt stream.url facet.pivot facet.interval wt TZ";
     for name in names.split(' ') {
         assert_eq!(parsed(&schema, name, "true").unwrap_err().0, format!("the parameter {name}=true is not supported"));
     }

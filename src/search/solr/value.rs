@@ -49,9 +49,7 @@ impl Scalar {
 
     /// The value of a term, as answers show it.
     pub(crate) fn text(self, term: &str) -> Cow<'_, str> {
-        let bits = || u64::from_str_radix(term, 16).unwrap_or(SIGN);
-        let integer = || (bits() ^ SIGN).cast_signed();
-        let float = || f64::from_bits(if bits() < SIGN { !bits() } else { bits() ^ SIGN });
+        let (integer, float) = (|| integer_of(term), || float_of(term));
         match self {
             Self::Str => term.into(),
             Self::Bool => if term == "T" { "true" } else { "false" }.into(),
@@ -82,6 +80,17 @@ impl Scalar {
             Self::Date => "date",
         }
     }
+}
+
+/// The value of the term of an integer or a date.
+pub(super) fn integer_of(term: &str) -> i64 {
+    (u64::from_str_radix(term, 16).unwrap_or(SIGN) ^ SIGN).cast_signed()
+}
+
+/// The value of the term of a float.
+pub(super) fn float_of(term: &str) -> f64 {
+    let bits = u64::from_str_radix(term, 16).unwrap_or(SIGN);
+    f64::from_bits(if bits < SIGN { !bits } else { bits ^ SIGN })
 }
 
 /// Reads a float as Java does.

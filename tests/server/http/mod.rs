@@ -13,6 +13,8 @@ mod report;
 mod request_forms;
 mod riak_clocks;
 mod search;
+mod search_analysis;
+mod search_queries;
 mod spelling;
 mod v1;
 

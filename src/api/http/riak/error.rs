@@ -24,7 +24,7 @@ use crate::domain::props::{PropsError, Reason};
 use crate::domain::quorum::QuorumError;
 use crate::engine::{EngineError, TypeError};
 use crate::mapreduce::{Busy, JobError};
-use crate::search::SearchError;
+use crate::search::{IndexError, SearchError};
 use crate::security::NoAccess;
 use crate::support::erlang::Term;
 use crate::support::erlang::json;
@@ -262,7 +262,9 @@ pub(super) fn search_status(error: &SearchError) -> StatusCode {
         SearchError::NoIndex => StatusCode::NOT_FOUND,
         SearchError::Attached(_) => StatusCode::CONFLICT,
         SearchError::NotCreatedInTime(_) => StatusCode::ACCEPTED,
-        SearchError::Unavailable(_) | SearchError::Engine(_) => StatusCode::SERVICE_UNAVAILABLE,
+        SearchError::Unavailable(_) | SearchError::Engine(_) | SearchError::Query(IndexError::TooSlow) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ => StatusCode::BAD_REQUEST,
     }
 }
@@ -427,4 +429,10 @@ fn failures_of_replicas_have_the_words_of_riak() {
     assert_eq!(crate::api::riak::stream_error(&timed_out()), "timeout");
     let failed = JobError::Sending(crate::mapreduce::SendingError::Engine(timed_out()));
     assert_eq!(job_failure(&failed), br#"{"error":"{error,timeout}"}"#);
+}
+
+#[test]
+fn a_search_timeout_has_a_retryable_status() {
+    assert_eq!(search_status(&SearchError::Query(IndexError::TooSlow)), StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(search_status(&SearchError::Query(IndexError::TooLarge(1))), StatusCode::BAD_REQUEST);
 }

@@ -4,16 +4,22 @@ use std::io::{self, Write};
 
 use serde_json::to_writer;
 
-use super::tree::Node;
-use crate::search::solr::answer::{Answer, separated};
+use super::tree::{HitList, Node};
+use crate::search::solr::answer::{separated, write_json_value};
 use crate::search::solr::value::print_float;
 
 pub(super) fn write(out: &mut dyn Write, node: &Node<'_>, counts_are_maps: bool) -> io::Result<()> {
     match node {
         Node::Int(number) => write!(out, "{number}"),
         Node::Str(text) => Ok(to_writer(out, text)?),
-        Node::Strs(texts) => Ok(to_writer(out, texts)?),
-        Node::Result(answer) => result(out, answer),
+        Node::Null => out.write_all(b"null"),
+        Node::Value(scalar, text) => write_json_value(out, *scalar, text, u64::MAX),
+        Node::Array(items) => {
+            out.write_all(b"[")?;
+            separated(out, items, |out, item| write(out, item, counts_are_maps))?;
+            out.write_all(b"]")
+        }
+        Node::Result(list) => result(out, list),
         Node::List(members) => {
             out.write_all(b"{")?;
             separated(out, members, |out, (name, node)| {
@@ -36,15 +42,15 @@ pub(super) fn write(out: &mut dyn Write, node: &Node<'_>, counts_are_maps: bool)
     }
 }
 
-fn result(out: &mut dyn Write, answer: &Answer) -> io::Result<()> {
-    write!(out, r#"{{"numFound":{},"start":{},"#, answer.found, answer.start)?;
-    if let Some(score) = answer.max_score {
+fn result(out: &mut dyn Write, list: &HitList<'_>) -> io::Result<()> {
+    write!(out, r#"{{"numFound":{},"start":{},"#, list.found, list.start)?;
+    if let Some(score) = list.max_score {
         write!(out, r#""maxScore":{},"#, print_float(score))?;
     }
     out.write_all(br#""docs":["#)?;
-    separated(out, &answer.hits, |out, hit| {
+    separated(out, list.hits, |out, hit| {
         out.write_all(b"{")?;
-        separated(out, answer.fields(hit), |out, field| field.write_json(out, u64::MAX))?;
+        separated(out, list.answer.fields(hit), |out, field| field.write_json(out, u64::MAX))?;
         if let Some(score) = hit.score {
             write!(out, r#"{}"score":{}"#, if hit.stored.is_empty() { "" } else { "," }, print_float(score))?;
         }

@@ -2,6 +2,7 @@
 
 mod json;
 mod outline;
+mod sections;
 mod tree;
 mod xml;
 

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use super::tree::{Members, Node};
-use super::{json, xml};
-use crate::search::solr::answer::{Answer, FacetCounts};
-use crate::search::solr::request::Parameters;
+use super::{json, sections, xml};
+use crate::search::solr::answer::Answer;
+use crate::search::solr::parameters::Parameters;
 
 pub(crate) struct Response<'a> {
     given: Parameters<'a>,
@@ -27,9 +27,7 @@ impl<'a> Response<'a> {
     }
 
     pub(crate) fn write_answer(&self, answer: &Answer, out: &mut dyn Write) -> io::Result<()> {
-        let mut members = vec![("response", Node::Result(answer))];
-        members.extend(answer.facets.as_ref().map(|counts| ("facet_counts", facets(counts))));
-        self.write(0, members, out)
+        self.write(0, sections::of(answer), out)
     }
 
     pub(crate) fn error(&self, status: u16, message: &str) -> Vec<u8> {
@@ -61,19 +59,10 @@ impl<'a> Response<'a> {
         let mut members = Members::new();
         for (name, first) in self.given.0 {
             if members.iter().all(|(known, _)| known != name) {
-                let values: Vec<_> = self.given.all(name).collect();
-                members.push((name, if values.len() > 1 { Node::Strs(values) } else { Node::Str(first) }));
+                let values: Vec<_> = self.given.all(name).map(Node::Str).collect();
+                members.push((name, if values.len() > 1 { Node::Array(values) } else { Node::Str(first) }));
             }
         }
         Node::List(members)
     }
-}
-
-fn facets(counts: &FacetCounts) -> Node<'_> {
-    let queries = counts.queries.iter().map(|(query, count)| (query.as_str(), Node::Int(*count)));
-    let fields = counts.fields.iter().map(|(field, values)| (field.as_str(), Node::Counts(values)));
-    let mut members =
-        vec![("facet_queries", Node::List(queries.collect())), ("facet_fields", Node::List(fields.collect()))];
-    members.extend(["facet_dates", "facet_ranges", "facet_intervals"].map(|name| (name, Node::List(Vec::new()))));
-    Node::List(members)
 }

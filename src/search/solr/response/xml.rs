@@ -3,8 +3,7 @@
 use std::fmt::{self, Display, Write as _};
 use std::io::{self, Write};
 
-use super::tree::{Members, Node};
-use crate::search::solr::answer::Answer;
+use super::tree::{HitList, Members, Node};
 use crate::search::solr::value::print_float;
 
 pub(super) fn write(out: &mut dyn Write, members: &Members<'_>) -> io::Result<()> {
@@ -13,29 +12,35 @@ pub(super) fn write(out: &mut dyn Write, members: &Members<'_>) -> io::Result<()
 }
 
 fn list(out: &mut dyn Write, members: &Members<'_>) -> io::Result<()> {
-    members.iter().try_for_each(|(name, node)| match node {
-        Node::Int(number) => leaf(out, "int", Some(name), &number.to_string()),
-        Node::Str(text) => leaf(out, "str", Some(name), text),
-        Node::Strs(texts) => {
-            element(out, "arr", Some(name), |out| texts.iter().try_for_each(|text| leaf(out, "str", None, text)))
-        }
-        Node::List(members) => element(out, "lst", Some(name), |out| list(out, members)),
-        Node::Counts(counts) => element(out, "lst", Some(name), |out| {
-            counts.iter().try_for_each(|(value, count)| leaf(out, "int", value.as_deref(), &count.to_string()))
-        }),
-        Node::Result(answer) => result(out, name, answer),
-    })
+    members.iter().try_for_each(|(name, node)| write_node(out, Some(name), node))
 }
 
-fn result(out: &mut dyn Write, name: &str, answer: &Answer) -> io::Result<()> {
-    write!(out, r#"<result name="{name}" numFound="{}" start="{}""#, answer.found, answer.start)?;
-    if let Some(score) = answer.max_score {
+fn write_node(out: &mut dyn Write, name: Option<&str>, node: &Node<'_>) -> io::Result<()> {
+    match node {
+        Node::Null => leaf(out, "null", name, ""),
+        Node::Int(number) => leaf(out, "int", name, &number.to_string()),
+        Node::Value(scalar, text) => leaf(out, scalar.name(), name, text),
+        Node::Str(text) => leaf(out, "str", name, text),
+        Node::Array(items) => {
+            element(out, "arr", name, |out| items.iter().try_for_each(|item| write_node(out, None, item)))
+        }
+        Node::List(members) => element(out, "lst", name, |out| list(out, members)),
+        Node::Counts(counts) => element(out, "lst", name, |out| {
+            counts.iter().try_for_each(|(value, count)| leaf(out, "int", value.as_deref(), &count.to_string()))
+        }),
+        Node::Result(hits) => result(out, name.unwrap_or_default(), hits),
+    }
+}
+
+fn result(out: &mut dyn Write, name: &str, list: &HitList<'_>) -> io::Result<()> {
+    write!(out, r#"<result name="{name}" numFound="{}" start="{}""#, list.found, list.start)?;
+    if let Some(score) = list.max_score {
         write!(out, r#" maxScore="{}""#, print_float(score))?;
     }
     out.write_all(b">")?;
-    for hit in &answer.hits {
+    for hit in list.hits {
         out.write_all(b"<doc>")?;
-        for field in answer.fields(hit) {
+        for field in list.answer.fields(hit) {
             let values = |out: &mut dyn Write, name| {
                 field.values().try_for_each(|value| leaf(out, field.scalar.name(), name, value))
             };
