@@ -55,6 +55,16 @@ impl SearchFeed<'_> {
         self.log.latest()
     }
 
+    /// Returns a position that covers every write that any server acknowledged before this call. Waits until the feed
+    /// can be read up to that position.
+    pub(crate) async fn acknowledged_position(self) -> Result<Position, StoreError> {
+        let delay = self.log.delay() + self.log.clock_skew_max();
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        self.latest()
+    }
+
     /// How long entries are kept.
     pub(crate) fn retention(self) -> Duration {
         self.engine.inner.buckets.feeds().retention(&SEARCH_FEED)

@@ -62,7 +62,10 @@ async fn extract(
     let (mut receipt, mut extractor) = (Receipt::default(), None);
     receipt.memory = memory;
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-    let begin = |data_type| DataTypeExtractor::new(schema.clone(), name, data_type, now, bytes_max);
+    let begin = |data_type| {
+        let extractor = DataTypeExtractor::new(schema.clone(), name, data_type, now, bytes_max);
+        if size == Size::Large { extractor.dropping_large_fields() } else { extractor }
+    };
     let view = match feed.object(name, |data_type| extractor.insert(begin(data_type)), &mut receipt).await {
         // The extractor has the reason.
         Err(EngineError::ValueTooLarge) => ObjectView::default(),

@@ -118,6 +118,7 @@ impl Follower<'_> {
                 tokio::select! {
                     () = self.rest((took * PERIOD_TIMES).clamp(PERIOD_MIN, PERIOD_MAX).saturating_sub(took)) => {}
                     _ = changes.changed() => sleep(PERIOD_MIN).await,
+                    () = self.board.round_requested() => {}
                     () = sleep(TICK) => {}
                 }
             }

@@ -13,7 +13,9 @@ use super::error::SearchError;
 use super::follower::{self, Following};
 use super::index::{Index, IndexError};
 use super::limits::QUERIES_MAX;
+use super::solr::problem::ProblemPage;
 use super::status::{Board, Status};
+use crate::domain::feed::Position;
 use crate::domain::search::IndexId;
 use crate::engine::Engine;
 use crate::support::telemetry::health::Notice;
@@ -93,6 +95,29 @@ impl Search {
         catalog::put_schema(&self.shared.engine, &name, &xml).await
     }
 
+    /// Lists the missing and incomplete objects of an index. `after` is the cursor from the previous page.
+    pub(crate) async fn problems(
+        &self,
+        index: &[u8],
+        after: Option<Vec<u8>>,
+        limit: usize,
+    ) -> Result<ProblemPage, SearchError> {
+        self.read(index, move |index| index.problems(after.unwrap_or_default(), limit)).await
+    }
+
+    /// Waits until queries of an index see every write that was acknowledged before this call.
+    pub(crate) async fn wait_for_writes(&self, index: &[u8]) -> Result<(), SearchError> {
+        let Shared { engine, board, .. } = &*self.shared;
+        let id = engine.buckets().catalog().indexes.get(index).ok_or(SearchError::NoIndex)?.id;
+        let unavailable = |reason: &str| SearchError::Unavailable(format!("cannot wait for recent writes: {reason}"));
+        let feed = engine.search_feed().ok_or_else(|| unavailable("the store has no change feeds"))?;
+        let position = feed.acknowledged_position().await.map_err(|error| unavailable(&error.to_string()))?;
+        if board.look(id, |status| status.watermark < position) {
+            board.request_round();
+        }
+        self.complete(index, position).await.map(drop)
+    }
+
     /// Waits until an index is complete and a query may run, and then does `work` on a thread that may block.
     pub(super) async fn read<T: Send + 'static>(
         &self,
@@ -100,7 +125,7 @@ impl Search {
         work: impl FnOnce(&Index) -> Result<T, IndexError> + Send + 'static,
     ) -> Result<T, SearchError> {
         let Shared { options, board, queries, .. } = &*self.shared;
-        let (id, index) = self.complete(name).await?;
+        let (id, index) = self.complete(name, Position::MIN).await?;
         let Ok(Ok(turn)) = timeout_at(Instant::now() + options.wait, queries.clone().acquire_owned()).await else {
             return Err(SearchError::Unavailable(
                 "too many search queries are running, and this query timed out in the queue: retry later, or \
@@ -124,9 +149,9 @@ impl Search {
         )))
     }
 
-    /// Waits until an index has the schema and all the buckets that the catalog gives it now. Returns it as it is then:
-    /// before the query has its turn, a new build may have removed a bucket.
-    async fn complete(&self, name: &[u8]) -> Result<(IndexId, Index), SearchError> {
+    /// Waits until an index has its current schema, all attached buckets, and all writes up to `position`. Returns a
+    /// snapshot, because a new build may remove a bucket while the query is queued.
+    async fn complete(&self, name: &[u8], position: Position) -> Result<(IndexId, Index), SearchError> {
         let Shared { engine, options, board, .. } = &*self.shared;
         let find = || {
             let catalog = engine.buckets().catalog();
@@ -134,6 +159,7 @@ impl Search {
         };
         let (id, revision) = find()?;
         let complete = board.until(id, |status| match status {
+            Some(status) if status.watermark < position => None,
             Some(status) => status.complete_for(revision).map(Index::pinned).map(Ok),
             None => (!find().is_ok_and(|(now, _)| now == id)).then_some(Err(SearchError::NoIndex)),
         });

@@ -13,6 +13,7 @@ use super::index::Batch;
 use super::plan::{Plan, Progress};
 use super::status::Board;
 use super::update::Update;
+use super::watermark::Watermark;
 use super::window::Window;
 use super::writing::{Slots, Writing};
 use crate::domain::feed::Position;
@@ -65,6 +66,7 @@ struct Open {
     plan: Plan,
     progress: Progress,
     committed_position: Position,
+    watermark: Watermark,
     /// That of the revision for which the plan was made.
     fingerprint: Option<u64>,
     lacks: Lacks,
@@ -157,7 +159,8 @@ impl Indexer {
             status.complete = complete.map(|_| round.catalog.revision(self.id()));
             status.behind_since.take_if(|_| complete.is_some() && !self.has_more && !self.has_large());
             (status.index, status.failure) = (self.open.as_ref().map(|open| open.writing.index.clone()), failure);
-            if let Some(Open { writing, plan, progress, .. }) = &self.open {
+            if let Some(Open { writing, plan, progress, watermark, .. }) = &self.open {
+                status.watermark = watermark.position;
                 (status.size_bytes, status.objects_listed) = (writing.size_bytes, progress.objects_listed);
                 status.listings_left = plan.listings.len() - progress.listings_done;
             }
@@ -182,6 +185,7 @@ impl Indexer {
         };
         let (schema, progress) = (open.writing.index.schema().clone(), open.progress.clone());
         let mut update = Update { feed, catalog, id, schema, batch: Batch::default(), progress, reject };
+        let is_large_object = matches!(step, Step::LargeObject);
         match step {
             Step::Follow(window) => {
                 let can_list = update.list(&open.plan, round.time).await?;
@@ -198,6 +202,7 @@ impl Indexer {
             }
         }
         open.advance(round, update.batch, update.progress).await?;
+        open.watermark.advance(&open.progress, is_large_object);
         if matches!(open.lacks, Lacks::EntriesUpTo(due) if due <= open.progress.position) {
             open.lacks = Lacks::LargeObjects(open.progress.large.len());
         }
@@ -251,8 +256,11 @@ impl Indexer {
                 (index, Plan::default(), progress)
             }
         };
-        let (writing, committed_position) = (Writing::new(index), progress.position);
-        Ok(Open { writing, plan, progress, committed_position, fingerprint: None, lacks: Lacks::Listings })
+        if let Some(fields) = index.schema().unsupported_fields() {
+            tracing::warn!(index = self.name, fields, "some fields use unsupported classes and cannot be searched");
+        }
+        let (writing, committed_position, watermark) = (Writing::new(index), progress.position, Watermark::default());
+        Ok(Open { writing, plan, progress, committed_position, watermark, fingerprint: None, lacks: Lacks::Listings })
     }
 }
 

@@ -16,6 +16,7 @@ mod query;
 pub(crate) mod solr;
 mod status;
 mod update;
+mod watermark;
 mod window;
 mod writing;
 
@@ -24,3 +25,4 @@ pub(crate) use self::error::SearchError;
 pub(crate) use self::handle::{Search, SearchOptions};
 pub(crate) use self::index::{IndexError, Keys};
 pub(crate) use self::query::Output;
+pub(crate) use self::solr::problem::{ObjectProblem, ProblemPage};

@@ -1,11 +1,14 @@
 //! What the follower tells queries and operators of each index.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::index::Index;
+use super::solr::problem::ProblemCounts;
+use crate::domain::feed::Position;
 use crate::domain::printable;
 use crate::domain::search::{Catalog, IndexId, Revision};
 use crate::support::telemetry::health::Notice;
@@ -13,13 +16,18 @@ use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 
 #[derive(Clone, Default)]
-pub(super) struct Board(watch::Sender<HashMap<IndexId, Status>>);
+pub(super) struct Board {
+    statuses: watch::Sender<HashMap<IndexId, Status>>,
+    round_requests: Arc<Notify>,
+}
 
 #[derive(Default)]
 pub(super) struct Status {
     pub(super) index: Option<Index>,
     /// The catalog whose buckets it has in full, if any.
     pub(super) complete: Option<Revision>,
+    /// While the index is complete, every write up to this position is searchable.
+    pub(super) watermark: Position,
     /// Why its last update has failed.
     pub(super) failure: Option<String>,
     /// Whether a query has failed to read it, and it was not checked since.
@@ -36,20 +44,21 @@ pub(super) struct Status {
 impl Board {
     /// Makes it have exactly these indexes.
     pub(super) fn keep(&self, ids: &[IndexId]) {
-        self.0.send_modify(|all| *all = ids.iter().map(|id| (*id, all.remove(id).unwrap_or_default())).collect());
+        self.statuses
+            .send_modify(|all| *all = ids.iter().map(|id| (*id, all.remove(id).unwrap_or_default())).collect());
     }
 
     pub(super) fn update(&self, id: IndexId, change: impl FnOnce(&mut Status)) {
-        self.0.send_if_modified(|all| all.get_mut(&id).map(change).is_some());
+        self.statuses.send_if_modified(|all| all.get_mut(&id).map(change).is_some());
     }
 
     pub(super) fn look<T>(&self, id: IndexId, look: impl FnOnce(&Status) -> T) -> T {
-        look(self.0.borrow().get(&id).unwrap_or(&Status::default()))
+        look(self.statuses.borrow().get(&id).unwrap_or(&Status::default()))
     }
 
     /// Looks after each change, until that finds something.
     pub(super) async fn until<T>(&self, id: IndexId, look: impl Fn(Option<&Status>) -> Option<T>) -> T {
-        let mut changes = self.0.subscribe();
+        let mut changes = self.statuses.subscribe();
         loop {
             if let Some(found) = look(changes.borrow_and_update().get(&id)) {
                 return found;
@@ -57,6 +66,15 @@ impl Board {
             // This has the sender.
             drop(changes.changed().await);
         }
+    }
+
+    /// Makes the follower start its next round without a pause.
+    pub(super) fn request_round(&self) {
+        self.round_requests.notify_one();
+    }
+
+    pub(super) async fn round_requested(&self) {
+        self.round_requests.notified().await;
     }
 
     pub(super) fn report<T>(&self, catalog: &Catalog, of: fn(&Status, String, Revision) -> T) -> Vec<T> {
@@ -89,6 +107,10 @@ impl Status {
         self.index.as_ref().map_or(0, Index::document_count)
     }
 
+    fn problems(&self) -> ProblemCounts {
+        self.index.as_ref().map(Index::problem_counts).unwrap_or_default()
+    }
+
     fn lag_seconds(&self) -> f64 {
         self.behind_since.map_or(0.0, |since| since.elapsed().as_secs_f64())
     }
@@ -100,13 +122,18 @@ impl Status {
             Measure::labelled(&metrics::SEARCH_DOCUMENTS, name.clone(), self.documents()),
             Measure::labelled(&metrics::SEARCH_BYTES, name.clone(), self.size_bytes),
             Measure::labelled(&metrics::SEARCH_REJECTED, name.clone(), self.rejected),
+            Measure::labelled(&metrics::SEARCH_MISSING, name.clone(), self.problems().missing),
+            Measure::labelled(&metrics::SEARCH_INCOMPLETE, name.clone(), self.problems().incomplete),
             Measure::labelled(&metrics::SEARCH_BUILDS, name, self.builds),
         ]
     }
 
     pub(super) fn notice(&self, name: String, revision: Revision) -> Notice {
         let (documents, lag, rejected) = (self.documents(), self.lag_seconds(), self.rejected);
-        let text = format!("{documents} documents, {lag:.1} s behind, {rejected} rejected");
+        let ProblemCounts { missing, incomplete } = self.problems();
+        let text = format!(
+            "{documents} documents, {lag:.1} s behind, {rejected} rejected, {missing} missing, {incomplete} incomplete"
+        );
         let (text, problem) = match self.complete_for(revision) {
             Some(_) => (text, None),
             None if self.failure.is_some() => (text, Some(format!("it {}", self.obstacle()))),

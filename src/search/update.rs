@@ -155,7 +155,13 @@ impl Update<'_> {
     }
 
     fn replace(&mut self, name: &ObjectName, extracted: Extracted) {
-        self.batch.replace(name, extracted.inspect_err(|reason| (self.reject)(name, reason)).unwrap_or_default());
+        match extracted {
+            Ok(documents) => self.batch.replace(name, documents),
+            Err(reason) => {
+                (self.reject)(name, &reason);
+                self.batch.reject(name, reason);
+            }
+        }
     }
 
     fn has_used(&self, quota: Quota) -> bool {

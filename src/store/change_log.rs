@@ -24,6 +24,9 @@ pub(crate) trait ChangeLog: Sync {
     /// The longest time from the beginning of a write until its entry can be read.
     fn delay(&self) -> Duration;
 
+    /// How far another server's clock may be ahead. Entries of that server can be read this much later than `delay`.
+    fn clock_skew_max(&self) -> Duration;
+
     /// For so long after a bucket has got a feed, writes without entries may be under way.
     fn settling_time(&self) -> Duration;
 

@@ -4,7 +4,7 @@ use std::thread::scope;
 
 use ombak::message::Reply;
 
-use crate::indexing::{ALL, INDEX, attach, create, delete, found, reach, write};
+use crate::indexing::{ALL, INDEX, attach, check_consistent_rounds, create, delete, found, reach, write};
 use crate::requests::{allow_siblings, get, put};
 use crate::support::{Server, text, wait_until};
 use crate::v1::Client;
@@ -27,6 +27,7 @@ fn each_has_a_whole_search_index(servers @ [one, other]: &[Server; 2], keyspace:
     write(one, "maps/b", "b", "v");
     delete(other, "maps/b", "a");
     servers.iter().for_each(|server| reach(server, "*:*", "b"));
+    check_consistent_rounds(&[one, other], 10, 3);
     let third =
         Server::start_on(&one.data_dir, &[("OMBAK_CASSANDRA_KEYSPACE", keyspace), ("OMBAK_SEARCH_WAIT_MS", "0")]);
     wait_until("it keeps away", || Client::of(&third).text("GET", ALL, "").1.contains("another server keeps"));

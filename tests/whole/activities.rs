@@ -10,7 +10,7 @@ use crate::conductor::End;
 use crate::disk;
 use crate::jobs::{
     Job, administration, batches, changes, consistent, copies, import, monitors, parts, properties, queries, readers,
-    search, space, watches,
+    sales, search, space, watches,
 };
 use crate::ledger::{Family, Rhythm, TIMED};
 use crate::model::{MIB, Shape};
@@ -123,13 +123,14 @@ pub static ACTIVITIES: LazyLock<Vec<Activity>> = LazyLock::new(|| {
         entry("pagers", Job(job(3000, readers::pagers)), ""),
         entry("watches", Job(job(2000, watches::watch)), "GET KEY/watch, ombak watch"),
         entry("changes", Job(job(0, changes::mirror)), "GET /v1/types/{type}/buckets/{bucket}/changes, ombak changes"),
-        entry("search", Job(job(0, search::search)), "route search query, route search index"),
+        entry("search", Job(job(0, search::search)), "route search query, route search index, GET /v1/search/{search_index}/problems"),
         entry("search-indexes", Job(job(2000, search::come_and_go)), "ombak search, route search schema, GET /v1/search/{search_index}"),
         entry("monitors", Job(job(2000, monitors::monitor)), "ombak monitor, ombak pbc encode, ombak pbc decode, ombak pbc call"),
         entry("properties", Job(job(1000, properties::change)),
             "RpbGetBucketReq, RpbSetBucketReq, RpbResetBucketReq, RpbGetBucketTypeReq, RpbSetBucketTypeReq, route props, \
              route type props, ombak props get, ombak props set, ombak props reset, ombak bucket-type update"),
         entry("consistent", Job(job(2000, consistent::race)), ""),
+        entry("sales", Job(job(2000, sales::race)), ""),
         entry("administration", Job(job(3000, administration::administer)), "ombak security"),
 
         entry("backup", Job(job(seldom, copies::backup)), "ombak backup, ombak restore"),

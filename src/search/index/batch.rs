@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tantivy::TantivyDocument;
 
-use super::layout;
+use super::{layout, problems};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::search::solr::Documents;
+use crate::search::solr::problem::{ObjectProblem, ProblemKind};
 
 /// The memory of a change, besides its name and its documents.
 const CHANGE_BYTES: usize = 256;
@@ -21,11 +22,26 @@ pub(crate) struct Batch {
 
 impl Batch {
     /// Replaces all documents of an object.
-    pub(crate) fn replace(&mut self, name: &ObjectName, documents: Documents) {
-        let (bucket, name) = (layout::bucket_term(&name.bucket), layout::name_term(name));
+    pub(crate) fn replace(&mut self, object: &ObjectName, documents: Documents) {
+        let (bucket, name) = (layout::bucket_term(&object.bucket), layout::name_term(object));
+        let reasons = documents.omissions();
         self.memory_bytes += CHANGE_BYTES + 4 * name.len() + documents.memory_bytes();
         let documents = documents.0.into_iter().map(|document| layout::document(&bucket, &name, &document)).collect();
         self.objects.insert(name, documents);
+        if !reasons.is_empty() {
+            self.add_marker(&ObjectProblem { name: object.clone(), kind: ProblemKind::Incomplete, reasons });
+        }
+    }
+
+    /// Removes all documents of an object, and records that the object is missing.
+    pub(crate) fn reject(&mut self, object: &ObjectName, reason: String) {
+        self.replace(object, Documents::default());
+        self.add_marker(&ObjectProblem { name: object.clone(), kind: ProblemKind::Missing, reasons: vec![reason] });
+    }
+
+    fn add_marker(&mut self, problem: &ObjectProblem) {
+        self.memory_bytes += CHANGE_BYTES + 8 * problems::size_bytes(problem);
+        self.objects.entry(layout::name_term(&problem.name)).or_default().push(problems::marker(problem));
     }
 
     pub(crate) fn remove_bucket(&mut self, bucket: &BucketName) {

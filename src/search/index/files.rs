@@ -10,6 +10,7 @@ use super::directory::{Folder, Writes};
 use super::error::IndexError;
 use super::integrity::{self, Stamps};
 use super::layout;
+use super::problems::Markers;
 use crate::search::solr::Schema;
 
 /// Clones share the index. It has no threads, unless it has a writer.
@@ -34,6 +35,7 @@ pub(super) struct View {
 pub(super) struct Segment {
     pub(super) reader: SegmentReader,
     pub(super) columns: Arc<Columns>,
+    pub(super) markers: Markers,
     pub(super) size_bytes: u64,
 }
 
@@ -47,7 +49,8 @@ impl View {
                     Some(known) => (Arc::clone(&known.columns), known.size_bytes),
                     None => (Arc::new(Columns::open(reader)?), reader.space_usage()?.total().get_bytes()),
                 };
-            segments.push(Segment { reader: reader.clone(), columns, size_bytes });
+            let markers = Markers::open(reader, before)?;
+            segments.push(Segment { reader: reader.clone(), columns, markers, size_bytes });
         }
         Ok(Arc::new(Self { searcher, segments, stamps }))
     }
@@ -70,7 +73,7 @@ impl Index {
         let folder = Folder::open(directory)?;
         let inner = tantivy::Index::open(folder.clone())?;
         if inner.schema() != layout::schema() {
-            return Err(IndexError::Damaged("the index files use the format of another version of Ombak".into()));
+            return Err(IndexError::OtherFormat);
         }
         integrity::verify(&inner, directory, |_| true)?;
         let index = Self::new(inner, directory, folder, schema)?;
@@ -114,7 +117,8 @@ impl Index {
     }
 
     pub(crate) fn document_count(&self) -> u64 {
-        self.view().searcher.num_docs()
+        let view = self.view();
+        view.searcher.num_docs() - view.marker_count()
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {

@@ -44,7 +44,7 @@ fn merge_of(group: &[(u64, &Segment)]) -> Merge {
 }
 
 /// An estimate of what is left of a segment without its deleted documents.
-fn live_bytes(Segment { reader, columns, size_bytes }: &Segment) -> u64 {
+fn live_bytes(Segment { reader, columns, size_bytes, .. }: &Segment) -> u64 {
     let share = if reader.has_deletes() && columns.sizes.max_value() > SMALL_BYTES {
         let size = |doc| columns.sizes.first(doc).unwrap_or_default() as f64;
         reader.doc_ids_alive().map(size).sum::<f64>() / (0..reader.max_doc()).map(size).sum::<f64>()

@@ -188,6 +188,10 @@ impl ChangeLog for SharedLog {
         self.reader.bounds.write_deadline + self.reader.bounds.clock_skew_max
     }
 
+    fn clock_skew_max(&self) -> Duration {
+        self.reader.bounds.clock_skew_max
+    }
+
     fn settling_time(&self) -> Duration {
         TRUSTED_FOR + self.delay()
     }

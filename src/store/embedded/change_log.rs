@@ -39,6 +39,10 @@ impl ChangeLog for EmbeddedStore {
         Duration::ZERO
     }
 
+    fn clock_skew_max(&self) -> Duration {
+        Duration::ZERO
+    }
+
     fn settling_time(&self) -> Duration {
         Duration::ZERO
     }

@@ -200,6 +200,8 @@ pub(crate) static {
     SEARCH_BYTES: Gauge, "ombak_search_index_bytes", ["index"], "bytes of disk space used by the search index";
     SEARCH_REJECTED: Counter, "ombak_search_rejected_total", ["index"], "times that the search index rejected an object";
     SEARCH_BUILDS: Counter, "ombak_search_builds_total", ["index"], "times that the search index started a build from scratch";
+    SEARCH_MISSING: Gauge, "ombak_search_missing_objects", ["index"], "objects that the search index lacks because they could not be indexed";
+    SEARCH_INCOMPLETE: Gauge, "ombak_search_incomplete_objects", ["index"], "objects that are in the search index without some of their values";
     ARCHIVE_STALE: Gauge, "ombak_archive_stale", [], "1 while a standby has not caught up, or the server is a former primary";
     ARCHIVE_STRANDED_WRITES: Gauge, "ombak_archive_stranded_writes", [], "writes in superseded histories that this primary lacks";
     ARCHIVE_CONFLICT: Gauge, "ombak_archive_conflict", [], "1 if the database has forked, or this server writes a side branch or started empty although the archive has data";

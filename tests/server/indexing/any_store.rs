@@ -69,6 +69,26 @@ pub fn reach(server: &Server, query: &str, keys: &str) {
     wait_until(&format!("{query} finds {keys:?}"), || found(server, query) == keys);
 }
 
+/// Like [`found`], but sees all acknowledged writes.
+#[track_caller]
+pub fn found_consistently(server: &Server, query: &str) -> String {
+    let answer = Client::patient(server).get(&format!("/v1/search/i?consistent=true&sort=_yz_rk+asc&q={query}"));
+    Vec::from_iter(answer["hits"].as_array().unwrap().iter().map(|hit| hit["key"].as_str().unwrap())).join(" ")
+}
+
+/// In each round, a client writes to `maps/b` on one server and immediately queries the next server.
+pub fn check_consistent_rounds(servers: &[&Server], clients: usize, rounds: usize) {
+    let run = &|client: usize| {
+        for round in 0..rounds {
+            let [writer, reader] = [0, 1].map(|offset| servers[(client + round + offset) % servers.len()]);
+            let (key, value) = (client.to_string(), format!("{client}.{round}"));
+            write(writer, "maps/b", &key, &value);
+            assert_eq!(found_consistently(reader, &format!("r_register:{value}")), key, "round {round}");
+        }
+    };
+    std::thread::scope(|scope| (0..clients).for_each(|client| drop(scope.spawn(move || run(client)))));
+}
+
 /// A metric of the first index, without `ombak_search_` before its name.
 pub fn metric(server: &Server, name: &str) -> f64 {
     let status: Json = serde_json::from_str(&server.printed(&["status", "--json"])).unwrap();
@@ -159,7 +179,8 @@ fn a_changed_schema_takes_effect_and_is_in_dumps_and_imports() {
     attach(server, "maps/b", "i");
     assert_eq!(found(server, below_5), "10 3");
     put_schema(server, "s", &schema_with(server, "TrieIntField")).unwrap();
-    assert!(put_schema(server, "s", &schema_with(server, "CurrencyField")).unwrap_err().contains("CurrencyField"));
+    let unusable = schema_with(server, "StrField").replace(r#"type="own""#, r#"type="none""#);
+    assert!(put_schema(server, "s", &unusable).unwrap_err().contains("unknown fieldType"));
     assert_eq!(found(server, below_5), "3");
 
     let copy = restored(&dir.path().join("copy"), &backup(on_cluster(&server.data_dir), &[]));
@@ -182,17 +203,18 @@ fn a_changed_schema_takes_effect_and_is_in_dumps_and_imports() {
 fn rejected_and_expired_objects_leave_the_index() {
     let server = &mut Server::start();
     create(server, "i");
-    attach(server, "maps/b", "i");
+    attach(server, "default/b", "i");
     assert_eq!(set_props(server, "maps/timed", json!({ "search_index": "i", "expire_after_ms": 8000 })).0, 204);
-    write(server, "maps/b", "wide%0A", "v");
+    let put = |number: u64| Client::of(server).write("PUT", "/buckets/b/keys/wide%0A", json!({ "n_i": number }));
+    put(1);
     wait_until("both are found", || {
         write(server, "maps/timed", "old", "v");
         found(server, "*:*") == "old wide\n"
     });
-    update(server, "maps/b", "wide%0A", json!({ "update": { "n_counter": 1_u64 << 40 } }));
+    put(1 << 40);
     reach(server, "*:*", "");
     let rejected = metric(server, "rejected_total");
     assert!(rejected >= 1.0 && server.printed(&["status"]).contains(&format!(" s behind, {rejected} rejected")));
     let warning = &server.warnings()[0];
-    assert!(["rejected an object", "wide", "n_counter"].iter().all(|part| warning.contains(part)), "{warning}");
+    assert!(["rejected an object", "wide", "n_i"].iter().all(|part| warning.contains(part)), "{warning}");
 }

@@ -1,6 +1,10 @@
 //! The rules and limits of search indexes, and how they follow the embedded store and its copies.
 
 mod any_store;
+mod arbitrary_maps;
+mod consistent;
+mod problems;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -45,7 +49,7 @@ fn the_property_is_checked_once_there_is_an_index_and_an_earlier_one_does_no_har
     Client::of(&server).write("PUT", "/search/index/two", json!({ "n_val": 2 }));
     stop(server);
     fs::write(dir.path().join("t.dt"), r#"{"props":{"search_index":"none"}}"#).unwrap();
-    let server = &Server::start_on(data, &[("OMBAK_BUCKET_TYPES_DIR", types)]);
+    let server = &mut Server::start_on(data, &[("OMBAK_BUCKET_TYPES_DIR", types)]);
     let n_val = "Bucket n_val 3 must match the associated search_index two n_val 2";
     for (name, props, refusal) in [
         ("maps/early", json!({ "search_index": "i", "n_val": 5 }), ""),
@@ -72,6 +76,7 @@ fn the_property_is_checked_once_there_is_an_index_and_an_earlier_one_does_no_har
     wait_until("the folder is gone", || !data.join("search").exists());
     create(server, "i");
     assert_eq!(found(server, "*:*"), "");
+    server.expect_warning("`ombak search create none`");
 }
 
 #[test]

@@ -90,9 +90,10 @@ impl Deployment {
         let mut env = self.clock.clone();
         env.push(("OMBAK_ARCHIVE_URL".into(), self.archive_url.clone()));
         Target { env, ..Target::of(server) }.play(&self.fixtures, &format!("{steps}.steps.gz"));
-        // A rebuilt index would give the same answers without reading the release's files or its search feed.
+        // A rebuild would hide a failure to read the release's files, so only a change of format may cause one.
         if ["primary", "standby"].iter().any(|name| server.data_dir == self.data_dir(name)) {
-            assert_eq!(server.logged("building a search index"), [""; 0]);
+            let builds = server.logged("building a search index");
+            assert!(builds.iter().all(|line| line.contains("the format of another version")), "{builds:?}");
         }
     }
 

@@ -2,9 +2,11 @@
 //! `tests/fixtures/record/failover.py` shows what each list of steps checks.
 
 use super::deployment::{Deployment, ShiftedClock, expect_replaced};
-use super::released::{RELEASES_SINCE_0_3_0, fixture};
-use crate::archives::{history_of, wait_until_shipped};
+use super::released::{RELEASES_SINCE_0_3_0, fixture, unzipped};
+use crate::archives::{history_of, stop, wait_until_shipped};
 use crate::dumps::{embedded, succeeded};
+use crate::support::wait_until;
+use crate::v1::Client;
 
 fn deployments(snapshot: &str, clock: Option<&ShiftedClock>) -> impl Iterator<Item = Deployment> {
     RELEASES_SINCE_0_3_0.iter().map(move |release| Deployment::unpack(format!("{release}/standby"), snapshot, clock))
@@ -67,6 +69,40 @@ fn both_servers_keep_their_roles_after_a_promotion_by_a_release() {
         deployment.play(&promoted, "promoted");
         wait_until_shipped(&promoted);
         assert_eq!(history_of(&promoted), histories(&deployment)[1]);
+    }
+}
+
+#[test]
+fn indexes_of_0_3_0_are_rebuilt_once_and_never_return_partial_results() {
+    let clock = ShiftedClock::new();
+    let deployment = Deployment::unpack("0.3.0/standby".into(), "promoted", Some(&clock));
+    // The second start appends to the same log.
+    for _ in 0..2 {
+        let server = deployment.start("standby", &[deployment.archiving()[0], ("OMBAK_SEARCH_WAIT_MS", "0")]);
+        let mut client = Client::of(&server);
+        let orders = client.get("/v1/types/maps/buckets/orders/keys")["keys"].as_array().unwrap().len();
+        wait_until("both indexes are ready", || {
+            let (status, body) = client.text("GET", "/v1/search/orders", "");
+            assert!(status == 503 || body.contains(&format!(r#""total":{orders},"#)), "{body}");
+            status == 200 && client.text("GET", "/v1/search/invoices", "").0 == 200
+        });
+        assert_eq!(server.logged("building a search index").len(), 2);
+        stop(server);
+    }
+}
+
+#[test]
+fn a_token_of_0_3_0_is_valid_with_any_prefix() {
+    let clock = ShiftedClock::new();
+    let deployment = Deployment::unpack("0.3.0/standby".into(), "promoted", Some(&clock));
+    let server = deployment.start("standby", &deployment.archiving());
+    let steps = unzipped(&deployment.fixtures, "expired.steps.gz");
+    let (feed, token) = steps.split('"').find_map(|path| path.split_once("?since=")).unwrap();
+    let mut client = Client::of(&server);
+    for prefix in ["", "a"] {
+        let page = client.get(&format!("{feed}?since={token}&prefix={prefix}"));
+        let next = page["next"].as_str().unwrap();
+        assert_eq!(client.refused("GET", &format!("{feed}?since={next}&prefix=b"), ""), "410 gone");
     }
 }
 

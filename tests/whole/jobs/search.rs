@@ -34,6 +34,23 @@ fn query(place: &Place, query: &str, field: &str) -> Outcome<BTreeMap<String, Js
     Ok(hits)
 }
 
+/// Writes a map with a binary register. A consistent query must find the map, and the index must list it as incomplete.
+fn check_incomplete_map(round: &Round, value: u64) {
+    let fields = json!({ "latest_register": value.to_string(), "photo_register": { "base64": "/w==" } });
+    call(round, "POST", &format!("/v1/types/maps/buckets/{OWN}incomplete/keys/k"), json!({ "update": fields }));
+    insist(round, |place| {
+        let get = |path: &str| -> Outcome<Json> { Http::open(place)?.get(path)?.json() };
+        let found = get(&format!("/v1/search/all?consistent=true&q=latest_register:{value}"))?;
+        assert!(found["total"] == 1 && found["incomplete"].as_u64() >= Some(1), "{found}");
+        let mut page = get("/v1/search/all/problems")?;
+        while page["objects"].as_array().unwrap().iter().all(|object| object["bucket"] != format!("{OWN}incomplete")) {
+            page =
+                get(&format!("/v1/search/all/problems?after={}", page["next"].as_str().expect("the map is listed")))?;
+        }
+        Ok(())
+    });
+}
+
 pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
     let ledger = round.any_ledger(random, |it| matches!(it.family.shape, Shape::NestedMap)).unwrap();
     let own =
@@ -61,6 +78,7 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
                 }
             }
         }
+        check_incomplete_map(round, random.u64(..));
         is_last = round.is_over();
         let (mut window, began) = (ledger.open(), Instant::now());
         let (found, visits) = insist(round, |place| {
@@ -106,6 +124,7 @@ pub fn come_and_go(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     place.run(&["search", "create", name, bucket, "--schema", schema.to_str().unwrap()])?;
     let found = json::parse(&round.hop(place).run(&["search", "query", name, "set:m", "--json", "--values"])?);
     assert_eq!(json!([found["total"], found["objects"][0]["value"]]), json!([1, ["m"]]));
+    assert!(!String::from_utf8_lossy(&place.run(&["search", "problems", name])?).contains("sets/"));
     place.run(&["search", "delete", name, bucket])?;
     assert!(!String::from_utf8_lossy(&round.hop(place).run(&["search", "list"])?).contains(name));
     Ok(())

@@ -13,7 +13,7 @@ use crate::search::solr::document::Builder;
 use crate::search::solr::error::Rejection;
 use crate::search::solr::schema::Schema;
 
-/// A sink that is full once the value is rejected. [`finish`](Self::finish) tells why.
+/// A sink that skips the values that cannot be indexed. It is full once the document exceeds its memory limit.
 pub(crate) struct DataTypeExtractor {
     schema: Arc<Schema>,
     name: ObjectName,
@@ -43,12 +43,17 @@ impl DataTypeExtractor {
         Self { schema, name: name.clone(), builder, path: path.into(), lengths: Vec::new() }
     }
 
+    /// At the memory limit, drops the largest fields instead of rejecting the object.
+    pub(crate) fn dropping_large_fields(self) -> Self {
+        Self { builder: self.builder.map(Builder::dropping_large_fields), ..self }
+    }
+
     pub(crate) fn finish(self) -> Result<Documents, Rejection> {
         Ok(Documents(vec![object::finish(self.builder?, &self.schema, &self.name, None)?]))
     }
 
     fn add(&mut self, value: &[u8]) -> Result<(), Full> {
-        let added = self.builder.as_mut().map_err(|_| Full)?.add(&self.schema, &self.path, value);
+        let added = self.builder.as_mut().map_err(|_| Full)?.add_or_skip(&self.schema, &self.path, value);
         added.map_err(|rejection| {
             self.builder = Err(rejection);
             Full

@@ -10,6 +10,7 @@ use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::search::solr::document::{Builder, Document};
 use crate::search::solr::error::Rejection;
+use crate::search::solr::problem::add_reason;
 use crate::search::solr::schema::Schema;
 
 #[derive(Debug, Default)]
@@ -31,15 +32,28 @@ impl Documents {
             let extractor = content.content_type.as_deref().and_then(Extractor::of_content_type);
             match extractor.unwrap_or(Extractor::Nothing).run(&content.value, memory_bytes_max, &mut add) {
                 Ok(()) => {}
-                Err(ExtractError::Malformed(_)) => add(b"_yz_err", b"1")?,
+                Err(ExtractError::Malformed(_)) => {
+                    add(b"_yz_err", b"1")?;
+                    // The parser's message may quote the value.
+                    builder.record_omission("the value cannot be parsed as its content type");
+                }
                 Err(ExtractError::Rejected(rejection)) => return Err(rejection),
             }
-            tags(&content.user_metadata).try_for_each(|(name, value)| add(&name, value))?;
+            tags(&content.user_metadata).try_for_each(|(name, value)| builder.add(schema, &name, value))?;
             let document = finish(builder, schema, name, has_several.then(|| dot.vtag()))?;
             memory_bytes_max -= document.memory_bytes;
             Ok(document)
         });
         documents.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The reasons why values of the object were not indexed.
+    pub(crate) fn omissions(&self) -> Vec<String> {
+        let mut reasons = Vec::new();
+        for reason in self.0.iter().flat_map(|document| &document.omissions) {
+            add_reason(&mut reasons, reason.clone());
+        }
+        reasons
     }
 
     /// An estimate of the most memory that they take until they are in the index.

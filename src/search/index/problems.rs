@@ -1,0 +1,159 @@
+//! Records missing and incomplete objects as hidden *marker* documents.
+//!
+//! A marker has the name and bucket of its object, so it is committed and removed together with the object's documents.
+//! It has no searchable terms. Only a query for all documents can reach a marker, and must skip it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tantivy::schema::{IndexRecordOption, Value as _};
+use tantivy::{BitSet, DocAddress, DocId, DocSet, SegmentReader, TERMINATED, TantivyDocument, Term};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::error::IndexError;
+use super::files::{Index, Segment, View};
+use super::layout::{self, BUCKET, VALUES};
+use crate::domain::key::{BucketName, ObjectName};
+use crate::search::solr::document::Document;
+use crate::search::solr::problem::{ObjectProblem, ProblemCounts, ProblemKind, ProblemPage};
+
+// A marker has two extra terms in the field `BUCKET`: the name of its kind, and its cursor after this prefix. Neither
+// can equal the term of a bucket, which has two zero-terminated parts.
+const CURSORS_START: &[u8] = &[0, 0, 0];
+const CURSORS_END: &[u8] = &[0, 0, 1];
+/// A cursor must fit in a URL, so it consists of this much of the name and a hash.
+const CURSOR_NAME_BYTES: usize = 256;
+
+const PAGE_OBJECTS_MAX: usize = 1000;
+const PAGE_BYTES: usize = 256 * 1024;
+
+/// The size of the name and the reasons.
+pub(super) fn size_bytes(problem: &ObjectProblem) -> usize {
+    stored_values(problem).map(<[u8]>::len).sum()
+}
+
+fn stored_values(ObjectProblem { name, kind, reasons }: &ObjectProblem) -> impl Iterator<Item = &[u8]> {
+    let head: [&[u8]; 4] = [kind.name().as_bytes(), &name.bucket.bucket_type, &name.bucket.bucket, &name.key];
+    head.into_iter().chain(reasons.iter().map(String::as_bytes))
+}
+
+pub(super) fn marker(problem: &ObjectProblem) -> TantivyDocument {
+    let name = layout::name_term(&problem.name);
+    let mut marker = layout::document(&layout::bucket_term(&problem.name.bucket), &name, &Document::default());
+    let name_prefix = &name[..name.len().min(CURSOR_NAME_BYTES)];
+    marker.add_bytes(BUCKET, &[CURSORS_START, name_prefix, &xxh3_128(&name).to_be_bytes()].concat());
+    marker.add_bytes(BUCKET, problem.kind.name().as_bytes());
+    stored_values(problem).for_each(|value| marker.add_bytes(VALUES, value));
+    marker
+}
+
+fn decode(marker: &TantivyDocument) -> Option<ObjectProblem> {
+    let values: Vec<_> = marker.get_all(VALUES).filter_map(|value| value.as_bytes()).collect();
+    let [_no_fields, kind, bucket_type, bucket, key, reasons @ ..] = &values[..] else { return None };
+    let [bucket_type, bucket, key] = [*bucket_type, *bucket, *key].map(Bytes::copy_from_slice);
+    Some(ObjectProblem {
+        name: ObjectName { bucket: BucketName { bucket_type, bucket }, key },
+        kind: [ProblemKind::Missing, ProblemKind::Incomplete].into_iter().find(|it| it.name().as_bytes() == *kind)?,
+        reasons: reasons.iter().map(|reason| String::from_utf8_lossy(reason).into_owned()).collect(),
+    })
+}
+
+/// The live markers of a segment.
+#[derive(Clone)]
+pub(super) struct Markers {
+    docs: Option<Arc<BitSet>>,
+    counts: ProblemCounts,
+}
+
+impl Markers {
+    /// Reuses the result from the previous view, unless the segment has new deletions.
+    pub(super) fn open(reader: &SegmentReader, previous: &[Segment]) -> Result<Self, IndexError> {
+        let state = |reader: &SegmentReader| (reader.segment_id(), reader.num_docs());
+        if let Some(unchanged) = previous.iter().find(|segment| state(&segment.reader) == state(reader)) {
+            return Ok(unchanged.markers.clone());
+        }
+        let (index, mut docs) = (reader.inverted_index(BUCKET)?, None);
+        let mut collect = |kind: ProblemKind| {
+            let term = Term::from_field_bytes(BUCKET, kind.name().as_bytes());
+            let mut count = 0;
+            if let Some(postings) = index.read_postings(&term, IndexRecordOption::Basic)? {
+                for doc in live_docs(reader, postings) {
+                    docs.get_or_insert_with(|| BitSet::with_max_value(reader.max_doc())).insert(doc);
+                    count += 1;
+                }
+            }
+            Ok::<u64, IndexError>(count)
+        };
+        let (missing, incomplete) = (collect(ProblemKind::Missing)?, collect(ProblemKind::Incomplete)?);
+        Ok(Self { docs: docs.map(Arc::new), counts: ProblemCounts { missing, incomplete } })
+    }
+
+    pub(super) fn contains(&self, doc: DocId) -> bool {
+        self.docs.as_ref().is_some_and(|docs| docs.contains(doc))
+    }
+}
+
+fn live_docs(reader: &SegmentReader, mut docs: impl DocSet) -> impl Iterator<Item = DocId> {
+    let all = std::iter::once(docs.doc()).chain(std::iter::repeat_with(move || docs.advance()));
+    all.take_while(|doc| *doc != TERMINATED).filter(|doc| !reader.is_deleted(*doc))
+}
+
+impl View {
+    pub(super) fn problem_counts(&self) -> ProblemCounts {
+        let counts = || self.segments.iter().map(|segment| segment.markers.counts);
+        ProblemCounts {
+            missing: counts().map(|it| it.missing).sum(),
+            incomplete: counts().map(|it| it.incomplete).sum(),
+        }
+    }
+
+    pub(super) fn marker_count(&self) -> u64 {
+        let counts = self.problem_counts();
+        counts.missing + counts.incomplete
+    }
+
+    /// The first `limit` markers after a cursor, keyed by their own cursors.
+    fn markers_after(&self, after: &[u8], limit: usize) -> Result<BTreeMap<Vec<u8>, DocAddress>, IndexError> {
+        let mut first = BTreeMap::new();
+        for (ordinal, Segment { reader, .. }) in (0..).zip(&self.segments) {
+            let index = reader.inverted_index(BUCKET)?;
+            let mut terms = index.terms().range().gt([CURSORS_START, after].concat()).lt(CURSORS_END).into_stream()?;
+            while let Some((term, info)) = terms.next() {
+                let postings = index.read_postings_from_terminfo(info, IndexRecordOption::Basic)?;
+                let Some(doc) = live_docs(reader, postings).next() else { continue };
+                let address = DocAddress::new(ordinal, doc);
+                first.insert(term[CURSORS_START.len()..].to_vec(), address);
+                if first.len() > limit && first.pop_last().is_some_and(|(_, last)| last == address) {
+                    break;
+                }
+            }
+        }
+        Ok(first)
+    }
+}
+
+impl Index {
+    pub(crate) fn problem_counts(&self) -> ProblemCounts {
+        self.view().problem_counts()
+    }
+
+    /// Lists missing and incomplete objects. An empty cursor selects the first page.
+    pub(crate) fn problems(&self, mut after: Vec<u8>, limit: usize) -> Result<ProblemPage, IndexError> {
+        let (view, limit) = (self.view(), limit.min(PAGE_OBJECTS_MAX));
+        let mut page = ProblemPage { counts: view.problem_counts(), problems: Vec::new(), next: None };
+        let mut page_bytes = 0;
+        for (cursor, address) in view.markers_after(&after, limit + 1)? {
+            if page.problems.len() == limit || page_bytes >= PAGE_BYTES {
+                page.next = (limit > 0).then_some(after);
+                break;
+            }
+            let problem = decode(&view.searcher.doc(address)?)
+                .ok_or_else(|| IndexError::Damaged("a marker document is malformed".into()))?;
+            page_bytes += size_bytes(&problem);
+            page.problems.push(problem);
+            after = cursor;
+        }
+        Ok(page)
+    }
+}

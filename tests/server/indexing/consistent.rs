@@ -1,0 +1,39 @@
+//! Queries with `consistent=true`.
+
+use serde_json::json;
+
+use super::any_store::*;
+use crate::support::{Server, wait_until};
+use crate::v1::Client;
+
+#[test]
+fn a_consistent_query_never_misses_the_preceding_write() {
+    let server = &indexing(Server::start(), "maps/b");
+    check_consistent_rounds(&[server], 20, 50);
+}
+
+#[test]
+fn a_consistent_query_waits_for_large_objects() {
+    let server = &indexing(Server::start_with(&[("OMBAK_SEARCH_WAIT_MS", "60000")]), "sets/b");
+    assert_eq!(found(server, "*:*"), "");
+    update(server, "sets/b", "k", json!({ "add_all": Vec::from_iter((0..4000).map(|it| format!("{it:01000}"))) }));
+    for member in ["a", "b"] {
+        update(server, "sets/b", "k", json!({ "add": member }));
+        assert_eq!(found_consistently(server, &format!("set:{member}")), "k");
+    }
+}
+
+#[test]
+fn a_consistent_query_that_cannot_wait_fails_instead_of_missing_a_write() {
+    let server = &indexing(Server::start_with(&[super::IMPATIENT]), "maps/b");
+    wait_until("the index is ready", || super::count(server).is_ok());
+    let mut round = 0;
+    wait_until("a query overtakes the index", || {
+        round += 1;
+        write(server, "maps/b", "k", &round.to_string());
+        let path = format!("/v1/search/i?consistent=true&q=r_register:{round}");
+        let (status, body) = Client::of(server).text("GET", &path, "");
+        assert!(body.contains(if status == 503 { "is catching up" } else { r#""total":1,"# }), "{status} {body}");
+        status == 503
+    });
+}
