@@ -8,6 +8,7 @@ use clap::Subcommand;
 
 use super::call::call;
 use super::outcome::FAILED;
+use super::props::server_warning;
 use super::target::read_text;
 use super::{CliError, Outcome};
 use crate::admin::config::with_durations_in_ms;
@@ -108,7 +109,11 @@ pub(super) async fn run_without(
         _ => {}
     }
     let outcome = print(command, reply)?;
-    Ok(Outcome { warning: warning.filter(|_| outcome.exit_code == 0), ..outcome })
+    if outcome.exit_code != 0 {
+        return Ok(outcome);
+    }
+    let warnings = warning.into_iter().chain(server_warning(data_dir, request).await);
+    Ok(Outcome { warning: warnings.reduce(|first, second| format!("{first}; {second}")), ..outcome })
 }
 
 fn print(command: &BucketTypeCommand, reply: ControlReply) -> Result<Outcome, CliError> {

@@ -22,7 +22,7 @@ Examples:
 pub enum PropsCommand {
     /// Print a bucket's properties in the JSON format that `set` accepts
     Get(BucketArgs),
-    /// Set bucket properties. Later changes to the bucket type no longer affect this bucket
+    /// Set bucket properties. The bucket stops inheriting from its type, unless you set only its index or change feed
     Set {
         #[command(flatten)]
         bucket: BucketArgs,
@@ -45,5 +45,19 @@ pub(crate) async fn run(command: &PropsCommand, data_dir: &Path) -> Result<Outco
         }
         PropsCommand::Reset(_) => Request::ResetBucketProps { bucket },
     };
-    call(data_dir, &change).await.map(|()| Outcome::default())
+    call::<()>(data_dir, &change).await?;
+    Ok(Outcome { warning: server_warning(data_dir, change).await, ..Outcome::default() })
+}
+
+/// Asks the server whether the properties of a successful request take effect.
+pub(super) async fn server_warning(data_dir: &Path, request: Request) -> Option<String> {
+    let (updated_type, props_json) = match request {
+        Request::BucketTypeUpdate { name, props_json } => (Some(name), props_json),
+        Request::BucketTypeCreate { props_json, .. } => (None, props_json?),
+        Request::SetBucketProps { props_json, .. } => (None, props_json),
+        _ => return None,
+    };
+    // The change has been made, so the command must not fail. A 0.3.0 server does not know this request.
+    let warnings: Vec<String> = call(data_dir, &Request::PropsWarnings { updated_type, props_json }).await.ok()?;
+    (!warnings.is_empty()).then(|| warnings.join("; "))
 }

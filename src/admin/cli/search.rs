@@ -58,8 +58,19 @@ pub(crate) struct CreateArgs {
     /// Solr schema file. The schema is given the same name as the index [default: the built-in _yz_default schema]
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
+    /// Attach a bucket type, including all its buckets that do not set their own search_index. Can be repeated
+    #[arg(long = "type", value_name = "TYPE", value_parser = attachable_type)]
+    types: Vec<String>,
     #[command(flatten)]
     target: IndexArgs,
+}
+
+fn attachable_type(name: &str) -> Result<String, &'static str> {
+    match name {
+        "" => Err("the name is empty"),
+        "default" => Err("the default type cannot be changed: attach its buckets instead"),
+        _ => Ok(name.to_owned()),
+    }
 }
 
 pub(crate) async fn run(command: &SearchCommand, effective: &Effective) -> Result<Outcome, CliError> {
@@ -71,12 +82,18 @@ pub(crate) async fn run(command: &SearchCommand, effective: &Effective) -> Resul
         | SearchCommand::Problems(ProblemsArgs { http, .. })
         | SearchCommand::List(http) => (http, &[][..]),
     };
-    let buckets: Vec<_> = buckets.iter().map(Bucket::new).collect::<Result<_, _>>()?;
+    let mut buckets: Vec<_> = buckets.iter().map(Bucket::new).collect::<Result<_, _>>()?;
+    if let SearchCommand::Create(args) = command {
+        buckets.extend(args.types.iter().map(|name| Bucket::all_of_type(name)));
+    }
     let (server, mut outcome) = (http.server.http_server(effective).await?, Outcome::default());
     let done = HttpClient::with(&server, async |client| {
         let mut api = Api(client);
         match command {
-            SearchCommand::Create(args) => api.create(args, &buckets).await?,
+            SearchCommand::Create(args) => {
+                api.create(args, &buckets).await?;
+                outcome.warning = api.mistaken_type(&buckets).await;
+            }
             SearchCommand::Delete(args) => api.delete(&args.index, &buckets).await?,
             SearchCommand::Query(args) => outcome = args.outcome(&api.ask(Method::GET, &args.path(), None).await?),
             SearchCommand::Problems(args) => outcome = args.outcome(&api.ask(Method::GET, &args.path(), None).await?),
@@ -108,6 +125,11 @@ impl Bucket {
         let id = parse_bucket(text)?;
         let props_path = format!("/types/{}/buckets/{}/props", encoded(&id.bucket_type), encoded(&id.bucket));
         Ok(Self { id, name: text.display().to_string(), props_path })
+    }
+
+    fn all_of_type(name: &str) -> Self {
+        let id = BucketName { bucket_type: name.to_owned().into(), bucket: "".into() };
+        Self { id, name: format!("the bucket type {name}"), props_path: format!("/types/{}/props", encoded(name)) }
     }
 }
 
@@ -206,6 +228,22 @@ impl Api<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Warns about the first argument without a slash that is also the name of a bucket type.
+    async fn mistaken_type(&mut self, buckets: &[Bucket]) -> Option<String> {
+        for Bucket { name, .. } in buckets.iter().filter(|it| it.id.is_default_type() && !it.name.contains('/')) {
+            // Unlike reading the properties of a type, this request is never denied.
+            let listed =
+                self.ask(Method::GET, &format!("/v1/types?limit=1&prefix={}", encoded(name)), None).await.ok()?;
+            if listed["types"][0]["name"] == *name {
+                let name = name.escape_debug();
+                return Some(format!(
+                    "attached the bucket default/{name}, not the bucket type {name}: to attach a type, use `--type {name}`"
+                ));
+            }
+        }
+        None
     }
 
     async fn delete(&mut self, index: &str, buckets: &[Bucket]) -> Result<(), Break> {

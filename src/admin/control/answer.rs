@@ -18,7 +18,7 @@ use super::connection::{Connection, Served};
 use super::message::{ControlReply, MapKeyPage, NodeState};
 use super::request::Request;
 use super::security::{administer, refusal_without_search};
-use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, riak, standby};
+use super::{bucket_types, checkpoint, compact, dump_stream, jsonl, monitor, props_warnings, riak, standby};
 use crate::api::riak::{property_json, props_reasons, stats};
 use crate::backup::archive::PromotionMode;
 use crate::backup::transfer::jsonl::ImportOptions;
@@ -196,6 +196,9 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
             admin.set_bucket_props(named(bucket), &props_json).await.map(Answer::done)?
         }
         Request::ResetBucketProps { bucket } => admin.reset_bucket_props(&named(bucket)).await.map(Answer::done)?,
+        Request::PropsWarnings { updated_type, props_json } => {
+            Answer::done(props_warnings::of_command(admin.engine.buckets(), updated_type.as_deref(), &props_json))
+        }
         Request::MapKeys { at } => {
             admin.map_keys(at).await.map(|(keys, next)| Answer::done(MapKeyPage { keys, next }))?
         }

@@ -16,6 +16,7 @@ mod error;
 mod jsonl;
 mod message;
 mod monitor;
+pub(crate) mod props_warnings;
 mod request;
 mod riak;
 mod security;

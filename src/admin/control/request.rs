@@ -61,6 +61,8 @@ requests! {
     "bucket_props": BucketProps { bucket: (WireBytes, WireBytes) },
     "set_bucket_props": SetBucketProps { bucket: (WireBytes, WireBytes), props_json: String },
     "reset_bucket_props": ResetBucketProps { bucket: (WireBytes, WireBytes) },
+    /// Returns a list of warnings about properties that were just set.
+    "props_warnings": PropsWarnings { updated_type: Option<String>, props_json: String },
     /// Returns a `MapKeyPage`: the first one, or that at the `next` of another.
     "map_keys": MapKeys { at: Option<(u32, WireBytes)> },
     /// Returns the `Location` of each partition.

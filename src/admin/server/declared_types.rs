@@ -6,6 +6,7 @@ use tokio::sync::SetOnce;
 
 use super::error::{ServerError, StartError};
 use crate::admin::config::{Config, Declaration, Settings, declarations};
+use crate::admin::control::props_warnings::{index_warning, missing_index, unreached_buckets};
 use crate::admin::control::{creation_refusal, declared_type};
 use crate::engine::{Buckets, CreateError, DeclaredType};
 use crate::store::Fence;
@@ -25,7 +26,15 @@ impl DeclaredTypes {
         all.and_then(|all| all.into_iter().map(check).collect()).map(Self).map_err(StartError::BucketType)
     }
 
-    /// Creates the ready-made types if they are wanted, and then the declared ones.
+    /// The warnings that a server without search indexes would log.
+    pub(super) fn index_warnings(&self, has_search: bool) -> impl Iterator<Item = String> {
+        self.0.iter().filter_map(move |(given, checked)| {
+            index_warning(checked.change(), has_search, |_| false).map(|warning| about(given, &warning))
+        })
+    }
+
+    /// Creates the ready-made types if they are wanted, and then the declared ones. Then updates the properties that
+    /// buckets inherit, which may be out of date after an upgrade, a crash or a change of `bucket_defaults`.
     pub(super) async fn create(&self, buckets: &Buckets, config: &Config) -> Result<(), StartError> {
         let refused =
             |given: &Declaration, error: CreateError| StartError::BucketType(about(given, &creation_refusal(error)));
@@ -39,7 +48,22 @@ impl DeclaredTypes {
             created.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
         }
         for (given, checked) in &self.0 {
+            let before = buckets.type_props(given.name.as_bytes()).map(|props| props.properties()).unwrap_or_default();
             buckets.declare_type(checked).await.map_err(|error| refused(given, error))?;
+            let mut changed = checked.change().clone();
+            changed.properties.retain(|property| !before.contains(property));
+            let unreached = unreached_buckets(buckets, &given.name, &changed);
+            for warning in missing_index(buckets, checked.change()).into_iter().chain(unreached) {
+                tracing::warn!(target: "ombak::server::declared_types", "{}", about(given, &warning));
+            }
+        }
+        // A server with a full disk must still start.
+        if let Err(error) = buckets.update_inherited_props(None).await {
+            tracing::warn!(
+                target: "ombak::server::declared_types",
+                %error,
+                "cannot update the properties that buckets inherit from their types; the next startup will try again"
+            );
         }
         Ok(())
     }

@@ -53,7 +53,8 @@ impl Preflight {
 pub async fn check_config(settings: &Settings) -> Result<Vec<String>, StartError> {
     let config = &settings.config;
     let mut warnings = check_default_props(config)?;
-    DeclaredTypes::read(settings, &mut warnings)?;
+    let types = DeclaredTypes::read(settings, &mut warnings)?;
+    warnings.extend(types.index_warnings(settings.extra.search));
     Sockets::check(settings)?;
     etcd_options(settings)?;
     Archives::of(settings)?;

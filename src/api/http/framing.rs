@@ -7,6 +7,8 @@
 
 use std::mem;
 
+use super::url_escapes::RequestLine;
+
 /// A byte that headers may not have, and the end of the head. The library refuses a head with such a byte, but only
 /// when it sees the end.
 pub(super) const SPOILER: [u8; 3] = *b"\0\n\n";
@@ -41,6 +43,7 @@ pub(super) struct Head {
     line: Vec<u8>,
     /// Whether the request line is complete.
     has_begun: bool,
+    request_line: RequestLine,
     is_chunked: bool,
     length: Option<u64>,
 }
@@ -51,28 +54,33 @@ impl Framing {
         matches!(self, Self::Head(_) | Self::Spoilt)
     }
 
-    /// Follows the next bytes of the connection, and damages ambiguous headers.
-    pub(super) fn pass(&mut self, bytes: &mut [u8]) {
+    /// Follows the next bytes of the connection, and damages ambiguous headers. Returns the indexes of the bytes that
+    /// must be [percent-encoded](super::url_escapes).
+    pub(super) fn pass(&mut self, bytes: &mut [u8]) -> Vec<usize> {
+        let (mut unescaped, length) = (Vec::new(), bytes.len());
         let mut rest = bytes;
         while !rest.is_empty() && !matches!(self, Self::Lost) {
-            let passed = self.step(rest);
+            let offset = length - rest.len();
+            let passed = self.step(rest, |index| unescaped.push(offset + index));
             rest = &mut mem::take(&mut rest)[passed..];
         }
+        unescaped
     }
 
     /// Follows some of the bytes. Returns their number, which is at least one.
-    fn step(&mut self, bytes: &mut [u8]) -> usize {
+    fn step(&mut self, bytes: &mut [u8], report_unescaped: impl FnMut(usize)) -> usize {
         let is_last = |bytes: &[u8]| bytes.last() == Some(&b'\n');
         match self {
             // There may be empty lines before a request.
             Self::Rest if bytes[0] == b'\r' || bytes[0] == b'\n' => 1,
             Self::Rest => {
                 *self = Self::Head(Head::default());
-                self.step(bytes)
+                self.step(bytes, report_unescaped)
             }
             Self::Head(head) => {
                 let line = line(bytes);
                 let passed = line.len();
+                head.request_line.scan(line, report_unescaped);
                 if let Some(next) = head.pass(line) {
                     *self = next;
                 }

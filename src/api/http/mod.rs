@@ -24,6 +24,7 @@ mod response;
 mod riak;
 mod spelling;
 mod token;
+mod url_escapes;
 mod v1;
 mod wire;
 mod work;

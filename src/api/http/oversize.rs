@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 /// The beginning of each such answer, and its sentence.
 const SENTENCES: [(&str, &str); 3] = [
-    ("HTTP/1.1 400 ", "The request headers are malformed or did not arrive in time.\n"),
+    ("HTTP/1.1 400 ", "The request headers are malformed or did not arrive in time. In a URL, write a space as %20.\n"),
     ("HTTP/1.1 414 ", "The URL is longer than 65534 bytes. Use the Protocol Buffers API for longer names.\n"),
     (
         "HTTP/1.1 431 ",

@@ -12,6 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::framing::{Framing, SPOILER};
 use super::oversize::explained;
+use super::url_escapes::escaped;
 use super::work::InWork;
 use crate::support::door::{Door, SharedSocket};
 
@@ -34,6 +35,8 @@ pub(super) struct Wire<S> {
     patience: Patience,
     in_work: InWork,
     framing: Framing,
+    /// Input that grew when its URL was percent-encoded, and that the library has not read yet.
+    unread: Bytes,
     /// The start of the current time limit for reads.
     began: Instant,
     reading: Timer,
@@ -67,6 +70,7 @@ impl<S> Wire<S> {
             patience,
             in_work,
             framing: Framing::default(),
+            unread: Bytes::new(),
             began: Instant::now(),
             reading: Timer::default(),
             writing: Timer::default(),
@@ -101,6 +105,10 @@ impl<S> Wire<S> {
             Some(left) => left.as_mut().poll(ctx).map(Err),
             None => Poll::Pending,
         }
+    }
+
+    fn take_unread(&mut self, buffer: &mut ReadBuf<'_>) {
+        buffer.put_slice(&self.unread.split_to(self.unread.len().min(buffer.remaining())));
     }
 
     /// Notes the result of a write.
@@ -145,6 +153,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Wire<S> {
             wire.reader = Some(ctx.waker().clone());
             return Poll::Pending;
         }
+        if !wire.unread.is_empty() {
+            wire.take_unread(buffer);
+            return Poll::Ready(Ok(()));
+        }
         if wire.has_ended {
             return wire.poll_end(ctx);
         }
@@ -158,7 +170,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Wire<S> {
                 return wire.poll_end(ctx);
             }
             let was_in_head = wire.framing.is_in_head();
-            wire.framing.pass(&mut buffer.filled_mut()[filled..]);
+            let unescaped = wire.framing.pass(&mut buffer.filled_mut()[filled..]);
+            if !unescaped.is_empty() {
+                wire.unread = escaped(&buffer.filled()[filled..], &unescaped);
+                buffer.set_filled(filled);
+                wire.take_unread(buffer);
+            }
             if !(was_in_head && wire.framing.is_in_head()) {
                 wire.began = Instant::now();
             }

@@ -1,6 +1,7 @@
 //! The properties of buckets and bucket types (`riak-behaviour.md#bucket-properties`).
 
 mod error;
+mod inheritance;
 mod property;
 mod rules;
 mod terms;
@@ -17,6 +18,7 @@ use super::key::BucketName;
 use super::quorum::Quorum;
 
 pub use self::error::{PropertyError, PropsError, Reason};
+pub(crate) use self::inheritance::Inherits;
 pub use self::property::{Hook, ModFun, Property, ReplicationMode, SyncOnWrite};
 pub use self::rules::PropsChange;
 
@@ -89,7 +91,7 @@ pub struct BucketProps {
     pub search: Option<bool>,
     /// The bucket's part in replication between clusters. It has no effect.
     pub repl: Option<ReplicationMode>,
-    /// The name of the search index. It has no effect.
+    /// The name of the search index.
     pub search_index: Option<Bytes>,
     /// The name of the data type. Buckets of the default type may have any name here, and it has no effect.
     pub datatype: Option<Bytes>,

@@ -28,6 +28,10 @@ impl DeclaredType {
         check_name(&name)?;
         Ok(Self { name, props: BucketProps::created(n_val_default, change.clone())?, change })
     }
+
+    pub(crate) fn change(&self) -> &PropsChange {
+        &self.change
+    }
 }
 
 impl Buckets {
@@ -153,6 +157,7 @@ impl Buckets {
                 None => existing.props.changed(change.clone(), false)?,
             },
         });
+        let existing = existing.map(|existing| TypeRecord { is_legacy: false, ..existing });
         Ok((existing.as_ref() != Some(&record)).then(|| Change::Type(name.clone(), record)))
     }
 
@@ -197,7 +202,7 @@ impl Buckets {
         self.shared.known().buckets.keys().any(|bucket| bucket.bucket_type == name)
     }
 
-    /// Whether a bucket has properties of its own, and no longer follows its type.
+    /// Whether a bucket has properties of its own.
     pub(crate) fn has_own_props(&self, bucket: &BucketName) -> bool {
         self.shared.known().buckets.contains_key(bucket)
     }

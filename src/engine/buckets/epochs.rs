@@ -5,15 +5,19 @@
 
 use std::sync::Arc;
 
-use super::records::{Change, Known};
+use super::records::{Change, Epochs, Known};
 use crate::domain::feed::{Feed, Feeds};
 use crate::domain::key::BucketName;
 use crate::domain::props::BucketProps;
 use crate::store::Store;
 
 impl Known {
-    /// The epoch for the record of a change.
-    pub(super) fn epoch_after(&self, change: &Change) -> Option<u64> {
+    /// The epochs for the record of a change.
+    pub(super) fn epochs_after(&self, change: &Change) -> Epochs {
+        Epochs { feed: self.epoch_after(change), search: self.search_epoch_after(change) }
+    }
+
+    fn epoch_after(&self, change: &Change) -> Option<u64> {
         let kept = |feed: Option<Feed>| feed.map_or_else(|| fastrand::u64(..), |feed| feed.epoch);
         match change {
             Change::Type(name, record) => record
@@ -21,7 +25,7 @@ impl Known {
                 .changes_retention()
                 .filter(|_| record.active)
                 .map(|_| kept(self.feeds.types.get(name).copied())),
-            Change::Bucket(name, Some(props)) => props.changes_retention().map(|_| kept(self.feeds.of(name))),
+            Change::Bucket(name, Some(entry)) => entry.props.changes_retention().map(|_| kept(self.feeds.of(name))),
             Change::Bucket(name, None) => Some(self.type_epochs.get(&name.bucket_type)? ^ kept(self.feeds.of(name)))
                 .filter(|difference| *difference != 0),
             Change::Catalog(_) => None,
@@ -52,7 +56,7 @@ impl Known {
     fn feed_of_bucket(&self, name: &BucketName) -> Option<Feed> {
         let epoch = *self.bucket_epochs.get(name)?;
         match self.buckets.get(name) {
-            Some(props) => feed(props, epoch),
+            Some(entry) => feed(&entry.props, epoch),
             None => self.feed_of_type(&name.bucket_type).map(|feed| Feed { epoch: feed.epoch ^ epoch, ..feed }),
         }
     }

@@ -3,6 +3,7 @@
 
 mod creation;
 mod epochs;
+mod inheritance;
 mod ready_made;
 mod records;
 mod search;
@@ -15,11 +16,13 @@ use thiserror::Error;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout_at};
 
-use self::records::{Change, Epochs, Known, TypeRecord};
+use self::records::{BucketEntry, Change, Epochs, Known, TypeRecord};
 use super::error::EngineError;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{BucketProps, CHANGES_RETENTION_MS, PropertyError, PropsChange, PropsError, Reason};
+use crate::domain::props::{
+    BucketProps, CHANGES_RETENTION_MS, Inherits, PropertyError, PropsChange, PropsError, Reason,
+};
 use crate::store::{Backoff, Store};
 use crate::support::receipt::{Receipt, StoreError};
 use crate::support::telemetry::task;
@@ -157,6 +160,14 @@ impl Shared {
     }
 }
 
+/// Runs an update in its own task, so that it continues if the caller's future is dropped.
+async fn run_to_completion(
+    update: impl Future<Output = Result<(), StoreError>> + Send + 'static,
+) -> Result<(), StoreError> {
+    // The task ends early only when the server does.
+    task::spawn("a bucket property update", update).await.unwrap_or(Err(StoreError::Closed))
+}
+
 /// Follows the changes of other servers, until the store or the engine is gone.
 async fn follow(mut changes: watch::Receiver<u64>, shared: Weak<Shared>) {
     while changes.changed().await.is_ok() {
@@ -253,11 +264,17 @@ impl Buckets {
                     continue;
                 }
             };
-            let feed = self.shared.known().epoch_after(&change);
-            let epochs = Epochs { feed, search: self.shared.known().search_epoch_after(&change) };
+            let changed_type = if let Change::Type(name, _) = &change { Some(name.clone()) } else { None };
+            let defaults = self.default_props.clone();
+            if changed_type.as_ref().is_some_and(|name| self.shared.known().has_buckets_to_detach(name, &defaults)) {
+                drop(turn);
+                self.update_inherited_props(changed_type).await?;
+                continue;
+            }
+            let epochs = self.shared.known().epochs_after(&change);
             let needs_entries = match change {
                 Change::Catalog(CatalogChange::Index(_, Some(_))) => Some("search_index"),
-                _ => feed.map(|_| CHANGES_RETENTION_MS),
+                _ => epochs.feed.map(|_| CHANGES_RETENTION_MS),
             };
             if let Some((property, log)) = needs_entries.zip(self.shared.store.abilities().change_log)
                 && log.has_old_writers().await?
@@ -265,13 +282,15 @@ impl Buckets {
                 return Err(PropsError(vec![PropertyError::new(property, Reason::Text(OLD_WRITERS.to_owned()))]).into());
             }
             let shared = self.shared.clone();
-            let writing = task::spawn("a bucket property update", async move {
-                let written = shared.write(change, epochs).await;
+            let writing = run_to_completion(async move {
+                shared.write(change, epochs).await?;
                 drop(turn);
-                written
+                if changed_type.is_some() {
+                    shared.update_buckets(changed_type.as_deref(), &defaults).await?;
+                }
+                Ok(())
             });
-            // The task ends early only when the server does.
-            match writing.await.unwrap_or(Err(StoreError::Closed)) {
+            match writing.await {
                 Err(StoreError::Overtaken) => backoff.wait().await?,
                 written => return Ok(written?),
             }
@@ -302,7 +321,7 @@ impl Buckets {
     pub(super) fn all_props(&self) -> Vec<(Bytes, Arc<BucketProps>)> {
         let known = self.shared.known();
         let types = known.types.iter().filter(|(_, record)| record.active).map(|(name, record)| (name, &record.props));
-        let buckets = known.buckets.iter().map(|(name, props)| (&name.bucket_type, props));
+        let buckets = known.buckets.iter().map(|(name, entry)| (&name.bucket_type, &entry.props));
         let default = (Bytes::from_static(DEFAULT_TYPE), self.default_props.clone());
         types.chain(buckets).map(|(name, props)| (name.clone(), props.clone())).chain([default]).collect()
     }
@@ -334,24 +353,26 @@ impl Buckets {
         self.record(name).map(|record| BucketType { props: (*record.props).clone(), active: record.active })
     }
 
-    /// Changes the properties of a bucket. It then has its own copy of all properties, and later changes of its type
-    /// have no effect on it.
+    /// Changes the properties of a bucket. Unless the change only sets `search_index` or `changes_retention_ms`, the
+    /// bucket stops inheriting from its type. It still inherits `search_index` until that is set on the bucket.
     ///
     /// # Errors
     /// When the change is refused, or cannot be written.
     pub async fn set_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
-        self.set_props_if(bucket, change, |old, new| self.check_index(Some(old), new)).await
+        self.set_props_if(bucket, change, Inherits::ALL, |old, new| self.check_index(Some(old), new)).await
     }
 
-    /// Does the same for an import, whose bucket may name a search index that is missing here.
+    /// Does the same for an import, whose bucket may name a search index that is missing here. The bucket stops
+    /// inheriting from its type, as it did in Riak.
     pub(crate) async fn copy_props(&self, bucket: BucketName, change: PropsChange) -> Result<(), EngineError> {
-        self.set_props_if(bucket, change, |_, _| Ok(())).await
+        self.set_props_if(bucket, change, Inherits::SearchIndex, |_, _| Ok(())).await
     }
 
     async fn set_props_if(
         &self,
         bucket: BucketName,
         change: PropsChange,
+        initially: Inherits,
         check: impl Fn(&BucketProps, &BucketProps) -> Result<(), PropsError>,
     ) -> Result<(), EngineError> {
         if bucket.bucket.len() > self.name_size_bytes_max {
@@ -361,7 +382,10 @@ impl Buckets {
             let current = self.props(&bucket).ok_or(EngineError::NoSuchType)?;
             let props = current.changed(change.clone(), bucket.is_default_type())?;
             check(&current, &props)?;
-            Ok(Some(Change::Bucket(bucket.clone(), Some(props.into()))))
+            let known = self.shared.known();
+            let inherits = known.buckets.get(&bucket).map_or(&initially, |entry| &entry.inherits);
+            let inherits = inherits.after(&change, &current, &props);
+            Ok(Some(Change::Bucket(bucket.clone(), Some(BucketEntry { props: props.into(), inherits }))))
         })
         .await
     }
@@ -397,7 +421,7 @@ impl Buckets {
             }
             let props = existing.props.changed(change.clone(), false)?;
             self.check_index(Some(&existing.props), &props)?;
-            Ok(Some(Change::Type(name.clone(), TypeRecord { props: props.into(), ..existing })))
+            Ok(Some(Change::Type(name.clone(), TypeRecord { props: props.into(), is_legacy: false, ..existing })))
         })
         .await
     }
@@ -575,6 +599,28 @@ mod tests {
         for buckets in [&buckets, &load(store.clone()).await.unwrap()] {
             let props = buckets.props(&bucket("t")).unwrap();
             assert!(!props.basic_quorum && props.n_val == 5);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_interrupted_type_update_is_completed_but_one_by_an_earlier_release_is_not() {
+        for (marker, expected_ms) in [(r#","updates_buckets":true"#, Some(5)), ("", None)] {
+            for is_startup in [true, false] {
+                let (store, buckets) = buckets().await;
+                buckets.create_type("t".into(), change(&[])).await.unwrap();
+                buckets.activate_type("t".into()).await.unwrap();
+                buckets.set_props(bucket("t"), change(&[Property::SearchIndex("i".into())])).await.unwrap();
+                let props = r#""props":{"others":{"expire_after_ms":"5"}}"#;
+                let record = format!(r#"{{"version":1,"knows_expiry":true,"active":true,{props}{marker}}}"#);
+                store.put_record("type/t".into(), Some(record.into()), None, &mut Receipt::default()).await.unwrap();
+                let buckets = load(store).await.unwrap();
+                if is_startup {
+                    buckets.update_inherited_props(None).await.unwrap();
+                } else {
+                    buckets.update_type("t".into(), change(&[Property::BasicQuorum(true)])).await.unwrap();
+                }
+                assert_eq!(buckets.props(&bucket("t")).unwrap().expire_after(), expected_ms.map(Duration::from_millis));
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ready_made::looks_ready_made;
 use crate::domain::feed::Feeds;
 use crate::domain::key::{BucketName, DEFAULT_TYPE};
-use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS};
+use crate::domain::props::{BucketProps, EXPIRE_AFTER_MS, Inherits};
 use crate::domain::search::{IndexRecord, SchemaRecord};
 use crate::engine::error::EngineError;
 use crate::store::{Records, Store, records};
@@ -55,9 +55,19 @@ pub(super) struct TypeRecord {
     pub(super) ready_made: bool,
     /// The properties that a ready-made type gets when it is activated.
     pub(super) pending: Option<Arc<BucketProps>>,
+    /// Whether the record was written by 0.3.0 or earlier, which do not [update buckets](super::inheritance).
+    pub(super) is_legacy: bool,
 }
 
-/// A [`TypeRecord`] as it is stored. Release 0.1.0 neither writes nor reads the last two fields.
+/// A bucket on which properties were set.
+#[derive(Clone)]
+pub(super) struct BucketEntry {
+    /// All effective properties, including the inherited ones.
+    pub(super) props: Arc<BucketProps>,
+    pub(super) inherits: Inherits,
+}
+
+/// A [`TypeRecord`] as it is stored. Release 0.1.0 writes and reads only the first two fields.
 #[derive(Serialize, Deserialize)]
 struct StoredType {
     props: BucketProps,
@@ -65,22 +75,30 @@ struct StoredType {
     ready_made: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pending: Option<BucketProps>,
+    #[serde(default)]
+    updates_buckets: bool,
 }
 
 impl TypeRecord {
     /// An active type that somebody has asked for.
     pub(super) fn active(props: impl Into<Arc<BucketProps>>) -> Self {
-        Self { props: props.into(), active: true, ready_made: false, pending: None }
+        Self { props: props.into(), active: true, ready_made: false, pending: None, is_legacy: false }
     }
 
-    fn of_stored(name: &[u8], StoredType { props, active, ready_made, pending }: StoredType) -> Self {
+    fn of_stored(name: &[u8], StoredType { props, active, ready_made, pending, updates_buckets }: StoredType) -> Self {
         let ready_made = ready_made.unwrap_or_else(|| active && looks_ready_made(name, &props));
-        Self { props: props.into(), active, ready_made, pending: pending.map(Arc::new) }
+        Self { props: props.into(), active, ready_made, pending: pending.map(Arc::new), is_legacy: !updates_buckets }
     }
 
     fn stored(&self) -> StoredType {
         let (props, pending) = ((*self.props).clone(), self.pending.as_deref().cloned());
-        StoredType { props, active: self.active, ready_made: Some(self.ready_made), pending }
+        StoredType {
+            props,
+            active: self.active,
+            ready_made: Some(self.ready_made),
+            pending,
+            updates_buckets: !self.is_legacy,
+        }
     }
 }
 
@@ -91,6 +109,9 @@ struct BucketRecord {
     bucket: Bytes,
     /// A bucket that follows its type has a record only for the sake of its epoch.
     props: Option<BucketProps>,
+    /// Releases up to 0.3.0 ignore this field, and omit it when they rewrite the record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inherits: Option<Inherits>,
 }
 
 /// The content of the records.
@@ -99,7 +120,7 @@ pub(super) struct Known {
     /// The version of the store's records that this shows.
     pub(super) version: u64,
     pub(super) types: BTreeMap<Bytes, TypeRecord>,
-    pub(super) buckets: HashMap<BucketName, Arc<BucketProps>>,
+    pub(super) buckets: HashMap<BucketName, BucketEntry>,
     /// The [epochs](super::epochs) in the records of types and buckets.
     pub(super) type_epochs: HashMap<Bytes, u64>,
     pub(super) bucket_epochs: HashMap<BucketName, u64>,
@@ -121,7 +142,7 @@ pub(super) enum Change {
     /// A bucket type, by name.
     Type(Bytes, TypeRecord),
     /// A bucket. Without properties, its record is removed.
-    Bucket(BucketName, Option<Arc<BucketProps>>),
+    Bucket(BucketName, Option<BucketEntry>),
     Catalog(CatalogChange),
 }
 
@@ -181,9 +202,13 @@ impl Change {
             let [name, xml] = [name, xml].map(Bytes::copy_from_slice);
             Some((Self::Catalog(CatalogChange::Schema(name, SchemaRecord::new(xml))), Epochs::default()))
         } else if key.starts_with(BUCKET_RECORDS) {
-            let (BucketRecord { bucket_type, bucket, props }, epochs) =
+            let (BucketRecord { bucket_type, bucket, props, inherits }, epochs) =
                 decode(value, |stored: &mut BucketRecord| stored.props.as_mut())?;
-            Some((Self::Bucket(BucketName { bucket_type, bucket }, props.map(Arc::new)), epochs))
+            let entry = props.map(|props| BucketEntry {
+                inherits: inherits.unwrap_or_else(|| Inherits::of_legacy_bucket(&props)),
+                props: props.into(),
+            });
+            Some((Self::Bucket(BucketName { bucket_type, bucket }, entry), epochs))
         } else {
             None
         })
@@ -206,9 +231,10 @@ impl Change {
         match self {
             Self::Type(_, record) => Some(encode(record.stored(), version, epochs)),
             Self::Bucket(_, None) if epochs == Epochs::default() => None,
-            Self::Bucket(name, props) => {
+            Self::Bucket(name, entry) => {
                 let BucketName { bucket_type, bucket } = name.clone();
-                Some(encode(BucketRecord { bucket_type, bucket, props: props.as_deref().cloned() }, version, epochs))
+                let (props, inherits) = entry.as_ref().map(|it| ((*it.props).clone(), it.inherits.clone())).unzip();
+                Some(encode(BucketRecord { bucket_type, bucket, props, inherits }, version, epochs))
             }
             Self::Catalog(CatalogChange::Index(_, index)) => Some(encode(index.as_ref()?, version, epochs)),
             Self::Catalog(CatalogChange::Schema(_, schema)) => {
@@ -221,7 +247,8 @@ impl Change {
 impl Known {
     /// The effective properties of a bucket; `None` if its type is unknown or not active.
     pub(super) fn props(&self, bucket: &BucketName, of_default_type: &Arc<BucketProps>) -> Option<Arc<BucketProps>> {
-        self.buckets.get(bucket).cloned().or_else(|| self.type_props(&bucket.bucket_type, of_default_type))
+        let own = self.buckets.get(bucket).map(|entry| entry.props.clone());
+        own.or_else(|| self.type_props(&bucket.bucket_type, of_default_type))
     }
 
     /// The same for a type.
@@ -256,10 +283,10 @@ impl Known {
                 set(&mut self.type_search_epochs, &name, epochs.search);
                 self.types.insert(name, record);
             }
-            Change::Bucket(name, props) => {
+            Change::Bucket(name, entry) => {
                 set(&mut self.bucket_epochs, &name, epochs.feed);
                 set(&mut self.bucket_search_epochs, &name, epochs.search);
-                set(&mut self.buckets, &name, props);
+                set(&mut self.buckets, &name, entry);
             }
             Change::Catalog(CatalogChange::Index(name, Some(index))) => drop(self.indexes.insert(name, index)),
             Change::Catalog(CatalogChange::Index(name, None)) => drop(self.indexes.remove(&name)),

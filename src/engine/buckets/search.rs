@@ -38,7 +38,8 @@ impl Buckets {
     /// The buckets whose own properties name an index, in order.
     pub(crate) fn naming_index(&self, index: &[u8]) -> Vec<BucketName> {
         let known = self.shared.known();
-        let naming = known.buckets.iter().filter(|(_, props)| props.index_name().is_some_and(|name| name == index));
+        let own = known.buckets.iter().filter(|(_, entry)| !entry.inherits.has_search_index());
+        let naming = own.filter(|(_, entry)| entry.props.index_name().is_some_and(|name| name == index));
         let mut buckets: Vec<_> = naming.map(|(name, _)| name.clone()).collect();
         buckets.sort();
         buckets
@@ -81,7 +82,7 @@ impl Known {
     fn searched_bucket(&self, name: &BucketName) -> Option<(&BucketProps, u64)> {
         let own = self.bucket_search_epochs.get(name).copied().unwrap_or(0);
         match self.buckets.get(name) {
-            Some(props) => Some((props, own)),
+            Some(entry) => Some((&entry.props, own)),
             None => self.searched_type(&name.bucket_type).map(|(props, epoch)| (props, epoch ^ own)),
         }
     }
@@ -94,7 +95,7 @@ impl Known {
         };
         let epoch = match change {
             Change::Type(name, record) => kept(self.searched_type(name), &record.props)?,
-            Change::Bucket(name, Some(props)) => kept(self.searched_bucket(name), props)?,
+            Change::Bucket(name, Some(entry)) => kept(self.searched_bucket(name), &entry.props)?,
             Change::Bucket(name, None) => {
                 let (props, of_type) = self.searched_type(&name.bucket_type)?;
                 of_type ^ kept(self.searched_bucket(name), props)?

@@ -7,7 +7,7 @@ pub mod deployment;
 #[cfg(target_os = "linux")]
 mod failover;
 #[path = "../../support/released.rs"]
-mod released;
+pub mod released;
 mod stored;
 
 use std::os::unix::process::CommandExt;

@@ -234,7 +234,7 @@ impl Command<'_> {
             ["grant", permissions, "on", ref on @ .., "to", names] => {
                 let on = resource(on).ok_or_else(|| usage(&words))?;
                 self.change(|directory| directory.grant(permissions, &on, &Names::parse(names))).await?;
-                Printed { warning: warnings::resource(&on), .."Successfully granted\n".into() }
+                Printed { warning: warnings::grant(permissions, &on), .."Successfully granted\n".into() }
             }
             ["revoke", permissions, "on", ref on @ .., "from", names] => {
                 let on = resource(on).ok_or_else(|| usage(&words))?;

@@ -20,8 +20,31 @@ pub(super) fn options(options: &[(String, String)]) -> Option<String> {
     })
 }
 
+/// For a grant on a resource that was probably not intended.
+pub(super) fn grant(permissions: &str, on: &Resource) -> Option<String> {
+    let named = permissions.split(',').filter_map(Permission::named);
+    let unused = named.filter_map(|permission| unused_search_grant(permission, on));
+    in_one_line(&unused.chain(resource(on)).collect::<Vec<_>>())
+}
+
+/// For a search permission on a resource where no request checks it.
+fn unused_search_grant(permission: Permission, on: &Resource) -> Option<String> {
+    let advice = match (permission, on) {
+        (_, Resource::Any) => return None,
+        (Permission::SEARCH_QUERY, Resource::Type(name) | Resource::Bucket(name, _)) if name == "index" => return None,
+        (Permission::SEARCH_ADMIN, Resource::Type(name)) if name == "index" || name == "schema" => return None,
+        (Permission::SEARCH_QUERY, Resource::Type(name)) => {
+            format!("to allow queries of an index with that name, write `on index {}`", name.escape_debug())
+        }
+        (Permission::SEARCH_QUERY, _) => "to allow queries of an index, write `on index NAME`".to_owned(),
+        (Permission::SEARCH_ADMIN, _) => "write `on index` for all indexes, or `on schema` for all schemas".to_owned(),
+        _ => return None,
+    };
+    Some(format!("{permission} has no effect on {}: {advice}", words(on)))
+}
+
 /// For the resource of a grant.
-pub(super) fn resource(on: &Resource) -> Option<String> {
+fn resource(on: &Resource) -> Option<String> {
     match on {
         Resource::Type(name) if name.contains('/') => {
             Some(format!("{name:?} is treated as a bucket type name: to specify a bucket, write `on TYPE BUCKET`"))
