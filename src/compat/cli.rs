@@ -90,16 +90,17 @@ impl ToolCommand {
     /// # Errors
     /// When the command cannot be carried out.
     pub async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
+        let effective = &Effective { config: config.clone(), origins: Vec::new() };
         match self {
             Self::Stop => node::stop(config).await,
-            Self::Ping(args) => node::ping(args, config).await,
+            Self::Ping(args) => node::ping(args, effective).await,
             Self::Test(args) => node::test(args, config).await,
             Self::Ringready(args) => node::ringready(args, config).await,
-            Self::WaitForService(args) => node::wait_for_service(args, config).await,
-            Self::Buckets(args) => list::buckets(args, config).await,
-            Self::Keys(args) => list::keys(args, config).await,
-            Self::Index(args) => list::index(args, config).await,
-            Self::Watch(args) => watch::run(args, config).await,
+            Self::WaitForService(args) => node::wait_for_service(args, effective).await,
+            Self::Buckets(args) => list::buckets(args, effective).await,
+            Self::Keys(args) => list::keys(args, effective).await,
+            Self::Index(args) => list::index(args, effective).await,
+            Self::Watch(args) => watch::run(args, effective).await,
             Self::Props(command) => props::run(command, &config.data_dir).await,
         }
     }
@@ -120,16 +121,16 @@ impl Cli {
 pub async fn run(command: &AskCommand, effective: &Effective) -> Result<Outcome, CliError> {
     let config = &effective.config;
     match command {
-        AskCommand::Bench(args) => bench::run(args, config).await,
+        AskCommand::Bench(args) => bench::run(args, effective).await,
         AskCommand::BucketType(command) => bucket_type::run(command, &config.data_dir).await,
         AskCommand::Config(command) => config_show::run(command, effective),
         AskCommand::Security(command) => security::run(command, &config.data_dir).await,
         AskCommand::Status(args) => status::run(args, &config.data_dir).await,
-        AskCommand::Get(args) => get::run(args, config).await,
-        AskCommand::Put(args) => put::run(args, config).await,
-        AskCommand::Del(args) => del::run(args, config).await,
-        AskCommand::Fetch(args) => fetch::run(args, config).await,
-        AskCommand::Update(args) => update::run(args, config).await,
+        AskCommand::Get(args) => get::run(args, effective).await,
+        AskCommand::Put(args) => put::run(args, effective).await,
+        AskCommand::Del(args) => del::run(args, effective).await,
+        AskCommand::Fetch(args) => fetch::run(args, effective).await,
+        AskCommand::Update(args) => update::run(args, effective).await,
         AskCommand::Map(command) => map::run(command, config).await,
         AskCommand::Inspect(args) => inspect::run(args, &config.data_dir).await,
     }

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::CliError;
 use super::listeners::{Listener, connectable};
-use crate::admin::config::{Config, MapOpLayout, OFF, Settings, parse_duration};
+use crate::admin::config::{Config, Effective, MapOpLayout, OFF, Settings, parse_duration};
 use crate::api::pbc::client::{Client, ClientError, Entry, Login, with_timeout};
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
@@ -19,8 +19,9 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// The server that a command talks to.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(super) struct ServerArgs {
-    /// Server address. By default, the command connects to the server that is running on the data directory. If none is
-    /// running, it uses the listen address in the configuration
+    /// Server address. By default, the command connects to the server that is running on the data directory. It uses the
+    /// configured listen address if no server is running there, or if the configuration file sets an address and no data
+    /// directory is given
     #[arg(long, value_name = "HOST:PORT")]
     pub(super) host: Option<String>,
     /// Fail if the server does not respond within this time [default: 60]
@@ -100,8 +101,8 @@ impl ServerArgs {
     }
 
     /// Selects a PBC listener.
-    pub(super) async fn server(&self, config: &Config) -> Result<Server, CliError> {
-        self.select(Listener::PBC, first_pbc_address(config), config).await
+    pub(super) async fn server(&self, effective: &Effective) -> Result<Server, CliError> {
+        self.select(Listener::PBC, first_pbc_address(&effective.config), effective).await
     }
 
     /// Selects the listener for the preview layout if there is one, and otherwise the ordinary PBC listener.
@@ -109,29 +110,31 @@ impl ServerArgs {
         let (config, configured) = (&settings.config, &settings.extra.pbc_preview_listen);
         let address = if self.host.is_some() {
             None
-        } else if Listener::PBC.is_selected_by_environment(first_pbc_address(config)) {
+        } else if Listener::PBC.is_selected(first_pbc_address(config), settings) {
             (configured != OFF).then(|| connectable(configured))
         } else {
-            Listener::PREVIEW.address(configured, &config.data_dir, self.timeout()).await?
+            Listener::PREVIEW.address(configured, settings, self.timeout()).await?
         };
         match address {
             Some(address) => Ok(Server { is_preview_listener: true, ..self.server_at(address, config)? }),
-            None => self.server(config).await,
+            None => self.server(settings).await,
         }
     }
 
     /// Selects an HTTP listener, or an HTTPS listener if TLS was requested.
-    pub(super) async fn http_server(&self, config: &Config) -> Result<Server, CliError> {
+    pub(super) async fn http_server(&self, effective: &Effective) -> Result<Server, CliError> {
+        let config = &effective.config;
         match self.security.tls_files_for(config, self.starttls) {
-            Some(_) => self.select(Listener::HTTPS, &config.https_listen, config).await,
-            None => self.select(Listener::HTTP, &config.http_listen, config).await,
+            Some(_) => self.select(Listener::HTTPS, &config.https_listen, effective).await,
+            None => self.select(Listener::HTTP, &config.http_listen, effective).await,
         }
     }
 
-    async fn select(&self, listener: Listener, configured: &str, config: &Config) -> Result<Server, CliError> {
+    async fn select(&self, listener: Listener, configured: &str, effective: &Effective) -> Result<Server, CliError> {
+        let config = &effective.config;
         let address = match &self.host {
             Some(host) => host.clone(),
-            None => listener.address(configured, &config.data_dir, self.timeout()).await?.ok_or_else(|| {
+            None => listener.address(configured, effective, self.timeout()).await?.ok_or_else(|| {
                 let (key, data_dir) = (listener.key, config.data_dir.display());
                 let reason = format!(
                     "this option is required, because {key} is off for the server on data directory {data_dir}"

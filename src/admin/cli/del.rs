@@ -5,7 +5,7 @@ use clap::Args;
 
 use super::target::{Target, parse_context};
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::pbc::client::RpbDelReq;
 
 #[derive(Debug, Args)]
@@ -25,9 +25,9 @@ pub struct DelArgs {
     vclock: Option<Bytes>,
 }
 
-pub(crate) async fn run(args: &DelArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &DelArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
-    let mut client = args.target.connect(config).await?;
+    let mut client = args.target.connect(effective).await?;
     let request = RpbDelReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::json::Dialect;
 use crate::api::json::indent::indented;
 use crate::api::json::value::JsonValue;
@@ -31,9 +31,9 @@ pub struct FetchArgs {
     r: Option<u32>,
 }
 
-pub(crate) async fn run(args: &FetchArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &FetchArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
-    let mut client = args.target.connect(config).await?;
+    let mut client = args.target.connect(effective).await?;
     let request = DtFetchReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

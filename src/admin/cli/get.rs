@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::target::{Target, parse_quorum};
 use super::{CliError, Outcome, output};
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::json::content;
 use crate::api::json::value::{base64, bytes};
 use crate::api::pbc::client::{RpbContent, RpbGetReq, RpbLink, RpbPair};
@@ -44,9 +44,9 @@ pub struct GetArgs {
     r: Option<u32>,
 }
 
-pub(crate) async fn run(args: &GetArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &GetArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
-    let mut client = args.target.connect(config).await?;
+    let mut client = args.target.connect(effective).await?;
     let request = RpbGetReq {
         bucket: Some(name.bucket),
         key: Some(name.key),

@@ -11,7 +11,7 @@ use super::connection::ServerArgs;
 use super::output::ListPrinter;
 use super::target::BucketArgs;
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::json::value::bytes;
 use crate::api::pbc::client::{IndexQuery, Listing};
 
@@ -83,15 +83,15 @@ fn raw(text: &OsString) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(crate) async fn buckets(args: &BucketsArgs, config: &Config) -> Result<Outcome, CliError> {
-    print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, config).await
+pub(crate) async fn buckets(args: &BucketsArgs, effective: &Effective) -> Result<Outcome, CliError> {
+    print("buckets", Listing::Buckets(raw(&args.bucket_type)), &args.list, effective).await
 }
 
-pub(crate) async fn keys(args: &KeysArgs, config: &Config) -> Result<Outcome, CliError> {
-    print("keys", Listing::Keys(args.bucket.name()?), &args.list, config).await
+pub(crate) async fn keys(args: &KeysArgs, effective: &Effective) -> Result<Outcome, CliError> {
+    print("keys", Listing::Keys(args.bucket.name()?), &args.list, effective).await
 }
 
-pub(crate) async fn index(args: &IndexArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn index(args: &IndexArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let query = IndexQuery {
         bucket: args.bucket.name()?,
         index: raw(&args.index),
@@ -104,11 +104,11 @@ pub(crate) async fn index(args: &IndexArgs, config: &Config) -> Result<Outcome, 
     };
     // `$key` and `$bucket` have no terms.
     let name = if args.return_terms && !query.index.starts_with(b"$") { "results" } else { "keys" };
-    print(name, Listing::Index(Box::new(query)), &args.list, config).await
+    print(name, Listing::Index(Box::new(query)), &args.list, effective).await
 }
 
-async fn print(name: &str, listing: Listing, args: &ListArgs, config: &Config) -> Result<Outcome, CliError> {
-    let mut client = args.server.server(config).await?.connect().await?;
+async fn print(name: &str, listing: Listing, args: &ListArgs, effective: &Effective) -> Result<Outcome, CliError> {
+    let mut client = args.server.server(effective).await?.connect().await?;
     let mut pages = client.call_stream(&listing.request(args.server.timeout)).await?;
     let mut printer = ListPrinter::new(name, args.json);
     let mut continuation = None;

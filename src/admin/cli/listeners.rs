@@ -3,12 +3,13 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Once;
 use std::time::Duration;
 
 use tokio::net::lookup_host;
 
-use super::CliError;
-use crate::admin::config::{ENV_PREFIX, OFF};
+use super::{CliError, warn};
+use crate::admin::config::{ENV_PREFIX, Effective, OFF, Origin};
 use crate::admin::control::{self, ControlError, ControlReply, Request};
 use crate::api::pbc::client::with_timeout;
 
@@ -27,26 +28,35 @@ impl Listener {
     pub(super) const HTTP: Self = Self { key: "http_listen", label: "Riak's HTTP API on " };
     pub(super) const HTTPS: Self = Self { key: "https_listen", label: "Riak's HTTP API over TLS on " };
 
-    /// Whether the environment selects a server. A wildcard address or port 0 only tells a server where to listen.
-    pub(super) fn is_selected_by_environment(self, configured: &str) -> bool {
-        std::env::var_os(format!("{ENV_PREFIX}{}", self.key.to_uppercase())).is_some()
-            && configured != OFF
-            && !configured.ends_with(":0")
-            && connectable(configured) == configured
+    /// Whether the configured address takes precedence over the server on the data directory.
+    pub(super) fn is_selected(self, configured: &str, effective: &Effective) -> bool {
+        // A wildcard address in the environment only tells a server where to listen.
+        let by_environment = std::env::var_os(format!("{ENV_PREFIX}{}", self.key.to_uppercase())).is_some()
+            && connectable(configured) == configured;
+        let by_file =
+            matches!((effective.origin(self.key), effective.origin("data_dir")), (Origin::File(_), Origin::Default));
+        (by_environment || by_file) && configured != OFF && !configured.ends_with(":0")
     }
 
     /// Returns the address to connect to, or `None` if the listener is off.
     pub(super) async fn address(
         self,
         configured: &str,
-        data_dir: &Path,
+        effective: &Effective,
         timeout: Duration,
     ) -> Result<Option<String>, CliError> {
-        if self.is_selected_by_environment(configured) {
-            return Ok(Some(configured.to_owned()));
+        // `wait-for-service` asks repeatedly.
+        static WARNING: Once = Once::new();
+        let (data_dir, fallback) = (&effective.config.data_dir, (configured != OFF).then(|| connectable(configured)));
+        if self.is_selected(configured, effective) {
+            return Ok(fallback);
         }
         let Some(listeners) = running_listeners(data_dir, timeout).await? else {
-            return Ok((configured != OFF).then(|| connectable(configured)));
+            if let (Some(address), Origin::Flag) = (&fallback, effective.origin("data_dir")) {
+                let text = format!("no server was found on data directory {}; trying {address}", data_dir.display());
+                WARNING.call_once(|| warn(text));
+            }
+            return Ok(fallback);
         };
         let bound = listeners.iter().find_map(|line| line.strip_prefix(self.label)?.parse::<SocketAddr>().ok());
         let Some(bound) = bound else { return Ok(None) };

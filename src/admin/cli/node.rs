@@ -12,7 +12,7 @@ use super::connection::{ServerArgs, parse_timeout};
 use super::outcome::FAILED;
 use super::output::warn;
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
+use crate::admin::config::{Config, Effective};
 use crate::admin::control::{self, ControlError, NodeState, Request};
 use crate::api::pbc::client::ClientError;
 
@@ -57,16 +57,16 @@ impl TimeoutArgs {
 }
 
 /// Reaches the server. Only the control socket returns its state.
-async fn probe(server: &ServerArgs, config: &Config) -> Result<Option<NodeState>, CliError> {
+async fn probe(server: &ServerArgs, effective: &Effective) -> Result<Option<NodeState>, CliError> {
     if !server.selects_listener() {
-        return call(&config.data_dir, &Request::Node).await.map(Some);
+        return call(&effective.config.data_dir, &Request::Node).await.map(Some);
     }
-    server.server(config).await?.connect().await?.ping().await?;
+    server.server(effective).await?.connect().await?.ping().await?;
     Ok(None)
 }
 
-pub(crate) async fn ping(args: &PingArgs, config: &Config) -> Result<Outcome, CliError> {
-    let state = TimeoutArgs { timeout: args.server.timeout() }.bound(probe(&args.server, config)).await?;
+pub(crate) async fn ping(args: &PingArgs, effective: &Effective) -> Result<Outcome, CliError> {
+    let state = TimeoutArgs { timeout: args.server.timeout() }.bound(probe(&args.server, effective)).await?;
     // Scripts wait for `pong` before they connect.
     if let Some(NodeState { is_starting: true, problem: Some(activity), .. }) = state {
         return Err(CliError::failed(format!("the server is still starting ({activity})")));
@@ -89,12 +89,12 @@ pub(crate) async fn ringready(limit: &TimeoutArgs, config: &Config) -> Result<Ou
     })
 }
 
-pub(crate) async fn wait_for_service(args: &WaitArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn wait_for_service(args: &WaitArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let service = &args.service;
     let waiting = async {
         let mut told = String::new();
         loop {
-            let problem = match probe(&args.server, config).await.map(|state| state?.problem) {
+            let problem = match probe(&args.server, effective).await.map(|state| state?.problem) {
                 Ok(None) => return Ok(Outcome::done(format!("{service} is up\n"))),
                 Ok(Some(problem)) => problem,
                 Err(error) if is_transient(&error) => error.to_string(),

@@ -9,7 +9,7 @@ use super::get::{Values, object};
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_value};
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::pbc::client::{Request, RpbContent, RpbLink, RpbPair, RpbPutReq};
 use crate::api::pbc::message::generated::RpbGetBucketTypeReq;
 use crate::domain::key::DEFAULT_TYPE;
@@ -54,10 +54,10 @@ pub struct PutArgs {
     if_none_match: bool,
 }
 
-pub(crate) async fn run(args: &PutArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &PutArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let value = read_value(&args.value)?;
-    let mut client = args.target.connect(config).await?;
+    let mut client = args.target.connect(effective).await?;
     let of_type = Request::GetBucketType(RpbGetBucketTypeReq { r#type: Some(name.bucket_type.clone()) });
     let may_have_data_type = name.bucket_type != DEFAULT_TYPE;
     let reply = client.put(request(args, name, value)).await?;

@@ -11,7 +11,7 @@ use clap::Args;
 
 use super::CliError;
 use super::connection::ServerArgs;
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::pbc::client::Client;
 use crate::domain::key::BucketName;
 use crate::support::text_file;
@@ -87,8 +87,8 @@ impl Target {
         self.object.object()
     }
 
-    pub(super) async fn connect(&self, config: &Config) -> Result<Client, CliError> {
-        Ok(self.server.server(config).await?.connect().await?)
+    pub(super) async fn connect(&self, effective: &Effective) -> Result<Client, CliError> {
+        Ok(self.server.server(effective).await?.connect().await?)
     }
 }
 

@@ -10,7 +10,7 @@ use super::fetch::print;
 use super::output::warn;
 use super::target::{ObjectName, Target, parse_context, parse_quorum, read_text};
 use super::{CliError, Outcome};
-use crate::admin::config::{Config, MapOpLayout};
+use crate::admin::config::{Effective, MapOpLayout};
 use crate::api::json::operation::Parser;
 use crate::api::pbc::client::{Client, DtFetchReq, DtUpdateReq};
 use crate::domain::datatype::{DataType, Operation};
@@ -28,6 +28,8 @@ Operations:
 A field's name ends in its type: _register, _counter, _flag, _set or _map.
 Changes to a set are applied in the order given. In a map, removals are applied before updates.
 Write a non-UTF-8 value as {\"base64\": \"...\"}, and a non-UTF-8 field name as `base64:...` plus the type suffix.
+To make an update conditional, add \"require\": [{\"field\": [\"m_map\", \"n_counter\"], \"at_least\": 1}, ...].
+The conditions are equals, at_least, at_most, contains, lacks and exists. If one fails, nothing is written.
 Riak's HTTP syntax is also accepted: add_all, remove_all, assign, \"enable\", \"disable\", and a \"context\" in the
 outermost object. Pass `-` to read the operation from standard input.
 
@@ -65,15 +67,15 @@ fn data_type_names() -> impl TypedValueParser<Value = DataType> {
         .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("is not a data type"))
 }
 
-pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &UpdateArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.target.object()?;
     let text = &read_text("OPERATION", &args.operation)?;
     // If the data type is given, a malformed operation is refused before the connection is opened.
-    let ((operation, context), mut client) = match args.datatype {
-        Some(given) => (Parser::CLIENT.parse(given, text)?, args.target.connect(config).await?),
+    let ((operation, context, conditions), mut client) = match args.datatype {
+        Some(given) => (Parser::CLIENT.parse_conditional(given, text)?, args.target.connect(effective).await?),
         None => {
-            let mut client = args.target.connect(config).await?;
-            (Parser::CLIENT.parse(ask_datatype(&mut client, &name).await?, text)?, client)
+            let mut client = args.target.connect(effective).await?;
+            (Parser::CLIENT.parse_conditional(ask_datatype(&mut client, &name).await?, text)?, client)
         }
     };
     if context.is_some() && args.context.is_some() {
@@ -82,7 +84,7 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
             reason: "this option cannot be used when the JSON operation already contains a context".to_owned(),
         });
     }
-    if config.map_op_layout == MapOpLayout::Preview && matches!(operation, Operation::Map(_)) {
+    if effective.config.map_op_layout == MapOpLayout::Preview && matches!(operation, Operation::Map(_)) {
         let reason = "the server would misread this map update, because map_op_layout is \"preview\" and \
              `ombak update` cannot send that layout. Send the update with `ombak pbc call --preview` instead";
         match args.target.server.host {
@@ -100,7 +102,13 @@ pub(crate) async fn run(args: &UpdateArgs, config: &Config) -> Result<Outcome, C
         ..DtUpdateReq::default()
     };
     let idempotency_key = args.idempotency_key.clone().map(Bytes::from);
-    let updated = client.update_data_type(request, &operation, idempotency_key.as_ref()).await?;
+    let updated = match client.update_data_type(request, &operation, conditions.all(), idempotency_key.as_ref()).await {
+        Err(error) if !conditions.is_empty() && error.to_string().contains("an update without operation") => {
+            let reason = "nothing was written, because the server does not support `require`: use Ombak 0.4.0 or later";
+            return Err(CliError::failed(reason.to_owned()));
+        }
+        updated => updated?,
+    };
     if args.return_body { print(updated) } else { Ok(Outcome::default()) }
 }
 

@@ -13,7 +13,7 @@ use super::http_client::{Break, HttpClient, PAUSE, in_time, lost, problem};
 use super::output::{escaped, warn, write};
 use super::target::ObjectArgs;
 use super::{CliError, Outcome};
-use crate::admin::config::Config;
+use crate::admin::config::Effective;
 use crate::api::json::url_name::segment;
 
 /// No event of Ombak is so large.
@@ -43,10 +43,10 @@ pub struct WatchArgs {
     server: ServerArgs,
 }
 
-pub(crate) async fn run(args: &WatchArgs, config: &Config) -> Result<Outcome, CliError> {
+pub(crate) async fn run(args: &WatchArgs, effective: &Effective) -> Result<Outcome, CliError> {
     let name = args.object.object()?;
     let [bucket_type, bucket, key] = [&name.bucket_type, &name.bucket, &name.key].map(|name| segment(name));
-    let server = args.server.http_server(config).await?;
+    let server = args.server.http_server(effective).await?;
     let mut watcher = Watcher {
         path: format!("/v1/types/{bucket_type}/buckets/{bucket}/keys/{key}/watch"),
         printed: 0,

@@ -192,7 +192,8 @@ impl Arguments {
 
     /// Runs the command. The configuration is read only where it is needed: it may be the one to replace.
     pub(super) fn run(&self, is_riak: bool, before_serving: BeforeServing) -> Result<Outcome, Box<dyn Error>> {
-        let config = || self.settings().map(|settings| settings.effective.config);
+        let effective = || self.settings().map(|settings| settings.effective);
+        let config = || effective().map(|effective| effective.config);
         let data_dir = || config().map(|config| config.data_dir);
         Ok(match &self.command {
             Command::Serve(_) => serve(&self.settings()?, before_serving).map(|()| Outcome::default())?,
@@ -202,10 +203,10 @@ impl Arguments {
             Command::Services => wait(riak_output::services(&data_dir()?))?,
             Command::Transfers => wait(riak_output::transfers(&data_dir()?))?,
             Command::Status(args) => wait(status::run(args, &data_dir()?))?,
-            Command::Ping(args) => wait(node::ping(args, &config()?))?,
+            Command::Ping(args) => wait(node::ping(args, &effective()?))?,
             Command::Test(args) => wait(node::test(args, &config()?))?,
             Command::Ringready(args) => wait(node::ringready(args, &config()?))?,
-            Command::WaitForService(args) => wait(node::wait_for_service(args, &config()?))?,
+            Command::WaitForService(args) => wait(node::wait_for_service(args, &effective()?))?,
             Command::Config(ConfigSubcommand::Convert(args)) => args.run()?,
             Command::Config(ConfigSubcommand::Check) => {
                 let settings = self.settings()?;
@@ -221,18 +222,18 @@ impl Arguments {
             Command::Props(command) => wait(props::run(command, &data_dir()?))?,
             Command::Security(command) => wait(security::run(command, &data_dir()?))?,
             Command::Cassandra(command) => wait(maintenance::cassandra::run(command, &self.settings()?))?,
-            Command::Get(args) => wait(get::run(args, &config()?))?,
-            Command::Put(args) => wait(put::run(args, &config()?))?,
-            Command::Del(args) => wait(del::run(args, &config()?))?,
-            Command::Fetch(args) => wait(fetch::run(args, &config()?))?,
-            Command::Update(args) => wait(update::run(args, &config()?))?,
-            Command::Watch(args) => wait(watch::run(args, &config()?))?,
-            Command::Changes(args) => wait(changes::run(args, &config()?))?,
-            Command::Search(command) => wait(search::run(command, &config()?))?,
+            Command::Get(args) => wait(get::run(args, &effective()?))?,
+            Command::Put(args) => wait(put::run(args, &effective()?))?,
+            Command::Del(args) => wait(del::run(args, &effective()?))?,
+            Command::Fetch(args) => wait(fetch::run(args, &effective()?))?,
+            Command::Update(args) => wait(update::run(args, &effective()?))?,
+            Command::Watch(args) => wait(watch::run(args, &effective()?))?,
+            Command::Changes(args) => wait(changes::run(args, &effective()?))?,
+            Command::Search(command) => wait(search::run(command, &effective()?))?,
             Command::Map(command) => wait(map::run(command, &config()?))?,
-            Command::Buckets(args) => wait(list::buckets(args, &config()?))?,
-            Command::Keys(args) => wait(list::keys(args, &config()?))?,
-            Command::Index(args) => wait(list::index(args, &config()?))?,
+            Command::Buckets(args) => wait(list::buckets(args, &effective()?))?,
+            Command::Keys(args) => wait(list::keys(args, &effective()?))?,
+            Command::Index(args) => wait(list::index(args, &effective()?))?,
             Command::Inspect(args) => wait(inspect::run(args, &data_dir()?))?,
             Command::Backup(args) => wait(args.run(&config()?))?,
             Command::Restore(args) => wait(args.run(&self.settings()?))?,
@@ -248,7 +249,7 @@ impl Arguments {
             Command::Pbc(PbcCommand::Call(args)) => wait(pbc::call(args, &self.settings()?))?,
             Command::Pbc(PbcCommand::Describe { name, layout }) => pbc::list(name.as_deref(), layout)?,
             Command::Monitor(args) => wait(monitor::run(args, &data_dir()?))?,
-            Command::Bench(args) => wait(bench::run(args, &config()?))?,
+            Command::Bench(args) => wait(bench::run(args, &effective()?))?,
             Command::Completions(args) => args.run(&definition()),
             Command::ManPages { dir } => {
                 let written = std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(definition(), dir));

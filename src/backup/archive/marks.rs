@@ -17,6 +17,8 @@ pub(super) enum Mark {
     Pong(u64),
     /// An operator has dismissed the reports about this history, up to a position.
     Dismissed(u64),
+    /// An operator has confirmed that this history's line is a separate database.
+    Separate,
 }
 
 /// The latest marks of a history.
@@ -26,6 +28,7 @@ pub(super) struct Marks {
     pub(super) starts: u64,
     pub(super) pongs: u64,
     pub(super) dismissed: Option<u64>,
+    pub(super) is_separate: bool,
     last_stop: Option<(u64, u64)>,
 }
 
@@ -37,6 +40,7 @@ impl Mark {
             Self::Ping(number) => format!("{MARKS}/ping-{number}"),
             Self::Pong(number) => format!("{MARKS}/pong-{number}"),
             Self::Dismissed(position) => format!("{MARKS}/dismissed-{position}"),
+            Self::Separate => format!("{MARKS}/separate"),
         }
     }
 
@@ -51,6 +55,7 @@ impl Mark {
             ("ping", &[number]) => Self::Ping(number),
             ("pong", &[number]) => Self::Pong(number),
             ("dismissed", &[position]) => Self::Dismissed(position),
+            ("separate", []) => Self::Separate,
             _ => return None,
         })
     }
@@ -65,6 +70,7 @@ impl Marks {
                 Mark::Stop { start, position } => marks.last_stop = marks.last_stop.max(Some((start, position))),
                 Mark::Pong(number) => marks.pongs = marks.pongs.max(number),
                 Mark::Dismissed(position) => marks.dismissed = marks.dismissed.max(Some(position)),
+                Mark::Separate => marks.is_separate = true,
                 Mark::Ping(_) => {}
             }
         }
@@ -87,7 +93,7 @@ impl Marks {
         match mark {
             Mark::Start(start) | Mark::Stop { start, .. } => start < self.starts.saturating_sub(KEPT),
             Mark::Ping(number) | Mark::Pong(number) => number < self.pongs.saturating_sub(KEPT),
-            Mark::Dismissed(_) => false,
+            Mark::Dismissed(_) | Mark::Separate => false,
         }
     }
 }

@@ -36,6 +36,7 @@ mod startup;
 mod storage;
 mod survey;
 mod time;
+mod timeline;
 mod tree;
 mod write_count;
 

@@ -7,7 +7,7 @@ use super::chain::{Chain, Clones, Interruption};
 use super::choice::{Choice, choose};
 use super::error::ArchiveError;
 use super::history::History;
-use super::names::{Point, Segment};
+use super::names::{NO_RUN, Point, Segment};
 use super::storage::Storage;
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
@@ -73,21 +73,13 @@ impl Plan {
         }
         let tree = TreeReader::new(storage).read_all().await?;
         let chosen = choose(storage, &tree, choice, at).await?;
-        let (mut node, time) = (tree.last_archived(chosen), at.unwrap_or(Moment::MAX));
+        let (node, time) = (tree.last_archived(chosen), at.unwrap_or(Moment::MAX));
         let mut plan = Self::of_node(storage, &tree, node, time).await?;
-        // A moved directory archives its last writes from before the move in its new history.
-        while plan.known_until < time
-            && at.is_some()
-            && matches!(choice, Choice::Command(None))
-            && let Some(child) = continuation(&tree, node, plan.end())
-            && let Ok(longer) = Self::of_node(storage, &tree, child, time).await
-        {
-            (node, plan) = (child, longer);
-        }
+        let is_complete = matches!(choice, Choice::Command(None)) && is_continued(&tree, node, plan.end());
         if !chosen.is_archived() {
             plan.warnings.push(format!("the database continues in {chosen}, whose writes are not in this archive"));
         }
-        if at.is_some() && plan.known_until < time {
+        if at.is_some() && plan.known_until < time && !is_complete {
             plan.warnings.push(format!(
                 "the history ends at {}, before --at: if its server accepted later writes, they are missing",
                 plan.known_until
@@ -179,10 +171,11 @@ impl Plan {
     }
 }
 
-/// The later history of the same line that branched from `node` at `end`.
-fn continuation<'a>(tree: &'a Tree, node: &Node, end: Point) -> Option<&'a Node> {
-    let mut later = tree.members(node.place().line).filter(|it| it.place().rank > node.place().rank);
-    later.find(|it| it.record.parent.is_some_and(|it| (it.history, it.point.position) == (node.id, end.position)))
+/// Whether the log of a later primary continues that of `node` from `end`, without a gap.
+fn is_continued(tree: &Tree, node: &Node, end: Point) -> bool {
+    let last_write = node.folder.end.map_or(end.position, |it| it.position.min(end.position));
+    let mut later = tree.nodes().filter(|it| it.place().side_of.is_none() && it.record.start.is_some());
+    later.any(|it| it.record.parent.is_some_and(|it| it.history == node.id && it.point.position >= last_write))
 }
 
 /// Follows a log, and fails unless it reaches the time, the branch point of a child, or the end of the history.
@@ -243,7 +236,9 @@ pub(super) async fn logged(storage: &Storage, wanted: Option<u64>) -> Result<Vec
             legs.push((Leg::new(&history, from, &chain, until), gap));
         }
         all.splice(..0, legs);
-        gap_after = (first != start).then(|| format!("the first writes of {node} are not in the archive's log"));
+        let has_first_segment = listed.iter().min().is_none_or(|first| first.parent == NO_RUN);
+        let is_complete = first == start || (has_first_segment && node.is_unpruned_legacy_promotion());
+        gap_after = (!is_complete).then(|| format!("the first writes of {node} are not in the archive's log"));
         until.position = node.record.parent.map_or(0, |parent| parent.point.position);
     }
     Ok(all)

@@ -4,6 +4,7 @@ use super::failover::{Local, Server, Status};
 use super::replica::Replica;
 use super::shipper::lag_max;
 use super::storage::Storage;
+use super::write_count::describe_stranded;
 use crate::support::receipt::Cause;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
@@ -76,8 +77,9 @@ fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<Stri
             .to_owned()
     });
     let stranded = status.stranded.iter().map(|(id, count)| {
+        let stranded = describe_stranded(*count);
         format!(
-            "up to {count} writes are stranded in history {id:016x}, and this server lacks them. Recover them with \
+            "{stranded} in history {id:016x}, and missing from this server. Recover the data with \
              `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, then run \
              `ombak archive dismiss --history {id:016x}`"
         )

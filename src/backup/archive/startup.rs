@@ -31,25 +31,18 @@ impl Overview {
         self.tree.nodes().any(Node::may_have_data)
     }
 
-    /// The latest history with data that a server of this origin has written.
-    fn own(&self) -> Option<&Node> {
-        let own = self.tree.nodes().filter(|node| node.record.origin == self.origin && node.may_have_data());
-        own.max_by_key(|node| (node.place().side_of.is_none(), node.record.began, node.place().rank))
-    }
-
     pub(crate) fn own_history(&self) -> Option<String> {
-        self.own().map(Node::to_string)
+        self.tree.last_of(&self.origin).map(Node::to_string)
     }
 
     /// Whether the current primary ran on this host and path.
     pub(crate) fn was_primary(&self) -> bool {
-        self.own().is_some_and(|own| self.tree.is_current(own) && own.is_archived() && own.place().side_of.is_none())
+        self.tree.last_of(&self.origin).is_some_and(|own| self.tree.is_main(own) && own.is_archived())
     }
 
     /// The history of the standby that took over from this origin, if one did.
     pub(crate) fn promoted_successor(&self) -> Option<String> {
-        let own = self.own()?.place();
-        self.tree.top(own.line).filter(|top| top.place().rank.term > own.rank.term).map(Node::to_string)
+        self.tree.promoted_successor(&self.origin).map(Node::to_string)
     }
 
     /// Whether a promotion has ended the history that a directory writes.
@@ -59,7 +52,8 @@ impl Overview {
     }
 
     pub(crate) fn are_unrelated(&self, first: u64, second: u64) -> bool {
-        self.tree.node(first).zip(self.tree.node(second)).is_some_and(|(a, b)| a.place().line != b.place().line)
+        let line = |id| self.tree.node(id).map(|node| self.tree.last_line(node.place().line));
+        line(first).zip(line(second)).is_some_and(|(a, b)| a != b)
     }
 }
 

@@ -18,7 +18,7 @@ use super::segment::download;
 use super::storage::{Storage, blocking};
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
-use super::write_count::WriteCounter;
+use super::write_count::{WriteCounter, describe_stranded};
 use crate::backup::dump;
 use crate::domain::printable;
 
@@ -90,7 +90,7 @@ impl Survey {
             spans,
             gaps,
             faults: node.folder.faults.clone(),
-            promoted_at: node.folder.promotion.map(|promotion| promotion.time),
+            promoted_at: node.successor.filter(|it| it.is_promoted).map(|it| it.time),
         };
         let mut broken = Vec::new();
         for &base in &listed_bases {
@@ -118,6 +118,11 @@ impl Survey {
             let mut chain = Chain::follow(base, listed.clone(), &mut Clones::default());
             chain.extend_to(&listed_bases);
             next = chain.next_base(&listed_bases);
+            // A former primary that restarts logs its own bookkeeping after its last write.
+            if let Some(end) = node.folder.end.filter(|end| end.position < chain.tip.position) {
+                let written = chain.segments.iter().filter(|segment| segment.first <= end.position);
+                chain.tip.time = written.map(|segment| segment.end.time).fold(base.time, Moment::max);
+            }
             survey.add_span(base, chain, next, end);
         }
         broken.into_iter().for_each(|base| survey.leave_out_base(base));
@@ -221,7 +226,7 @@ impl fmt::Display for Survey {
             writeln!(f, "  a standby was promoted at {time}")?;
         }
         if self.stranded > 0 {
-            writeln!(f, "  up to {} writes are stranded: the current history lacks them", self.stranded)?;
+            writeln!(f, "  {}, and missing from the current history", describe_stranded(self.stranded))?;
         }
         self.write_faults(f)
     }

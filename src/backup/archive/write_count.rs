@@ -57,27 +57,39 @@ impl WriteCounter {
     }
 }
 
+pub(super) fn describe_stranded(count: u64) -> String {
+    if count == 1 { "1 write may be stranded".to_owned() } else { format!("up to {count} writes are stranded") }
+}
+
 /// Records that an operator knows about a history's present writes. Later ones are reported again.
 pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<(), ArchiveError> {
     let tree = TreeReader::new(storage).read_all().await?;
     let node = tree.node(id).ok_or_else(|| ArchiveError::NoHistory { url: storage.url().to_owned(), id })?;
     let written = WriteCounter::default().after(storage, node, node.known_end()).await?;
-    History::new(storage.clone(), id).mark(Mark::Dismissed(written.end)).await
+    let history = History::new(storage.clone(), id);
+    if tree.is_main(node) {
+        history.mark(Mark::Separate).await?;
+    }
+    history.mark(Mark::Dismissed(written.end)).await
 }
 
 fn count(mut reader: SegmentReader, written: &mut Written) -> Result<(), ArchiveError> {
     let mut writes = Vec::new();
     while reader.read(&mut writes)?.is_some() {
         for (position, _, entry) in writes.drain(..) {
-            let is_data = match entry {
-                LogEntry::ClockBound(_) | LogEntry::ForgottenKeys(_) | LogEntry::TrimmedChanges(_) => false,
-                LogEntry::Record(name, _) => records::is_replayed(&name),
-                _ => true,
-            };
             if position > written.end {
-                *written = Written { count: written.count + u64::from(is_data), end: position };
+                *written = Written { count: written.count + u64::from(is_data(&entry)), end: position };
             }
         }
     }
     Ok(())
+}
+
+/// Whether an entry is a write, rather than the store's own bookkeeping.
+pub(super) fn is_data(entry: &LogEntry) -> bool {
+    match entry {
+        LogEntry::ClockBound(_) | LogEntry::ForgottenKeys(_) | LogEntry::TrimmedChanges(_) => false,
+        LogEntry::Record(name, _) => records::is_replayed(name),
+        _ => true,
+    }
 }

@@ -9,21 +9,21 @@ use crate::archives::*;
 use crate::dumps::{expect_refusal, succeeded};
 use crate::support::{Server, text, wait_until};
 
-const RESTORE_IF_EMPTY: (&str, &str) = ("OMBAK_ARCHIVE_RESTORE_IF_EMPTY", "true");
+pub(super) const RESTORE_IF_EMPTY: (&str, &str) = ("OMBAK_ARCHIVE_RESTORE_IF_EMPTY", "true");
 
-fn copy(site: &Site, from: &str, to: &str) {
+pub(super) fn copy(site: &Site, from: &str, to: &str) {
     assert!(Command::new("cp").arg("-a").args([site.path(from), site.path(to)]).status().unwrap().success());
 }
 
 #[track_caller]
-fn wait_until_healthy_with(server: &Server, count: u64) {
+pub(super) fn wait_until_healthy_with(server: &Server, count: u64) {
     wait_until("the server has all writes and no problem", || {
         let status = status(server);
         if State::of(server) == State::after(count) && !status.contains("PROBLEM") { Ok(()) } else { Err(status) }
     });
 }
 
-fn ignore_warnings<const N: usize>(servers: [Server; N]) {
+pub(super) fn ignore_warnings<const N: usize>(servers: [Server; N]) {
     servers.into_iter().for_each(|mut server| drop(server.warnings()));
 }
 
@@ -111,6 +111,7 @@ fn a_primary_that_returns_after_its_copy_is_a_fork_until_one_is_forced() {
     make(&other, 10..15);
     make(&primary, 10..20);
     [&other, &primary].into_iter().for_each(|server| wait_for_status(server, "PROBLEM: the database has forked"));
+    assert_eq!(primary.ombak(&["status"]).status.code(), Some(3));
     expect_refusal(site.restore("which", &[]), "has several histories. Name one with --history");
     primary.printed(&["promote", "--force"]);
     wait_until("the copy refuses writes", || metric(&other, "replaced") == Some(1.0));
@@ -214,6 +215,9 @@ fn a_lost_volume_is_refused_or_restored_every_time() {
     assert_eq!(metric(&second, "replaced"), Some(1.0), "a second automatic restore must not accept writes");
     let elsewhere = site.primary("elsewhere", &[]);
     wait_for_status(&elsewhere, "PROBLEM: this server started with an empty store");
+    wait_for_status(&primary, "PROBLEM: the archive has several current histories");
+    succeeded(site.archive(&["dismiss", "--history", &history_of(&elsewhere)]));
+    primary.warnings();
 
     stop(primary);
     fs::remove_dir_all(site.path("primary")).unwrap();
@@ -304,6 +308,12 @@ fn a_standby_keeps_its_data_after_a_repair_of_the_primary() {
     let primary = site.primary("primary", &[]);
     wait_for_status(&standby, "PROBLEM: this standby may have data that the current history");
     assert!(status(&standby).contains("a repair") && State::of(&standby) == State::after(20));
+    make(&primary, 0..1);
+    standby.printed(&["promote", "--force"]);
+    wait_for_status(&standby, "stranded in history");
+    // The count includes the bucket types that the repaired server has created again.
+    assert!(metric(&standby, "stranded_writes") < Some(10.0), "inherited writes are not stranded");
+    assert!(site.histories()[0]["promoted_at"].is_null(), "the repair replaced the first history");
     ignore_warnings([primary, standby]);
 }
 
@@ -339,4 +349,51 @@ fn an_import_into_a_stopped_primary_withdraws_its_clean_stop() {
     succeeded(import.env("OMBAK_ARCHIVE_URL", &site.url).args(["import", "jsonl"]).arg(lines).output().unwrap());
     assert!(text(&standby.ombak(&["promote"]).stderr).contains("has not answered"));
     ignore_warnings([standby]);
+}
+
+#[test]
+fn a_former_primary_rejoins_after_a_move_but_never_starts_empty() {
+    let site = Site::new();
+    let (mut first, second) = (site.primary("first", &[]), site.archiving_standby("second"));
+    make(&first, 0..10);
+    second.printed(&["promote", "--lossless"]);
+    make(&second, 10..20);
+    first.warnings();
+    stop(first);
+    copy(&site, "first", "moved");
+    fs::remove_dir_all(site.path("first")).unwrap();
+    let moved = site.archiving_standby("moved");
+    wait_until_healthy_with(&moved, 20);
+
+    let allow = "OMBAK_ARCHIVE_ALLOW_EMPTY_START";
+    for value in ["false", "true"] {
+        let refusal = site.refusal_to_start("first", &[("OMBAK_ARCHIVE_URL", &site.url), (allow, value)]);
+        assert!(refusal.contains("Set standby_of_archive") && refusal.contains(&history_of(&second)), "{refusal}");
+    }
+    // During an outage, the server cannot know about the promotion.
+    let own = site.s3.another_endpoint();
+    own.set(Fault::Refuses);
+    let empty = site.primary("first", &[("OMBAK_ARCHIVE_S3_ENDPOINT", &own.endpoint), (allow, "true")]);
+    own.set(Fault::None);
+    wait_for_status(&empty, "this server writes a side branch");
+    wait_until_shipped(&empty);
+    assert_eq!(site.restored(&[]), State::after(20));
+    ignore_warnings([second, moved, empty]);
+}
+
+#[test]
+fn a_standby_of_an_idle_primary_does_not_look_current_after_a_gap() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    make(&primary, 0..5);
+    stop(primary);
+    let mut unarchived = site.start("primary", &[]);
+    make(&unarchived, 5..10);
+    unarchived.warnings();
+    stop(unarchived);
+    let standby = site.standby("standby", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1s")]);
+    let primary = site.primary("primary", &[]);
+    wait_until_followed(&primary, &standby);
+    assert_eq!(State::of(&standby), State::after(10));
+    ignore_warnings([primary, standby]);
 }

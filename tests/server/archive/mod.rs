@@ -10,6 +10,7 @@ mod failures;
 #[cfg(target_os = "linux")]
 mod full_disk;
 mod health;
+mod legacy;
 mod lines;
 mod mounts;
 mod resync;
@@ -17,6 +18,7 @@ mod runbooks;
 mod s3;
 mod standby;
 mod storage;
+mod timeline;
 mod undo;
 
 use std::path::PathBuf;

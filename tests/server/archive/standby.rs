@@ -179,12 +179,15 @@ fn only_an_empty_store_becomes_a_standby_and_only_a_promotion_ends_that() {
 
     let second = site.primary("used", &[]);
     wait_until_shipped(&second);
+    assert!(status(&second).contains("several current histories"));
+    assert!(site.archive(&["dismiss", "--history", &history_of(&second)]).status.success());
     assert!(site.refusal_to_start("new", &[follow]).contains("Name one with standby_of_history"));
     let chosen = [("OMBAK_STANDBY_OF_HISTORY", &history_of(&second)[..])];
     assert!(site.refusal_to_start("standby", &[follow, chosen[0]]).contains("needs an empty store"));
     let standbys = [site.standby("standby", &[]), site.standby("new", &chosen)];
     wait_until_followed(&second, &standbys[1]);
     assert_eq!(standbys.each_ref().map(State::of), [20, 1].map(State::after));
+    super::lines::ignore_warnings([primary, second]);
 }
 
 #[test]

@@ -45,8 +45,19 @@ fn commands_use_the_server_on_their_data_directory_unless_an_address_is_given() 
     stdout(command(&second, &first, update).env("OMBAK_PBC_LISTEN", "127.0.0.1:0"));
     assert_eq!(json_of(&second, "fetch counters/b k")["value"], 701);
     second.kill();
-    stdout(&mut command(&second, &first, update));
+    let warning = text(&command(&second, &first, update).output().unwrap().stderr);
+    assert!(warning.contains("no server was found on data directory") && warning.contains(&address), "{warning}");
     assert_eq!(json_of(&first, "fetch counters/b k")["value"], 3);
+}
+
+#[test]
+fn an_address_in_the_configuration_file_overrides_the_default_data_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let (default, configured) = (Server::start_on(&dir.path().join("ombak-data"), &[]), Server::start());
+    std::fs::write(dir.path().join("c.toml"), format!("pbc_listen = '{}'", configured.address)).unwrap();
+    stdout(ombak().current_dir(dir.path()).args(["--config", "c.toml", "update", "counters/b", "k", "1"]));
+    fails(&default, "fetch counters/b k", "not found");
+    assert_eq!(json_of(&configured, "fetch counters/b k")["value"], 1);
 }
 
 #[test]

@@ -16,7 +16,7 @@ pub(crate) async fn call(args: &CallArgs, settings: &Settings) -> Result<Outcome
     let (requests, layout) = (to_send(&args.message)?, &args.message.layout);
     let server = match layout.preview {
         true => args.server.preview_server(settings).await?,
-        false => args.server.server(&settings.config).await?,
+        false => args.server.server(settings).await?,
     };
     let misreading = match (layout.preview, server.reads_preview(settings)) {
         (true, false) => Some(AMBIGUOUS),

@@ -97,8 +97,14 @@ impl<'a> Opening<'a> {
             let failed = |reason| format!("cannot become a standby of {}: {reason}", storage.url());
             return self.restore(storage, choice, Purpose::Standby).await.map_err(failed);
         }
-        let storage = self.archives.written.as_ref().filter(|_| !extra.archive_allow_empty_start);
-        match self.overview(storage).await.and_then(|overview| overview.own_history()) {
+        let Some(overview) = self.overview(self.archives.written.as_ref()).await else { return Ok(()) };
+        if let Some(successor) = overview.promoted_successor() {
+            return Err(format!(
+                "the data directory is empty, and a promotion has replaced this server: the database continues in \
+                 {successor}. Set standby_of_archive to follow it. To start a new database, use another archive_url"
+            ));
+        }
+        match overview.own_history().filter(|_| !extra.archive_allow_empty_start) {
             None => Ok(()),
             Some(history) => Err(format!(
                 "the data directory is empty, but the archive has data from the same host and path, in {history}. Check \

@@ -55,10 +55,18 @@ impl Placement {
             return tree.top(parent.place().line);
         }
         let same_origin = tree.nodes().filter(|node| tree.is_current(node) && node.record.origin == self.origin);
-        same_origin.max_by_key(|node| (node.place().side_of.is_none(), node.record.began)).or_else(|| {
-            let [only] = tree.candidates()[..] else { return None };
-            (self.source.reason != Reason::New).then_some(only)
-        })
+        same_origin
+            .max_by_key(|node| (node.place().side_of.is_none(), node.record.began))
+            .or_else(|| self.heir(tree))
+            .or_else(|| {
+                let [only] = tree.candidates()[..] else { return None };
+                (self.source.reason != Reason::New).then_some(only)
+            })
+    }
+
+    /// For an empty store in the place of a former primary, the current history of that primary's database.
+    fn heir<'a>(&self, tree: &'a Tree) -> Option<&'a Node> {
+        tree.promoted_successor(&self.origin).filter(|_| matches!(self.source.reason, Reason::New | Reason::Empty))
     }
 
     /// The place, if it does not depend on whether another primary is running.
@@ -84,7 +92,8 @@ impl Placement {
         };
         let (history, marks, place) = (incumbent.id, incumbent.folder.marks, incumbent.place());
         let has_same_origin = incumbent.record.origin == self.origin;
-        let side_of = (has_same_origin || self.parent(tree).is_some()).then(|| place.side_of.unwrap_or(place.line));
+        let side_of = (has_same_origin || self.parent(tree).or(self.heir(tree)).is_some())
+            .then(|| place.side_of.unwrap_or(place.line));
         let separate = self.record(tree, Place { side_of, ..Place::root(self.id) });
 
         let may_respond = marks.stopped_at().is_none() && !fault::is_planted("succeed-without-ping");

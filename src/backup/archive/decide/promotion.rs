@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::standing::fork;
+use super::standing::{fork, rival_lines};
 use super::{ROUND_TRIP_TIME, SILENCE_TIME};
 use crate::backup::archive::following::Following;
 use crate::backup::archive::marks::Marks;
@@ -104,6 +104,12 @@ impl Promoter {
         let wait_or = |refusal| if waited < STALL_TIME { Ok(Step::Wait) } else { Err(refusal) };
 
         if folder.claim.is_none() {
+            // A primary that was moved under 0.3.0 writes another line, and this promotion would not stop it.
+            let may_have_moved =
+                folder.record.is_none() && tree.rivals(node).iter().any(|it| it.record.began > standby.at.time);
+            if let Some(rivals) = rival_lines(tree, node).filter(|_| may_have_moved) {
+                return Err(Refusal::Fork(rivals));
+            }
             // A claim cannot be withdrawn, so a promotion that may fail first checks that the primary can hand over.
             if is_lossless && folder.marks.starts > 0 && !has_stopped {
                 match self.phase {

@@ -33,7 +33,8 @@ impl Stage {
 pub(in crate::backup::archive) fn line_of(tree: &Tree, followed: &Node) -> u64 {
     let line = followed.place().line;
     let mut others = tree.nodes().filter(|node| node.place().side_of.is_none() && node.place().line != line);
-    others.find(|node| tree.ancestry(node).any(|it| it.id == followed.id)).map_or(line, |node| node.place().line)
+    let heir = others.find(|node| tree.ancestry(node).any(|it| it.id == followed.id));
+    tree.last_line(heir.map_or(line, |node| node.place().line))
 }
 
 impl Route {
@@ -48,7 +49,8 @@ impl Route {
         let named = |id| current.iter().copied().find(|node| Some(node.id) == id);
         let only = current.first().copied().filter(|_| fork.is_none());
         let Some(tip) = only.or_else(|| named(preferred)).or_else(|| named(Some(own))) else {
-            return Self::pause(fork.unwrap_or_default());
+            let none = "all primaries have been replaced: run `ombak promote --force` on one of them";
+            return Self::pause(fork.unwrap_or(none.to_owned()));
         };
         if [own, standby.standby].contains(&tip.id) {
             return Self::stay(tree, own, fork);
@@ -59,6 +61,12 @@ impl Route {
             let event =
                 if tip.record.reason.is_promotion() { "another standby was promoted" } else { "the primary moved" };
             return Self::pause(format!("{event}, but {tip} is not being written to this archive yet"));
+        }
+        if target.folder.record.is_none() && target.record.reason.is_promotion() {
+            return Self::pause(format!(
+                "another standby was promoted, but {target} has no record of its branch point. If its server runs \
+                 release 0.3.0, upgrade that server so that this standby can follow it"
+            ));
         }
         let (mut stages, mut until) = (Vec::new(), u64::MAX);
         for node in tree.ancestry(target) {

@@ -1,5 +1,6 @@
 //! Decides whether a primary may go on writing, and what servers must report about other histories.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::backup::archive::history::Promotion;
@@ -36,17 +37,17 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
     let known = in_line.map(|place| place.rank).min().unwrap_or_default()..own.place().rank;
     let superseded =
         tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
+    let given_up = kept_or_given_up(tree, own);
     let with_cut = |node: &'a Node| {
         let mut branches = ancestry.iter().filter_map(|child| child.record.parent);
         // A former side branch has brought in earlier writes, which no other history of the line accounts for.
         let parent = node.record.parent.and_then(|parent| tree.node(parent.history));
-        let start = node.record.start.filter(|_| parent.is_none_or(|parent| parent.place().line == own.place().line));
+        // A copied or repaired directory continues its parent's log positions, even if its own log begins later.
+        let copied = node.record.parent.filter(|_| matches!(node.record.reason, Reason::Copy | Reason::Repair));
+        let start = node.record.start.or(copied.map(|branch| branch.point));
+        let start = start.filter(|_| parent.is_none_or(|parent| parent.place().line == own.place().line));
         let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(start);
-        // Restoring an earlier point in time over the primary discards the later writes on purpose.
-        let deliberate = node.folder.claim.as_ref().filter(|claim| claim.record.reason != Reason::Recovery);
-        let rolled_back = deliberate.filter(|claim| ancestry.iter().any(|it| it.id == claim.history));
-        let accepted =
-            rolled_back.and_then(|it| it.silent_since).map(|it| it.position).max(node.folder.marks.dismissed);
+        let accepted = given_up.get(&node.id).copied().max(node.folder.marks.dismissed);
         (node, inherited.map(|point| point.position).max(accepted).unwrap_or(0))
     };
     // A dump or checkpoint that was forced into the line lacks at least the writes that arrived after its first start.
@@ -55,6 +56,23 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
         Some((node, challenge.activity.position.max(node.folder.marks.dismissed.unwrap_or(0))))
     });
     superseded.map(with_cut).chain(challenged).collect()
+}
+
+/// For each history, the position up to which `own` has inherited its writes or an operator has discarded them.
+/// Restoring an earlier point in time over a primary discards all its other data, including what it had inherited.
+fn kept_or_given_up(tree: &Tree, own: &Node) -> BTreeMap<u64, u64> {
+    let (mut positions, mut unvisited) = (BTreeMap::new(), vec![own]);
+    while let Some(node) = unvisited.pop() {
+        let overwritten = tree.nodes().filter(|_| node.record.reason != Reason::Recovery).filter_map(|other| {
+            let claim = other.folder.claim.as_ref().filter(|claim| claim.history == node.id)?;
+            Some((other.id, claim.silent_since?.position))
+        });
+        for (id, position) in overwritten.chain(node.record.parent.map(|it| (it.history, it.point.position))) {
+            unvisited.extend(tree.node(id).filter(|_| !positions.contains_key(&id)));
+            positions.entry(id).and_modify(|known| *known = position.max(*known)).or_insert(position);
+        }
+    }
+    positions
 }
 
 /// The earliest branch point of a child that has no base backup, and is therefore restored through this history.
@@ -83,6 +101,19 @@ pub(in crate::backup::archive) fn fork(tree: &Tree, line: u64) -> Option<String>
     })
 }
 
+/// Describes the other lines that may be serving the same database, if there are any.
+pub(in crate::backup::archive) fn rival_lines(tree: &Tree, own: &Node) -> Option<String> {
+    let rivals: Vec<_> = tree.rivals(own).into_iter().map(Node::to_string).collect();
+    (!rivals.is_empty()).then(|| {
+        format!(
+            "the archive has several current histories: {own} and {}. If one is a separate database, run `ombak archive \
+             dismiss --history ID` with its ID. Otherwise, run `ombak promote --force` on the primary whose data you \
+             want to keep, which stops the others",
+            rivals.join(" and ")
+        )
+    })
+}
+
 /// Describes a promotion that has claimed a history, but has not fenced its primary.
 fn unfinished_promotion(tree: &Tree, own: &Node) -> Option<String> {
     let successor = tree.top(own.place().line).filter(|top| top.place().rank.term > own.place().rank.term)?;
@@ -94,12 +125,13 @@ fn unfinished_promotion(tree: &Tree, own: &Node) -> Option<String> {
 
 /// Why a primary may not be serving the data that its operator expects.
 pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty_start: bool) -> Option<String> {
-    let Node { id, record, folder } = own;
+    let Node { id, record, folder, .. } = own;
     let dismissal = format!("If that is intended, run `ombak archive dismiss --history {id:016x}`");
     let other = tree.candidates().into_iter().find(|other| other.place().line != record.place.line);
     match (fork(tree, record.place.line).or_else(|| unfinished_promotion(tree, own)), other) {
         (rivalry @ Some(_), _) => rivalry,
         _ if folder.marks.dismissed.is_some() => None,
+        _ if record.reason == Reason::Empty && allows_empty_start && record.place.side_of.is_none() => None,
         (_, Some(other)) if record.reason == Reason::Empty && !allows_empty_start => Some(format!(
             "this server started with an empty store, although the archive has data in {other}. To serve that data, \
              restore it into an empty directory with `--history {:016x}`. To keep this separate database, run `ombak \
@@ -110,12 +142,14 @@ pub(in crate::backup::archive) fn conflict(tree: &Tree, own: &Node, allows_empty
             "this server writes a side branch: standbys and restores follow {other} instead. {dismissal}. To replace \
              that primary with this server, run `ombak promote --force`"
         )),
-        _ => replaceable(tree, own).map(|other| {
-            format!(
-                "this server writes a separate database beside {other}, whose primary is silent. {dismissal}. To \
+        _ => replaceable(tree, own)
+            .map(|other| {
+                format!(
+                    "this server writes a separate database beside {other}, whose primary is silent. {dismissal}. To \
                  replace that primary with this server, run `ombak promote --force`"
-            )
-        }),
+                )
+            })
+            .or_else(|| rival_lines(tree, own)),
     }
 }
 
@@ -126,7 +160,8 @@ pub(in crate::backup::archive) fn replaceable<'a>(tree: &'a Tree, own: &Node) ->
 
 /// Why a standby that has applied all of a current history may still be out of date.
 pub(in crate::backup::archive) fn doubt(tree: &Tree, followed: u64) -> Option<String> {
-    let challenger = tree.nodes().find(|node| tree.challenged_by(node).is_some_and(|it| it.id == followed))?;
+    let challenger = tree.nodes().find(|node| tree.challenged_by(node).is_some_and(|it| it.id == followed));
+    let Some(challenger) = challenger else { return rival_lines(tree, tree.node(followed)?) };
     Some(format!(
         "the primary is silent, and another server has begun {challenger}, which may lack data that this standby has. \
          Start the primary, or run `ombak promote` here"

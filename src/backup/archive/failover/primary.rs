@@ -9,10 +9,10 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::register::{register, upgraded_record};
+use super::register::register;
 use super::server::{Local, Order, Promoted, Server};
-use super::standby::route;
-use super::watch::Watch;
+use super::standby::rejoining_route;
+use super::watch::{Watch, replace_rivals};
 use crate::backup::archive::decide::promotion::PromotionMode;
 use crate::backup::archive::decide::standing::{replaceable, replacement};
 use crate::backup::archive::error::{ArchiveError, Job};
@@ -259,7 +259,10 @@ impl<L: Local> Primary<'_, L> {
             (None, None) => {
                 // If the archive is full, retention has to run first.
                 self.state.send_modify(|state| state.may_ship = true);
-                let record = lineage.record.unwrap_or_else(|| upgraded_record(self.server, &tree, id, self.former));
+                let Server { local, options, .. } = self.server;
+                let former = self.former.filter(|former| former.store == Some(local.actor()));
+                let record =
+                    lineage.record.unwrap_or_else(|| tree.upgraded_record(id, &options.origin, local.now(), former));
                 self.history.put_json(RECORD, &record).await?;
                 self.server.local.recheck_archive();
                 record
@@ -307,13 +310,14 @@ impl<L: Local> Primary<'_, L> {
         let Some(position) = self.state().end.filter(|_| self.server.has_one_archive()) else { return Ok(None) };
         let time = self.state().promotion.map_or(local.now(), |promotion| promotion.time);
         let at = Point { position, time, run: self.lineage.run_of(position) };
-        let following =
+        let mut following =
             Following { store: Some(local.actor()), ..Following::new(local.random()?, self.history.id, at) };
-        let route = route(self.history.storage(), tree, &following, options.preferred_history, counter).await?;
+        let route =
+            rejoining_route(self.history.storage(), tree, &mut following, options.preferred_history, counter).await?;
         if route.stages.len() < 2 {
-            let advice = "it may have writes that the new primary lacks, so it does not become a standby. Recover the \
-                          stranded writes that `ombak status` reports on the new primary, and only then empty this \
-                          server's data directory";
+            let advice = "this server may have writes that the new primary lacks, so it does not become a standby. \
+                          Recover any stranded writes that `ombak status` reports on the new primary, and only then \
+                          empty this server's data directory";
             self.server.status.send_modify(|status| status.obstacle = route.stages.first().map(|_| advice.to_owned()));
             return Ok(None);
         }
@@ -380,9 +384,13 @@ impl<L: Local> Primary<'_, L> {
         let main_line = top.and_then(|own| own.place().side_of.or(replaceable(&tree, own).map(|it| it.place().line)));
         let is_unopposed = own.is_none_or(|own| tree.current(own.line).iter().all(|it| it.id == self.history.id));
         if !is_replaced && main_line.is_none() && is_unopposed {
-            return Promoted::needless(self.former.is_some());
+            let replaced = replace_rivals(self.server, &self.history, &tree).await?;
+            self.survey_now.notify_one();
+            return replaced.map_or_else(|| Promoted::needless(self.former.is_some()), Ok);
         }
-        let place = own.and_then(|own| tree.top(main_line.unwrap_or(own.line))).map(|top| top.place().next_term());
+        let place = own
+            .and_then(|own| tree.top(tree.last_line(main_line.unwrap_or(own.line))))
+            .map(|top| top.place().next_term());
         let (id, began, reason) = (self.server.local.random()?, Some(self.server.local.now()), Reason::ForcedPromotion);
         let before = self.server.local.lineage();
         let saved = self.server.change_lineage(|lineage| {

@@ -6,12 +6,11 @@ use super::server::{Local, Server, WAIT_INTERVAL};
 use crate::backup::archive::chain::{Chain, Clones};
 use crate::backup::archive::decide::placement::{Comparison, Placement, Step};
 use crate::backup::archive::error::ArchiveError;
-use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{History, RECORD, SUCCESSOR};
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
-use crate::backup::archive::record::{Branch, Place, Reason, Record, Source};
+use crate::backup::archive::record::{Branch, Record, Source};
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
 
@@ -73,24 +72,13 @@ async fn find_branch(
     });
     let is_complete = !source.is_damaged;
     source.start = point.filter(|point| is_complete && shipped.is_some_and(|shipped| shipped <= point.position));
+    // A repair deletes the backlog. After a clean stop, the rest of that run's log contained only bookkeeping.
+    if let Some((point, position)) = point.zip(shipped).filter(|_| source.is_damaged)
+        && parent.folder.marks.stopped_at() == Some(point.position)
+        && lineage.run_of(position) == point.run
+    {
+        source.start = Some(Point { position, ..point });
+    }
     source.parent = Some(Branch { history: parent.id, point: point.unwrap_or_default(), is_complete });
     Ok(own_until.unwrap_or(0))
-}
-
-/// The record for a history that 0.3.0 began. `former` is the store's record from its time as a standby.
-pub(super) fn upgraded_record(server: &Server<impl Local>, tree: &Tree, id: u64, former: Option<&Following>) -> Record {
-    let began = tree.node(id).map_or(server.local.now(), |node| node.record.began);
-    let root = Record::new(Reason::Existing, &server.options.origin, began, Place::root(id));
-    let promoted = former.filter(|former| former.store == Some(server.local.actor())).and_then(|former| {
-        let parent = tree.node(former.history)?;
-        let promotion = parent.folder.promotion.filter(|promotion| promotion.standby == former.standby)?;
-        let place = parent.place().next_term();
-        // An upgrade must not fence a primary because of a guess about earlier promotions.
-        let mut others = tree.members(place.line).filter(|other| other.id != id && !other.is_pending());
-        let record = Record::new(Reason::Promotion, &root.origin, promotion.time, place);
-        others
-            .all(|other| other.place().rank < place.rank)
-            .then_some(Record { parent: Some(former.branch()), ..record })
-    });
-    promoted.unwrap_or(root)
 }

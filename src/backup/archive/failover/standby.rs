@@ -12,6 +12,7 @@ use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{History, PROMOTED, SUCCESSOR};
 use crate::backup::archive::names::Point;
 use crate::backup::archive::plan::{Leg, Limit};
+use crate::backup::archive::record::Reason;
 use crate::backup::archive::storage::Storage;
 use crate::backup::archive::time::Moment;
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
@@ -108,6 +109,7 @@ impl<'a, L: Local> Standby<'a, L> {
         let is_wanted = |node: &Node| {
             own.is_none_or(|own| node.place().line == own.line && node.place().rank.term >= own.rank.term)
                 || tree.challenged_by(node).is_some()
+                || tree.is_main(node)
         };
         self.tree = self.reader.read(is_wanted).await?;
         self.survey_at = Instant::now() + self.server.survey_interval();
@@ -167,8 +169,14 @@ impl<'a, L: Local> Standby<'a, L> {
         // stranded, and applying them would keep this standby from following the new primary.
         let folder = self.tree.node(history.id).map(|node| &node.folder).filter(|folder| folder.faults.is_empty());
         let known = folder.map(|folder| (folder.promotion.is_some(), folder.claim.is_some()));
-        let found = tokio::try_join!(history.has(PROMOTED), history.has(SUCCESSOR))?;
-        if known.is_some_and(|known| known != found) {
+        // If the primary is idle after a gap, only a new base backup reveals the gap.
+        let has_new_base = async {
+            let Some(folder) = folder.filter(|_| listed.is_empty()) else { return Ok(false) };
+            Ok(history.bases().await?.last() != folder.bases.last())
+        };
+        let (is_promoted, is_claimed, has_new_base) =
+            tokio::try_join!(history.has(PROMOTED), history.has(SUCCESSOR), has_new_base)?;
+        if has_new_base || known.is_some_and(|known| known != (is_promoted, is_claimed)) {
             tokio::time::sleep(self.server.poll_interval() / 10).await;
             return self.survey().await.map(|()| Applied::Rerouted);
         }
@@ -216,7 +224,7 @@ impl<'a, L: Local> Standby<'a, L> {
 }
 
 /// The route of a store, which stays in its own history if it has writes beyond the branch point.
-pub(super) async fn route(
+async fn route(
     storage: &Storage,
     tree: &Tree,
     following: &Following,
@@ -235,4 +243,28 @@ pub(super) async fn route(
         }
     }
     Ok(Route::diverged(tree, own.history, current.history))
+}
+
+/// The route of a former primary. A copied directory without writes of its own continues from the original's history,
+/// and `following` is changed accordingly.
+pub(super) async fn rejoining_route(
+    storage: &Storage,
+    tree: &Tree,
+    following: &mut Following,
+    preferred: Option<u64>,
+    counter: &mut WriteCounter,
+) -> Result<Route, ArchiveError> {
+    let mut found = route(storage, tree, following, preferred, counter).await?;
+    let ancestry: Vec<_> = tree.node(following.history).into_iter().flat_map(|own| tree.ancestry(own)).collect();
+    for node in ancestry {
+        let is_diverged_copy = found.stages.len() == 1 && node.record.reason == Reason::Copy;
+        let Some(original) = node.record.parent.filter(|it| is_diverged_copy && it.is_complete) else { break };
+        let written = counter.after(storage, node, original.point.position).await?;
+        if written.count > 0 || written.end < following.at.position {
+            break;
+        }
+        (following.history, following.at) = (original.history, original.point);
+        found = route(storage, tree, following, preferred, counter).await?;
+    }
+    Ok(found)
 }

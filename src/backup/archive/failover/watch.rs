@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::register::register;
-use super::server::{Local, Server};
+use super::server::{Local, Promoted, Server};
 use crate::backup::archive::decide::standing::{conflict, cut_off, replacement, unfenced};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::following::Following;
@@ -21,6 +21,8 @@ use crate::support::fault;
 /// Most changes follow soon after a start or a promotion. After this time, the tree is read less often.
 const EVENTFUL_TIME: Duration = Duration::from_secs(15 * 60);
 const QUIET_SURVEY_INTERVAL: Duration = Duration::from_secs(60);
+/// A promotion normally fences the primary within this time of its claim.
+const CLAIM_TIME: Duration = Duration::from_secs(3);
 
 pub(super) struct Watch<'a, L> {
     server: &'a Server<L>,
@@ -33,12 +35,24 @@ pub(super) struct Watch<'a, L> {
     conflict: Option<String>,
     stranded: BTreeMap<u64, u64>,
     began: Instant,
+    /// When this watch first saw a standby's claim on its history.
+    claimed_at: Option<Instant>,
 }
 
 impl<'a, L: Local> Watch<'a, L> {
     pub(super) fn new(server: &'a Server<L>, history: &History) -> Self {
         let (reader, (counter, settled, conflict, stranded)) = (TreeReader::new(history.storage()), Default::default());
-        Self { server, history: history.clone(), reader, counter, settled, conflict, stranded, began: Instant::now() }
+        Self {
+            server,
+            history: history.clone(),
+            reader,
+            counter,
+            settled,
+            conflict,
+            stranded,
+            began: Instant::now(),
+            claimed_at: None,
+        }
     }
 
     pub(super) async fn read(&mut self) -> Result<Tree, ArchiveError> {
@@ -47,13 +61,21 @@ impl<'a, L: Local> Watch<'a, L> {
     }
 
     pub(super) fn interval(&self) -> Duration {
-        if self.began.elapsed() < EVENTFUL_TIME { self.server.survey_interval() / 2 } else { QUIET_SURVEY_INTERVAL }
+        if self.claimed_at.unwrap_or(self.began).elapsed() < EVENTFUL_TIME {
+            self.server.survey_interval() / 2
+        } else {
+            QUIET_SURVEY_INTERVAL
+        }
     }
 
     pub(super) async fn review(&mut self, tree: &Tree, own: &Node) -> Result<(), ArchiveError> {
-        self.report_conflict(conflict(tree, own, self.server.options.allows_empty_start));
+        let is_claimed = own.folder.claim.as_ref().is_some_and(|claim| claim.silent_since.is_none());
+        if !is_claimed || self.claimed_at.get_or_insert_with(Instant::now).elapsed() >= CLAIM_TIME {
+            self.report_conflict(conflict(tree, own, self.server.options.allows_empty_start));
+        }
         let lines = [own, tree.challenged_by(own).unwrap_or(own)].map(|node| node.place().line);
-        self.settled.extend(tree.nodes().filter(|it| !lines.contains(&it.place().line)).map(|it| it.id));
+        let unrelated = tree.nodes().filter(|it| !lines.contains(&it.place().line) && !tree.is_main(it));
+        self.settled.extend(unrelated.map(|it| it.id));
         let mut fenced = Ok(());
         for id in unfenced(tree, own) {
             let promotion = Promotion { standby: own.id, time: own.record.began };
@@ -114,6 +136,34 @@ impl<'a, L: Local> Watch<'a, L> {
         }
         Ok(())
     }
+}
+
+/// Ends the other lines that may be serving the same database as `own`. Returns `None` if there are none.
+pub(super) async fn replace_rivals(
+    server: &Server<impl Local>,
+    own: &History,
+    tree: &Tree,
+) -> Result<Option<Promoted>, ArchiveError> {
+    let rivals = tree.node(own.id).map(|own| tree.rivals(own)).unwrap_or_default();
+    let mut members: Vec<_> = rivals.iter().flat_map(|rival| tree.members(rival.place().line)).collect();
+    // Fencing the highest rank ends a line. That comes last, so that the command can be repeated after a failure.
+    members.sort_by_key(|node| node.place().rank);
+    let promotion = Promotion { standby: own.id, time: server.local.now() };
+    for node in members {
+        match node.is_pending() {
+            // An earlier marker may name a history that has been deleted.
+            true => own.sibling(node.id).put_json(PROMOTED, &promotion).await?,
+            false => _ = own.sibling(node.id).create_json(PROMOTED, &promotion).await?,
+        }
+    }
+    let names: Vec<_> = rivals.iter().map(|rival| tree.last_archived(rival).to_string()).collect();
+    let warning = format!(
+        "this server may lack writes of {}. They are not reported as stranded, but `ombak restore --history` can restore \
+         them",
+        names.join(" and ")
+    );
+    let text = "This server is now the only primary".to_owned();
+    Ok((!names.is_empty()).then_some(Promoted { text, warning: Some(warning) }))
 }
 
 /// Watches the archive that a promoted standby used to follow, if the server does not write to that archive.

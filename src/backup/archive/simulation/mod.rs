@@ -78,13 +78,13 @@ fn each_planted_fault_is_found() {
     // The search starts at a seed that is known to expose the fault.
     for (name, expected, first_seed) in [
         ("ignore-rivals", "two promotions replaced the same primary", 83),
-        ("succeed-without-ping", "a drill replaced a responsive primary", 2),
-        ("lossless-gives-up", "a lossless promotion lost a write", 27),
-        ("start-without-mark", "a lossless promotion lost a write", 326),
-        ("follow-when-ahead", "a standby differs", 2),
-        ("follow-when-ahead", "a standby discarded a write", 397),
-        ("fence-on-move", "a copy fenced a primary", 139),
-        ("miss-late-writes", "a loss is not reported", 7),
+        ("succeed-without-ping", "a drill replaced a responsive primary", 7),
+        ("lossless-gives-up", "a lossless promotion lost a write", 99),
+        ("start-without-mark", "a lossless promotion lost a write", 577),
+        ("follow-when-ahead", "a standby differs", 3),
+        ("follow-when-ahead", "a standby discarded a write", 849),
+        ("fence-on-move", "a copy fenced a primary", 590),
+        ("miss-late-writes", "a loss is not reported", 37),
     ] {
         fault::OF_TEST.set(name);
         let found =

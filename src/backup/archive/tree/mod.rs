@@ -1,5 +1,6 @@
 //! The histories of an archive, and which of them are current. This file does no I/O; [`reader`] loads the tree.
 
+mod legacy;
 mod reader;
 
 use std::collections::BTreeMap;
@@ -14,9 +15,6 @@ use super::time::Moment;
 use crate::domain::printable;
 
 pub(super) use self::reader::TreeReader;
-
-/// A standby of 0.3.0 begins its history within this time of its promotion.
-const UNRECORDED_PROMOTION_US_MAX: u64 = 60_000_000;
 
 /// What the folder of a history contains, apart from the data.
 #[derive(Clone, Default)]
@@ -36,6 +34,16 @@ pub(super) struct Folder {
     origin: Option<String>,
     /// The end of a log of 0.3.0. That release writes no record and no marks, so this is its only sign of life.
     unrecorded_position: u64,
+    /// The same with its time. It is read only if the history's directory may have been overwritten.
+    last_write: Option<Point>,
+}
+
+/// The history that took over from another one. Its folder may have been deleted.
+#[derive(Clone, Copy)]
+pub(super) struct Successor {
+    pub(super) history: u64,
+    pub(super) time: Moment,
+    pub(super) is_promoted: bool,
 }
 
 #[derive(Clone)]
@@ -44,6 +52,7 @@ pub(super) struct Node {
     /// The history's own record, or else what other files reveal about it.
     pub(super) record: Record,
     pub(super) folder: Folder,
+    pub(super) successor: Option<Successor>,
 }
 
 #[derive(Clone, Default)]
@@ -80,6 +89,12 @@ impl Node {
         marks.starts > activity.starts || marks.pongs > activity.pongs || unrecorded_position > activity.position
     }
 
+    fn named_successor(&self) -> Option<Successor> {
+        let moved = self.folder.claim.as_ref().filter(|claim| claim.silent_since.is_some() && !self.has_returned());
+        let moved = moved.map(|it| Successor { history: it.history, time: it.record.began, is_promoted: false });
+        moved.or(self.folder.promotion.map(|it| Successor { history: it.standby, time: it.time, is_promoted: true }))
+    }
+
     /// Whether its primary has returned after a moved or restored directory took its place.
     fn has_returned(&self) -> bool {
         self.folder.claim.as_ref().and_then(|claim| claim.silent_since).is_some_and(|it| self.is_active_since(it))
@@ -90,7 +105,7 @@ impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Record { reason, origin, began, .. } = &self.record;
         let on = if origin.is_empty() { "" } else { " on " };
-        write!(f, "history {:016x} ({reason}{on}{} at {began})", self.id, printable::line(origin))
+        write!(f, "history {:016x} (began with {reason}{on}{} at {began})", self.id, printable::line(origin))
     }
 }
 
@@ -99,13 +114,10 @@ impl Tree {
         let mut tree = Self::default();
         let claims = || folders.values().filter_map(|folder| folder.claim.as_ref().filter(|it| is_valid(it, folder)));
         let recorded = folders.iter().filter_map(|(id, folder)| Some((*id, folder.record.clone()?)));
-        let unrecorded = folders.iter().filter_map(|(id, folder)| {
-            Some((*id, Record::new(Reason::Existing, "", folder.bases.first()?.time, Place::root(*id))))
-        });
-        for (id, record) in recorded.chain(claims().map(|it| (it.history, it.record.clone()))).chain(unrecorded) {
+        for (id, record) in recorded.chain(claims().map(|it| (it.history, it.record.clone()))) {
             tree.add(id, record, folders);
         }
-        tree.add_unclaimed_promotions(folders);
+        tree.add_legacy_histories(folders);
         let is_outranked = |node: &&Node| {
             let outranks = |other: &Node| !other.is_pending() && other.place().rank >= node.place().rank;
             node.is_pending() && tree.members(node.place().line).any(outranks)
@@ -119,27 +131,10 @@ impl Tree {
     fn add(&mut self, id: u64, record: Record, folders: &BTreeMap<u64, Folder>) {
         self.0.entry(id).or_insert_with(|| {
             let folder = folders.get(&id).cloned().unwrap_or_default();
-            Node { id, record: Record { origin: folder.origin.clone().unwrap_or(record.origin), ..record }, folder }
+            let record = Record { origin: folder.origin.clone().unwrap_or(record.origin), ..record };
+            let node = Node { id, record, folder, successor: None };
+            Node { successor: node.named_successor(), ..node }
         });
-    }
-
-    /// A promotion by 0.3.0 does not name the new history. Its first run begins right after the promotion, though.
-    fn add_unclaimed_promotions(&mut self, folders: &BTreeMap<u64, Folder>) {
-        let mut promotions: Vec<_> = self.nodes().filter_map(|node| Some((node.id, node.folder.promotion?))).collect();
-        promotions.retain(|(_, promotion)| self.node(promotion.standby).is_none());
-        promotions.sort_by_key(|(_, promotion)| promotion.time);
-        for (replaced, Promotion { standby, time }) in promotions {
-            let Some(place) = self.node(replaced).map(|node| node.place().next_term()) else { continue };
-            let window = time.0..time.0.saturating_add(UNRECORDED_PROMOTION_US_MAX);
-            let mut begun = self.0.values_mut().filter(|Node { id, folder, .. }| {
-                let began_then = folder.bases.first().is_some_and(|base| window.contains(&base.run));
-                *id != replaced && folder.record.is_none() && began_then
-            });
-            match (begun.next(), begun.next()) {
-                (Some(only), None) => only.record = Record::new(Reason::Promotion, &only.record.origin, time, place),
-                _ => self.add(standby, Record::new(Reason::Promotion, "", time, place), folders),
-            }
-        }
     }
 
     pub(super) fn node(&self, id: u64) -> Option<&Node> {
@@ -159,12 +154,29 @@ impl Tree {
         self.members(line).max_by_key(|node| node.place().rank)
     }
 
+    /// The line that has taken over from a main line.
+    fn next_line(&self, line: u64) -> Option<u64> {
+        let successor = self.top(line).filter(|top| top.place().side_of.is_none())?.successor?;
+        Some(self.node(successor.history)?.place().line).filter(|next| *next != line)
+    }
+
+    /// The line itself, or the last of the lines that have taken over from it.
+    pub(super) fn last_line(&self, line: u64) -> u64 {
+        successors(Some(line), |line| self.next_line(*line)).take(self.0.len()).last().unwrap_or(line)
+    }
+
+    /// Whether a history is current, and not a side branch.
+    pub(super) fn is_main(&self, node: &Node) -> bool {
+        node.place().side_of.is_none() && self.is_current(node)
+    }
+
     /// Whether a history's primary is entitled to accept writes.
     pub(super) fn is_current(&self, node: &Node) -> bool {
         let (rank, top) = (node.place().rank, self.top(node.place().line).unwrap_or(node).place().rank);
         // Two forced promotions can begin the same term, and moving one of those servers does not replace the other.
         let is_unclaimed = node.folder.claim.is_none() && node.folder.faults.is_empty();
-        rank == top || (rank.term == top.term && (is_unclaimed || node.has_returned()))
+        let leads = rank == top || (rank.term == top.term && (is_unclaimed || node.has_returned()));
+        leads && self.next_line(node.place().line).is_none()
     }
 
     /// The current histories of a line. There are several only at a fork.
@@ -196,7 +208,7 @@ impl Tree {
     }
 
     /// Whether a history is in a main line, or may be meant to replace one that is.
-    pub(super) fn may_be_main(&self, node: &Node) -> bool {
+    fn may_be_main(&self, node: &Node) -> bool {
         successors(Some(node), |it| self.challenged_by(it)).take(self.0.len()).any(|it| it.place().side_of.is_none())
     }
 
@@ -212,9 +224,30 @@ impl Tree {
         if main.is_empty() { current().collect() } else { main }
     }
 
-    /// The tree without the histories that began after a time.
-    pub(super) fn as_of(&self, time: Moment) -> Self {
-        Self(self.nodes().filter(|node| node.record.began <= time).map(|node| (node.id, node.clone())).collect())
+    /// The latest history with data that a server of this origin has written.
+    pub(super) fn last_of(&self, origin: &str) -> Option<&Node> {
+        let own = self.nodes().filter(|node| node.record.origin == origin && node.may_have_data());
+        own.max_by_key(|node| (node.place().side_of.is_none(), node.record.began, node.place().rank))
+    }
+
+    /// The current history, if a promotion has replaced the server of this origin.
+    pub(super) fn promoted_successor(&self, origin: &str) -> Option<&Node> {
+        let own = self.last_of(origin)?.place();
+        self.top(self.last_line(own.line))
+            .filter(|top| top.place().line != own.line || top.place().rank.term > own.rank.term)
+    }
+
+    /// The current histories of other lines that may be serving the same database as `own`.
+    pub(super) fn rivals(&self, own: &Node) -> Vec<&Node> {
+        let members = |node: &Node| self.members(node.place().line);
+        let is_separate =
+            |node: &Node| node.place().side_of.is_some() || members(node).any(|it| it.folder.marks.is_separate);
+        // An intentionally empty store is a new database, unrelated to everything before it.
+        let start = |node: &Node| members(node).map(|it| (it.record.began, it.record.reason == Reason::New)).min();
+        let are_unrelated = |other: &Node| start(own).max(start(other)).is_some_and(|(_, is_new)| is_new);
+        let mut others = if is_separate(own) { Vec::new() } else { self.candidates() };
+        others.retain(|other| other.place().line != own.place().line && !is_separate(other) && !are_unrelated(other));
+        others
     }
 }
 

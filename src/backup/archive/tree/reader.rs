@@ -39,9 +39,29 @@ impl TreeReader {
         let known = |history: &History| self.folders.get(&history.id).cloned().unwrap_or_default();
         let reads: Vec<_> = histories.into_iter().map(|history| read_folder(known(&history), history)).collect();
         let read: Vec<_> = stream::iter(reads).buffered(CONCURRENT_FOLDERS).try_collect().await?;
+        let changed: Vec<_> = read.iter().map(|(id, _)| *id).collect();
         self.folders.extend(read);
+        self.read_last_writes(&changed).await?;
         self.read_unrecorded_positions().await?;
         Ok(Tree::new(&self.folders))
+    }
+
+    /// Finds the end of each log of 0.3.0 that has the same origin as another history.
+    async fn read_last_writes(&mut self, changed: &[u64]) -> Result<(), ArchiveError> {
+        let mut wanted = Vec::new();
+        for (id, folder) in &self.folders {
+            if (changed.contains(id) || folder.last_write.is_none())
+                && self.folders.iter().any(|(other_id, other)| other_id != id && folder.may_be_overwritten_by(other))
+            {
+                wanted.extend(folder.last_write.max(folder.bases.last().copied()).map(|known| (*id, known)));
+            }
+        }
+        for (id, known) in wanted {
+            let segments = History::new(self.storage.clone(), id).segments(known.position).await?;
+            let last_write = segments.iter().map(|segment| segment.end).chain([known]).max();
+            self.folders.entry(id).and_modify(|folder| folder.last_write = last_write);
+        }
+        Ok(())
     }
 
     /// Checks whether a primary of 0.3.0 that was taken for silent has written since.
@@ -76,6 +96,7 @@ async fn read_folder(known: Folder, history: History) -> Result<(u64, Folder), A
         promotion: collect_fault(promotion, &mut faults)?.flatten(),
         origin: known.origin,
         unrecorded_position: known.unrecorded_position,
+        last_write: known.last_write,
         ..Folder::default()
     };
     if folder.record.is_none() && has(RECORD) {
