@@ -18,6 +18,9 @@ const LAST_RELEASED_FIELDS: [(&str, i32); 2] = [("RpbBucketProps", 29), ("DtUpda
 const EXTENDED: [&str; 5] =
     ["DtUpdateReq", "RpbBucketProps", "RpbGetBucketResp", "RpbSetBucketReq", "RpbSetBucketTypeReq"];
 
+/// Messages that have only a private type. They must come last in their files, because comments are matched by position.
+const PRIVATE: [&str; 1] = ["DtCondition"];
+
 const GRPC: [&str; 5] = [
     "atomix/pb/map/map.proto",
     "atomix/partition/partition.proto",
@@ -54,6 +57,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Generates the public types of Riak's messages.
 fn generate_released(mut descriptors: FileDescriptorSet) -> std::io::Result<()> {
+    for file in &mut descriptors.file {
+        file.message_type.retain(|message| !PRIVATE.contains(&message.name()));
+    }
     for message in descriptors.file.iter_mut().flat_map(|file| &mut file.message_type) {
         if let Some((_, last)) = LAST_RELEASED_FIELDS.iter().find(|(name, _)| *name == message.name()) {
             message.field.retain(|field| field.number() <= *last);
@@ -71,7 +77,7 @@ fn generate_released(mut descriptors: FileDescriptorSet) -> std::io::Result<()> 
 fn generate_extended(descriptors: FileDescriptorSet) -> std::io::Result<()> {
     let mut config = prost_build::Config::new();
     let names = descriptors.file.iter().flat_map(|file| &file.message_type).map(DescriptorProto::name);
-    for name in names.filter(|name| !EXTENDED.contains(name)) {
+    for name in names.filter(|name| !EXTENDED.contains(name) && !PRIVATE.contains(name)) {
         config.extern_path(format!(".{name}"), format!("super::{name}"));
     }
     config.bytes(["."]).default_package_filename("extended").compile_fds(descriptors)

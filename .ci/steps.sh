@@ -183,6 +183,7 @@ case $1 in
             whole 25 promises ;;
     # One of these tests starts a second node, with a shifted clock.
     cassandra-releases) cargo_test --test cassandra releases:: ;;
+    cassandra-eventsource) tests/suites/console/run.sh eventsource ;;
     cassandra-login) tests/cassandra/login.sh ;;
     # The environment names the cluster.
     cassandra-*) exec .ci/steps.sh "${1#cassandra-}" ;;

@@ -5,9 +5,10 @@
 #   OMBAK   the program that sends the requests (default: target/release/ombak)      SECONDS_EACH   time for each measurement (default: 20)
 #   CASES   workloads of `ombak bench`; a number after a colon is that of the members (default: get put counter map fetch-map fetch-map:200)
 #           `map-plain` and `map-keyed` are the same updates of maps through `ombak pbc call`, without and with idempotency keys
+#           `map-conditional` is `map-plain` with a condition on the counter
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,7p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,8p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -21,9 +22,11 @@ trap 'kill_server; rm -rf "$work"' EXIT
 
 updates() { # WORKLOAD FIRST LAST
     local number key=
+    local require=
+    [ "$1" != map-conditional ] || require="require { field { name: 'n' type: COUNTER } at_least: 0 }"
     for number in $(seq "$2" "$3"); do
-        [ "$1" = map-plain ] || printf -v key 'idempotency_key: "%036d"' "$number"
-        echo "DtUpdateReq type: 'maps' bucket: 'b' key: '$((number % 1000))' $key op { map_op {" \
+        [ "$1" != map-keyed ] || printf -v key 'idempotency_key: "%036d"' "$number"
+        echo "DtUpdateReq type: 'maps' bucket: 'b' key: '$((number % 1000))' $key $require op { map_op {" \
             "updates { field { name: 'n' type: COUNTER } counter_op { increment: 1 } } updates { field { name: 'f' type: FLAG } flag_op: ENABLE }" \
             "updates { field { name: 'r' type: REGISTER } register_op: 'text' } updates { field { name: 's' type: SET } set_op { adds: 'm' } } } }"
     done | "$client" pbc call --host "127.0.0.1:$PORT" - >/dev/null

@@ -8,11 +8,16 @@ use ahash::HashMap;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::{Buf, BufMut, Bytes};
 use sha2::{Digest, Sha256};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::key::{BucketName, LEDGER_TYPE, ObjectName};
 use super::search::Catalog;
 
 const TOKEN_VERSION: u8 = 1;
+/// An encoded token has its issue time in the low bits of one word, and its prefix hash in the high bits. Servers and
+/// commands of 0.3.0 can therefore use the token: they read the word as a time in the future.
+const ISSUED_BITS: u32 = 44;
+const ISSUED_MS_MAX: u64 = (1 << ISSUED_BITS) - 1;
 
 /// Stands for the feed of all buckets that are attached to search indexes. No client can name it.
 pub(crate) static SEARCH_FEED: BucketName =
@@ -128,16 +133,25 @@ pub(crate) struct Token {
     pub(crate) history: u64,
     /// When it was made, since 1970.
     pub(crate) issued_ms: u64,
+    /// Identifies the reader's key prefix. Tokens of 0.3.0 have 0, and are valid with any prefix.
+    pub(crate) prefix_hash: u64,
     /// The age after which its reader has been told that objects are gone.
     pub(crate) age_max_ms: u64,
     pub(crate) cursor: Cursor,
 }
 
 impl Token {
+    /// Restricts the token to a key prefix. Returns `None` if the token was issued for another prefix.
+    pub(crate) fn for_prefix(self, prefix: &[u8]) -> Option<Self> {
+        let prefix_hash = (xxh3_64(prefix) >> ISSUED_BITS).max(1);
+        [0, prefix_hash].contains(&self.prefix_hash).then_some(Self { prefix_hash, ..self })
+    }
+
     /// A text that needs no escapes in a URL, a header, a shell or JSON.
     pub(crate) fn encode(&self) -> String {
         let mut bytes = vec![TOKEN_VERSION, self.cursor.listed.is_some().into()];
-        bytes.extend([self.history, self.issued_ms, self.age_max_ms].map(u64::to_be_bytes).as_flattened());
+        let issued = (self.prefix_hash << ISSUED_BITS) | self.issued_ms.min(ISSUED_MS_MAX);
+        bytes.extend([self.history, issued, self.age_max_ms].map(u64::to_be_bytes).as_flattened());
         bytes.put_u128(self.cursor.position);
         bytes.extend(self.cursor.listed.as_deref().unwrap_or_default());
         bytes.put_u32(crc32fast::hash(&bytes));
@@ -149,9 +163,10 @@ impl Token {
         let (bytes, _) =
             bytes.split_last_chunk().filter(|(bytes, sum)| crc32fast::hash(bytes).to_be_bytes() == **sum)?;
         let (&[TOKEN_VERSION, is_listing], mut rest) = bytes.split_first_chunk()? else { return None };
-        let [history, issued_ms, age_max_ms] = [(); 3].map(|()| rest.try_get_u64().ok());
+        let [history, issued, age_max_ms] = [(); 3].map(|()| rest.try_get_u64().ok());
         let position = rest.try_get_u128().ok()?;
         let cursor = Cursor { position, listed: (is_listing == 1).then(|| Bytes::copy_from_slice(rest)) };
-        Some(Self { history: history?, issued_ms: issued_ms?, age_max_ms: age_max_ms?, cursor })
+        let (prefix_hash, issued_ms) = (issued? >> ISSUED_BITS, issued? & ISSUED_MS_MAX);
+        Some(Self { history: history?, issued_ms, prefix_hash, age_max_ms: age_max_ms?, cursor })
     }
 }

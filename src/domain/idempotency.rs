@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::cell::FieldName;
 use super::content::Content;
+use super::datatype::condition::{Conditions, Predicate};
 use super::datatype::{FieldOperation, MapOperation, Operation, SetOperation};
 use super::dot::Time;
 use super::key::ObjectName;
@@ -52,6 +53,11 @@ impl IdempotencyKey {
     /// The key for one of several writes that a request makes to one object.
     pub(crate) fn nth(&self, ordinal: u32, writes: u32) -> Self {
         Self { text: self.text.clone(), ordinal, writes }
+    }
+
+    /// The key for the retry of a write whose own key holds a placeholder.
+    pub(crate) fn alternate(&self) -> Self {
+        self.nth(!self.ordinal, self.writes)
     }
 
     /// Nobody can make the ids for two objects meet.
@@ -140,6 +146,26 @@ impl Fingerprint {
         self.list(conditions.if_unmodified_since.as_slice(), |hash, date| hash.number(date.as_secs()))
     }
 
+    /// Adds nothing for an ordinary update, whose fingerprint may have been stored by an earlier release.
+    pub(crate) fn requirements(&mut self, conditions: &Conditions, replaces_value: bool) -> &mut Self {
+        if conditions.is_empty() && !replaces_value {
+            return self;
+        }
+        self.bytes(b"require").number(replaces_value.into()).list(conditions.all(), |hash, condition| {
+            hash.list(condition.path.fields(), Self::field);
+            match &condition.predicate {
+                Predicate::CounterEquals(number) => hash.number(0).number(number.cast_unsigned()),
+                Predicate::RegisterEquals(value) => hash.number(1).bytes(value),
+                Predicate::FlagEquals(is_enabled) => hash.number(2).number((*is_enabled).into()),
+                Predicate::AtLeast(number) => hash.number(3).number(number.cast_unsigned()),
+                Predicate::AtMost(number) => hash.number(4).number(number.cast_unsigned()),
+                Predicate::Contains(member) => hash.number(5).bytes(member),
+                Predicate::Lacks(member) => hash.number(6).bytes(member),
+                Predicate::Exists(exists) => hash.number(7).number((*exists).into()),
+            }
+        })
+    }
+
     pub(crate) fn put(&mut self, content: &Content, indexes: &[(Bytes, Option<Bytes>)]) -> &mut Self {
         self.bytes(b"put").bytes(&content.value).number(content.deleted.into());
         self.optional(&content.content_type).optional(&content.charset).optional(&content.content_encoding);
@@ -200,7 +226,11 @@ mod tests {
         let updates = vec![FieldUpdate { name: "f".into(), operation: FieldOperation::Flag(true) }];
         let operation = Operation::Map(MapOperation { updates, ..MapOperation::default() });
         assert_eq!(
-            Fingerprint::new().update(&operation).conditions(&Preconditions::default()).finish(),
+            Fingerprint::new()
+                .update(&operation)
+                .conditions(&Preconditions::default())
+                .requirements(&Conditions::default(), false)
+                .finish(),
             0xdc20_e72a_f18f_a05d
         );
     }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::datatype::condition::FailedCondition;
+
 /// What conditions are held against. Times count from 1970.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Version {
@@ -32,6 +34,8 @@ pub(crate) struct Preconditions {
 pub(crate) enum Unmet {
     /// `if_match` or `if_unmodified_since`.
     Changed,
+    /// A condition on the value of a data type.
+    Condition(FailedCondition),
     /// `if_none_match`.
     Matches(Version),
     /// `if_modified_since`.

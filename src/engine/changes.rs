@@ -105,9 +105,10 @@ impl Engine {
                     position: self.change_log()?.head(&bucket).await?,
                     listed: matches!(since, Since::Start).then(Bytes::new),
                 };
-                Token { history, issued_ms: u64::MAX, age_max_ms: u64::MAX, cursor }
+                Token { history, issued_ms: u64::MAX, prefix_hash: 0, age_max_ms: u64::MAX, cursor }
             }
         };
+        let token = token.for_prefix(&prefix).ok_or(FeedError::Gone("the token was issued for a different prefix"))?;
         let age = self.inner.clock.wall().saturating_sub(Duration::from_millis(token.issued_ms));
         let mut feed = ChangeFeed { engine: self.clone(), bucket, prefix, token };
         if age > feed.renew()? {

@@ -21,7 +21,7 @@ impl Inner {
 }
 
 impl Engine {
-    /// Checks that strongly consistent buckets can be served.
+    /// Checks that conditional writes exclude each other across all servers.
     pub(crate) fn check_consistency(&self) -> Result<(), EngineError> {
         if self.inner.store.abilities().has_local_conditions { Err(EngineError::ConsistentUnavailable) } else { Ok(()) }
     }

@@ -55,8 +55,10 @@ pub enum EngineError {
     /// The bucket has a precommit hook, which cannot be run.
     #[error("a precommit hook cannot be run")]
     Precommit(Hook),
-    /// The bucket is strongly consistent, but conditions do not hold across the servers.
-    #[error("strongly consistent buckets need cassandra_conditional = \"cluster\"")]
+    /// The request needs conditions that hold across all servers, but the store checks them per server.
+    #[error(
+        "field conditions, map replacements and strongly consistent buckets need cassandra_conditional = \"cluster\""
+    )]
     ConsistentUnavailable,
     /// The bucket does not keep siblings, which data types need.
     #[error("the bucket must be allow_mult=true")]

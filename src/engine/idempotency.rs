@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::object_locks::ObjectLock;
 use super::replicas::nonzero;
-use super::{EngineError, Guarantees, Inner};
+use super::{Engine, EngineError, Guarantees, Inner};
 use crate::domain::idempotency::{Fingerprint, UsedKey};
 use crate::domain::key::ObjectName;
 use crate::domain::props::BucketProps;
@@ -54,10 +54,33 @@ impl Guarantees {
         let (key, mut hash) = (self.idempotency_key.as_ref()?, Fingerprint::new());
         describe(&mut hash)
             .conditions(&self.preconditions)
+            .requirements(&self.conditions, self.replaces_value)
             .optional(&self.if_context)
             .number(self.ignores_absent.into())
             .number(key.writes.into());
         Some(KeyedWrite { name, id: key.id_for(name), fingerprint: hash.finish() })
+    }
+}
+
+impl Engine {
+    /// Stores a placeholder under the idempotency key of a rejected write, so that no other write can use the key.
+    /// `digest` identifies the rejected write. The placeholder becomes durable no later than any subsequent write.
+    ///
+    /// # Errors
+    /// When the key is used by anything but the same placeholder.
+    pub(crate) async fn store_placeholder(
+        &self,
+        name: &ObjectName,
+        guarantees: &Guarantees,
+        digest: u64,
+    ) -> Result<(), EngineError> {
+        let Some(keyed) = guarantees.keyed(name, |hash| hash.bytes(b"placeholder").number(digest)) else {
+            return Ok(());
+        };
+        self.inner.check_name(name)?;
+        let (props, mut receipt) = (self.plain_props(&name.bucket)?, Receipt::default());
+        let mut once = self.inner.once(keyed, (&props, guarantees), None, &mut receipt).await?;
+        self.inner.use_key(&mut once, &mut receipt).await
     }
 }
 
@@ -80,7 +103,7 @@ impl Inner {
         match abilities.used_keys()?.reserve(write, self.key_limits, demand, receipt).await? {
             Reserved::Free(attempt) => Ok(Once::First { attempt, _lock }),
             Reserved::Used(fingerprint) if fingerprint == write.fingerprint => {
-                receipt.note_applied();
+                receipt.note_replayed();
                 Ok(Once::Repeated)
             }
             Reserved::Used(UsedKey::IN_DOUBT) => Err(Cause::KeyInDoubt.error().into()),

@@ -26,7 +26,7 @@ use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Writte
 use crate::domain::precondition::{Unmet, Version};
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::Quorum;
-use crate::domain::selection::LiveCells;
+use crate::domain::selection::{LiveCells, Selection};
 use crate::domain::{base62, index, object_size};
 use crate::store::{Demand, Seen};
 use crate::support::budget::Allowance;
@@ -261,7 +261,8 @@ impl Engine {
             Ok(Some(written.delta))
         };
         let race = self.race(name, &props);
-        let written = large.run(pin!(inner.overwrite(name, demand, once.attempt(), receipt, resolve))).await;
+        let written =
+            large.run(pin!(inner.overwrite(name, Selection::values(), demand, once.attempt(), receipt, resolve))).await;
         drop(once);
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
@@ -423,7 +424,7 @@ impl Engine {
             Ok(Some(written.delta))
         };
         let race = self.race(name, &props);
-        let written = inner.overwrite(name, demand, once.attempt(), receipt, resolve).await;
+        let written = inner.overwrite(name, Selection::values(), demand, once.attempt(), receipt, resolve).await;
         if let Some(race) = race {
             Box::pin(race.end(written.as_ref().copied(), demand)).await;
         }

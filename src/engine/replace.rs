@@ -157,7 +157,7 @@ impl Engine {
             };
             match plan {
                 Some(plan) => large.run(inner.update(&name, plan, demand, receipt, resolve)).await?,
-                None => large.run(inner.overwrite(&name, demand, None, receipt, resolve)).await?,
+                None => large.run(inner.overwrite(&name, Selection::values(), demand, None, receipt, resolve)).await?,
             };
             drop(permit);
             tokio::task::yield_now().await;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{ReadOptions, WriteOptions};
 use crate::domain::content::Content;
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::object::PutCondition;
 use crate::domain::precondition::Preconditions;
@@ -22,6 +23,10 @@ pub(crate) struct Guarantees {
     pub(crate) ignores_absent: bool,
     /// Whether a put without a context replaces the state that its preconditions name.
     pub(crate) infers_context: bool,
+    /// Conditions on the value of a data type before an update.
+    pub(crate) conditions: Conditions,
+    /// Whether an update replaces the whole value. Its context, if it has one, must then be current.
+    pub(crate) replaces_value: bool,
 }
 
 impl Guarantees {

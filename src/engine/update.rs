@@ -14,7 +14,7 @@ use super::{Engine, EngineError, Guarantees, ObjectPermit, WriteOptions, check_h
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
-use crate::domain::datatype::{DataType, Operation};
+use crate::domain::datatype::{DataType, Operation, overwrite};
 use crate::domain::delta::Delta;
 use crate::domain::key::ObjectName;
 use crate::domain::object;
@@ -144,7 +144,12 @@ impl<'a> ValidUpdate<'a> {
         let (elements, names_bytes) = engine.inner.options.update_limits.measure(operation)?;
         // The write depends on the cells that were read, so the read and write quorums must overlap.
         let demand = engine.inner.demand(options.level(props).at_least_majority(), nonzero(options.timeout));
-        let demand = Demand { is_conditional: guarantees.is_conditional(), ..demand };
+        // Concurrent replacements must exclude each other too, because merging them would add up their counters.
+        let is_exclusive = !guarantees.conditions.is_empty() || guarantees.replaces_value;
+        if is_exclusive {
+            engine.check_consistency()?;
+        }
+        let demand = Demand { is_conditional: is_exclusive || guarantees.is_conditional(), ..demand };
         let data_type = operation.data_type();
         Ok(Self { engine, name, props, data_type, options, guarantees, demand, elements, names_bytes })
     }
@@ -211,14 +216,17 @@ impl<'a> ValidUpdate<'a> {
         let selections = self.plan(&operation, context.is_some(), needs_object);
         let mut unmet = None;
         let resolve = |seen: LiveCells| {
-            unmet = self.engine.unmet(self.name, self.props, &seen, self.guarantees, false)?;
+            unmet = self.unmet(context, &seen)?;
             if unmet.is_some() || (needs_object && !object::exists(&seen)) {
                 return Ok(None);
             }
             self.resolve(operation, context, seen).map(Some)
         };
-        let written =
-            inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await;
+        let written = if self.guarantees.replaces_value {
+            Box::pin(inner.overwrite(self.name, selections, self.demand, reservation.attempt(), receipt, resolve)).await
+        } else {
+            inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await
+        };
         let is_written = written.map_err(|error| self.options.failure(self.props, error))?;
         if !is_written && unmet.is_none() {
             // An update that changed nothing still uses its key, so that a retry cannot change anything either.
@@ -229,15 +237,31 @@ impl<'a> ValidUpdate<'a> {
 
     /// Selects the cells to read.
     fn plan(&self, operation: &Operation, has_context: bool, needs_object: bool) -> Vec<Selection> {
-        let mut selections = operation.plan(has_context);
-        if self.demand.is_conditional || needs_object {
+        let Guarantees { conditions, replaces_value, .. } = self.guarantees;
+        let mut selections = if *replaces_value { Vec::new() } else { operation.plan(has_context) };
+        if self.guarantees.is_conditional() || *replaces_value || needs_object {
             selections.extend(Selection::values());
-            selections.sort();
-            selections.dedup();
         } else if !self.engine.inner.store.has_eager_tombstones() {
             selections.retain(|selection| *selection != Selection::Siblings);
         }
+        if self.demand.is_conditional || needs_object {
+            conditions.plan(&mut selections);
+            selections.sort();
+            selections.dedup();
+        }
         selections
+    }
+
+    /// Returns the first precondition that does not hold. `admit` has already removed an expired object.
+    fn unmet(&self, context: Option<&CausalContext>, seen: &LiveCells) -> Result<Option<Unmet>, EngineError> {
+        if !self.demand.is_conditional {
+            return Ok(None);
+        }
+        if self.guarantees.replaces_value && context.is_some_and(|context| !overwrite::is_unchanged(context, seen)) {
+            return Ok(Some(Unmet::Changed));
+        }
+        let unmet = self.engine.unmet(self.name, self.props, seen, self.guarantees, false)?;
+        Ok(unmet.or_else(|| self.guarantees.conditions.check(seen).err().map(Unmet::Condition)))
     }
 
     /// Assigns a dot to the operation, and computes its delta from the cells that were read.
@@ -251,6 +275,9 @@ impl<'a> ValidUpdate<'a> {
         // A register assignment must also replace a value from a server whose clock is ahead.
         let assigned = dot.time.max(seen.after_assignments());
         let request = Request { dot, assigned, context, hll_precision: self.props.hll_precision() };
+        if self.guarantees.replaces_value {
+            return Ok(overwrite::resolve(operation, request, &seen)?);
+        }
         Ok(resolve_with(operation, request, seen, self.guarantees.ignores_absent)?)
     }
 

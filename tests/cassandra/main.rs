@@ -7,6 +7,10 @@ mod backup;
 #[path = "../server/changes/any_store.rs"]
 mod changes;
 mod cluster;
+#[path = "../server/conditions/any_store.rs"]
+mod conditions;
+#[path = "../server/conditions/shop.rs"]
+mod conditions_shop;
 #[path = "../server/consistent.rs"]
 mod consistent;
 mod contract;

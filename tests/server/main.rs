@@ -6,6 +6,7 @@ mod changes;
 mod checkpoints;
 mod commands;
 mod company;
+mod conditions;
 mod consistent;
 mod control;
 mod crash;

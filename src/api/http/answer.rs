@@ -11,7 +11,7 @@ use hyper::{Method, Request, StatusCode};
 use super::api::{Api, ApiError, Label};
 use super::connection::Server;
 use super::exchange::{Exchange, Held};
-use super::guarantees::IDEMPOTENCY_KEY;
+use super::guarantees::{IDEMPOTENCY_KEY, IDEMPOTENT_REPLAYED};
 use super::request::Head;
 use super::response::{Response, drop_body};
 use super::work::AtWork;
@@ -68,6 +68,9 @@ pub(super) async fn answer<A: Api>(
         reason = (log.all || monitor::is_on()).then(|| error.to_string());
         error.response(receipt.is_applied())
     });
+    if receipt.is_replayed() {
+        response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("true"));
+    }
     let bytes = response.body().held_bytes();
     let memory = if response.status() == StatusCode::PARTIAL_CONTENT {
         // A range keeps its whole value in memory.

@@ -9,6 +9,7 @@ use crate::domain::idempotency::{IdempotencyKey, KeyError};
 use crate::domain::precondition::{Preconditions, Tags};
 
 pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub(super) const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
 
 pub(super) fn conditions(head: &Head) -> Preconditions {
     Preconditions {

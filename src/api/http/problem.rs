@@ -13,6 +13,7 @@ use crate::api::json::error::{Fault, OperationError};
 use crate::api::json::shape::Mismatch;
 use crate::api::riak::{FAILURES_SHOWN_MAX, Off, applied_but};
 use crate::domain::datatype::UpdateError;
+use crate::domain::datatype::condition::ConditionError;
 use crate::domain::idempotency::KeyError;
 use crate::domain::index::IndexFailure;
 use crate::domain::key::quoted;
@@ -84,11 +85,13 @@ pub(super) struct Problem {
     severity: Severity,
     /// The methods of the path, if the request has another.
     allowed: Option<String>,
+    /// The position in `require` of the condition that failed.
+    condition: Option<usize>,
 }
 
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Display) -> Self {
-        Self { code, detail: detail.to_string(), severity: Severity::None, allowed: None }
+        Self { code, detail: detail.to_string(), severity: Severity::None, allowed: None, condition: None }
     }
 
     pub(super) fn no_such_route() -> Self {
@@ -106,6 +109,10 @@ impl Problem {
         Self::new(Code::APPLIED, applied_but(&self.detail))
     }
 
+    pub(super) fn code(&self) -> Code {
+        self.code
+    }
+
     pub(super) fn status(&self) -> StatusCode {
         self.code.1
     }
@@ -113,8 +120,11 @@ impl Problem {
     /// The JSON text, in one line.
     pub(super) fn json(&self) -> String {
         let Code(code, status) = self.code;
-        json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail })
-            .to_string()
+        let mut json = json!({ "title": status.canonical_reason(), "status": status.as_u16(), "code": code, "detail": self.detail });
+        if let Some(index) = self.condition {
+            json["condition"] = index.into();
+        }
+        json.to_string()
     }
 
     fn of_engine(error: &EngineError) -> Self {
@@ -204,6 +214,9 @@ impl From<SearchError> for Problem {
 impl From<Unmet> for Problem {
     fn from(unmet: Unmet) -> Self {
         let detail = match unmet {
+            Unmet::Condition(failed) => {
+                return Self { condition: Some(failed.index), ..Self::new(Code::PRECONDITION_FAILED, &failed) };
+            }
             Unmet::Stale => return EngineError::from(ObjectError::Modified).into(),
             Unmet::Changed | Unmet::Missing(_) => "the object has changed or does not exist",
             Unmet::Matches(_) | Unmet::Unchanged(_) => "the object exists and matches If-None-Match",
@@ -288,7 +301,8 @@ impl From<OperationError> for Problem {
             Fault::Invalid { kind: "object", reason, .. } => {
                 Self::new(Code::INVALID, format_args!("invalid request body: {reason}"))
             }
-            Fault::Context => Self::new(Code::INVALID, error.fault),
+            Fault::Condition(ConditionError::OverLimit) => Self::new(Code::OVER_LIMIT, error.fault),
+            Fault::Context | Fault::Condition(_) | Fault::ConditionShape(_) => Self::new(Code::INVALID, error.fault),
             _ => Self::new(Code::INVALID, error),
         }
     }

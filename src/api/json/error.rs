@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use crate::domain::datatype::condition::ConditionError;
 use crate::support::erlang::print;
 
 /// An operation is malformed. `place` is the path to the error, as names and positions.
@@ -26,6 +27,10 @@ pub(crate) enum Fault {
     FieldName(String),
     #[error("maps may be nested at most {0} levels deep")]
     TooDeep(usize),
+    #[error("invalid condition: {0}")]
+    ConditionShape(String),
+    #[error(transparent)]
+    Condition(ConditionError),
     /// The JSON that begins with `excerpt` is no operation for this kind of value.
     #[error("{reason}")]
     Invalid { kind: &'static str, excerpt: String, reason: String },

@@ -2,10 +2,12 @@
 //! Knows: the domain's operations and values, and JSON as Riak reads it.
 //! Must not know: connections, messages, the engine, Riak's error texts.
 
+pub(crate) mod condition;
 pub(crate) mod content;
 pub(crate) mod error;
 pub(crate) mod field;
 pub(crate) mod indent;
+pub(crate) mod literal;
 pub(crate) mod operation;
 pub(crate) mod raw;
 pub(crate) mod shape;
@@ -19,9 +21,9 @@ pub(crate) enum Dialect {
     /// Those of Riak's HTTP API. It has none for bytes that are not UTF-8.
     Riak,
     /// Those of Riak, and also: base64 for any bytes, `true` and `false` for flags, `adds` and `removes`, a member
-    /// or a list after each verb of a set, and numbers and booleans as the texts of members and registers.
+    /// or a list after each verb of a set, numbers and booleans as the texts of members and registers, and strings of
+    /// digits as integers.
     Extended,
-    /// Those of `Extended`, for clients whose numbers are floats: an integer may be a text of digits, and is written
-    /// so beyond 2^53 - 1.
+    /// Those of `Extended`, for clients whose numbers are floats: an integer beyond 2^53 - 1 is written as a string.
     Web,
 }

@@ -8,8 +8,9 @@ use bytes::Bytes;
 
 use super::error::{Fault, OperationError};
 use super::raw::Raw;
-use super::{Dialect, field};
+use super::{Dialect, condition, field};
 use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::support::erlang::Term;
@@ -44,19 +45,38 @@ impl Parser {
 
     /// Reads an operation, and its context if there is one.
     pub(crate) fn parse(&self, data_type: DataType, text: &str) -> Result<(Operation, Option<Bytes>)> {
+        let (term, context) = self.body(text)?;
+        Ok((self.operation(data_type, &term)?, context))
+    }
+
+    /// Like [`parse`](Self::parse), but also accepts conditions.
+    pub(crate) fn parse_conditional(
+        &self,
+        data_type: DataType,
+        text: &str,
+    ) -> Result<(Operation, Option<Bytes>, Conditions)> {
+        let (mut term, context) = self.body(text)?;
+        let conditions = condition::take(&mut term, data_type)?;
+        Ok((self.operation(data_type, &term)?, context, conditions))
+    }
+
+    /// Parses the body of a write to a data type, and removes its context.
+    pub(crate) fn body(&self, text: &str) -> Result<(Term, Option<Bytes>)> {
         if self.is_extended() {
             // Riak's reader overlooks some mistakes, such as unknown escapes.
             Raw::new(text)?;
         }
-        let (term, context) = self.term_and_context(text, self.is_extended())?;
-        let operation = match data_type {
-            DataType::Counter => Operation::Counter(counter(&term, self.dialect)?),
-            DataType::Set => Operation::Set(self.set(data_type, &term)?),
-            DataType::GSet => Operation::GSet(self.set(data_type, &term)?.adds),
-            DataType::Hll => Operation::Hll(self.set(data_type, &term)?.adds),
-            DataType::Map => Operation::Map(self.map(&term, self.map_depth_max)?),
-        };
-        Ok((operation, context))
+        self.term_and_context(text, self.is_extended())
+    }
+
+    fn operation(&self, data_type: DataType, term: &Term) -> Result<Operation> {
+        Ok(match data_type {
+            DataType::Counter => Operation::Counter(counter(term, self.dialect)?),
+            DataType::Set => Operation::Set(self.set(data_type, term)?),
+            DataType::GSet => Operation::GSet(self.set(data_type, term)?.adds),
+            DataType::Hll => Operation::Hll(self.set(data_type, term)?.adds),
+            DataType::Map => Operation::Map(self.map(term, self.map_depth_max)?),
+        })
     }
 
     /// Parses JSON, and takes its member `context` out.
@@ -200,15 +220,20 @@ impl Parser {
 
 /// Removes the context from an operation. It is a member next to the operation itself.
 fn take_context(operation: &mut Term) -> Result<Option<Bytes>> {
-    let Term::Tuple(parts) = operation else { return Ok(None) };
-    let Some(Term::List(members)) = parts.get_mut(1) else { return Ok(None) };
-    let is_context = |member: &Term| matches!(member, Term::Tuple(pair) if pair[0].as_binary().is_some_and(|name| name == "context"));
-    let Some(index) = members.iter().position(is_context) else { return Ok(None) };
-    let context = match members.remove(index) {
-        Term::Tuple(pair) => pair.get(1).and_then(Term::as_binary).and_then(|text| BASE64.decode(text).ok()),
-        _ => None,
-    };
+    let Some(context) = take_member(operation, "context") else { return Ok(None) };
+    let context = context.as_binary().and_then(|text| BASE64.decode(text).ok());
     context.map(|context| Some(context.into())).ok_or_else(|| Fault::Context.into())
+}
+
+/// Removes the first member with this name from an object, and returns its value.
+pub(crate) fn take_member(object: &mut Term, name: &str) -> Option<Term> {
+    let Term::Tuple(parts) = object else { return None };
+    let Term::List(members) = parts.get_mut(1)? else { return None };
+    let has_name =
+        |member: &Term| matches!(member, Term::Tuple(pair) if pair[0].as_binary().is_some_and(|it| it == name));
+    let index = members.iter().position(has_name)?;
+    let Term::Tuple(mut pair) = members.remove(index) else { return None };
+    pair.pop()
 }
 
 /// The amount by which a counter changes.
@@ -217,7 +242,7 @@ fn counter(operation: &Term, dialect: Dialect) -> Result<i64> {
     let refuse = || invalid("counter", operation, FORMS);
     let amount = |term: &Term| match term {
         Term::Integer(amount) => i64::try_from(*amount).ok(),
-        Term::Binary(digits) if dialect == Dialect::Web => std::str::from_utf8(digits).ok()?.parse().ok(),
+        Term::Binary(digits) if dialect != Dialect::Riak => std::str::from_utf8(digits).ok()?.parse().ok(),
         _ => None,
     };
     match (operation, Object::of(operation).and_then(Object::only)) {
@@ -261,8 +286,9 @@ mod tests {
     fn counters_take_amounts() {
         for amount in [0, i64::MIN, i64::MAX] {
             assert_eq!(parsed(&amount.to_string(), DataType::Counter), Operation::Counter(amount));
+            assert_eq!(parsed(&format!("\"{amount}\""), DataType::Counter), Operation::Counter(amount));
         }
-        for text in ["\"5\"", "null", "[]", r#"{"add": 1}"#, r#"{"decrement": -9223372036854775808}"#] {
+        for text in ["\"5x\"", "null", "[]", r#"{"add": 1}"#, r#"{"decrement": -9223372036854775808}"#] {
             assert!(refused(text, DataType::Counter).contains("a counter takes"), "{text}");
         }
     }

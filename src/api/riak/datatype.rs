@@ -6,6 +6,7 @@ use super::Sum;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::precondition::Unmet;
 use crate::engine::{DataTypeBucket, Engine, EngineError, Fetched, Guarantees, ReadOptions, Update, WriteOptions};
 use crate::support::receipt::Receipt;
 
@@ -41,11 +42,11 @@ pub(crate) async fn increment(
     (options, guarantees): (WriteOptions, &Guarantees),
     return_value: bool,
     receipt: &mut Receipt,
-) -> Result<Option<i64>, EngineError> {
+) -> Result<Result<Option<i64>, Unmet>, EngineError> {
     bucket.check_siblings()?;
     let update = Update { operation: Operation::Counter(amount), context: None, options };
     let mut sum = Sum::default();
     let updated =
         engine.update_with(name, bucket, update, guarantees, return_value.then_some(&mut sum as _), receipt).await?;
-    Ok((return_value && updated.into_result().is_ok()).then_some(sum.0))
+    Ok(updated.into_result().map(|_| return_value.then_some(sum.0)))
 }

@@ -3,7 +3,9 @@
 //! [`Operation::plan`] says which cells an operation needs. [`update::resolve`] turns these cells into a delta or an
 //! error, and [`value::fold`] turns cells into a value. `ARCHITECTURE.md#the-model` has the rules.
 
+pub(crate) mod condition;
 pub mod limits;
+pub(crate) mod overwrite;
 mod puts;
 pub mod update;
 pub mod value;

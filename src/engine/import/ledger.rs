@@ -76,10 +76,11 @@ impl Inner {
 
     /// Does the same as [`update`](Self::update) for a write that may replace a copy from Riak, and notes that it has.
     /// Otherwise a later import could take the removal for an expiry, or know nothing of it if a crash has come between the
-    /// copy and its record.
+    /// copy and its record. The selections must include [`Selection::values`].
     pub(in crate::engine) async fn overwrite(
         &self,
         name: &ObjectName,
+        selections: Vec<Selection>,
         demand: Demand,
         attempt: Option<&mut (dyn Attempt + '_)>,
         receipt: &mut Receipt,
@@ -90,7 +91,7 @@ impl Inner {
             copy = generation_of(&seen);
             resolve(seen)
         };
-        let is_written = self.update_once(name, Selection::values(), demand, attempt, receipt, resolve).await?;
+        let is_written = self.update_once(name, selections, demand, attempt, receipt, resolve).await?;
         if let Some(copy) = copy.filter(|_| is_written) {
             self.note_written(name, copy, receipt).await?;
         }

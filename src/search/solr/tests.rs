@@ -107,10 +107,7 @@ fn analyzers_make_tokens_at_their_positions() {
 fn values_are_flattened_marked_as_malformed_or_rejected() {
     let schema = schema_with("<copyField source='c_*' dest='*_s' maxChars='2'/>").unwrap();
     for (value, expected) in [
-        (
-            "<n:a xmlns:n='u' n:b_s='&#49;'> <c_ss>x&amp;<![CDATA[<]]></c_ss></n:a>",
-            "a@b_s:1@0 a.c_ss:x&@0 a.c_ss:<@0",
-        ),
+        ("<n:a xmlns:n='u' n:b_s='&#49;'> <c_ss>x&amp;<![CDATA[<]]></c_ss></n:a>", "a@b_s:1@0 a.c_ss:x&@0 a.c_ss:<@0"),
         ("<!DOCTYPE a [<!ENTITY e SYSTEM 'other.xml'>]><a_s>&e;</a_s>", "_yz_err:1@0"),
         ("<a><b_i>x</b_i>", "_yz_err:1@0"),
         ("<a_s>x</a_s><b/>", "a_s:x@0"),

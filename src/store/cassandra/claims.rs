@@ -1,8 +1,9 @@
 //! Claims of objects. If conditional puts must exclude each other on all servers, a server claims the object before the
 //! put. Other writes ignore claims.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +22,11 @@ const RELIED_ON: Duration = Duration::from_secs(20);
 /// The longest deadline of a write under a claim. The rest of that time is for the read before it.
 pub(super) const WRITE_TIME_MAX: Duration = Duration::from_secs(10);
 /// The first pause before a claim is tried again, and the longest.
-const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
+const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(100)];
+/// A server that has claimed an object continuously for this long lets other servers have a turn.
+const TURN: Duration = Duration::from_secs(1);
+/// The break after a turn. Every waiting server tries again within this time.
+const BREAK: Duration = Duration::from_millis(125);
 
 pub(super) struct Claims {
     database: Arc<dyn Database>,
@@ -29,6 +34,14 @@ pub(super) struct Claims {
     /// A number that identifies this process.
     holder: u128,
     made: AtomicU64,
+    /// The claims that ended within the last [`BREAK`], oldest first.
+    released: Mutex<VecDeque<Released>>,
+}
+
+struct Released {
+    claimed: Bytes,
+    turn_began: Duration,
+    at: Duration,
 }
 
 /// A claimed object. The claim ends when this is dropped.
@@ -38,13 +51,27 @@ pub(super) struct Claim {
     holder: u128,
     /// When the server asked for the claim.
     asked: Duration,
+    /// The start of this server's uninterrupted series of claims. `None` until the claim is granted.
+    turn_began: Option<Duration>,
     /// How long it lasts after it is dropped.
     pub(super) lingers: Duration,
 }
 
 impl Claims {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, holder: u128) -> Arc<Self> {
-        Arc::new(Self { database, clock, holder, made: AtomicU64::new(0) })
+        Arc::new(Self { database, clock, holder, made: AtomicU64::new(0), released: Mutex::default() })
+    }
+
+    fn recently_released(&self) -> MutexGuard<'_, VecDeque<Released>> {
+        let (mut released, now) = (self.released.lock().unwrap_or_else(PoisonError::into_inner), self.clock.passed());
+        while released.front().is_some_and(|oldest| oldest.at + BREAK <= now) {
+            released.pop_front();
+        }
+        released
+    }
+
+    fn turn_began(&self, claimed: &Bytes) -> Option<Duration> {
+        self.recently_released().iter().rfind(|last| last.claimed == *claimed).map(|last| last.turn_began)
     }
 
     /// Waits until no other request has claimed the object, and claims it.
@@ -52,12 +79,25 @@ impl Claims {
         // Two requests of the same server need different holders, because they must exclude each other too.
         let holder = self.holder.wrapping_add(self.made.fetch_add(1, Ordering::Relaxed).into());
         let begun = self.clock.passed();
-        let mut claim =
-            Claim { claims: self.clone(), claimed: id_of(name), holder, asked: begun, lingers: Duration::ZERO };
+        let mut claim = Claim {
+            claims: self.clone(),
+            claimed: id_of(name),
+            holder,
+            asked: begun,
+            turn_began: None,
+            lingers: Duration::ZERO,
+        };
+        if self.turn_began(&claim.claimed).is_some_and(|began| began + TURN <= begun) {
+            sleep(BREAK).await;
+        }
+        let turn_began = self.turn_began(&claim.claimed);
         let [mut pause, longest] = PAUSES;
         loop {
             match self.database.claim(&claim.claimed, holder).await {
-                Ok(true) => return Ok(claim),
+                Ok(true) => {
+                    claim.turn_began = turn_began.or(Some(claim.asked));
+                    return Ok(claim);
+                }
                 // If the answer to an earlier attempt was lost, the next attempt finds out whether it has succeeded.
                 Ok(false) => {}
                 Err(error) if error.may_pass() => {}
@@ -92,6 +132,10 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        if let Some(turn_began) = self.turn_began {
+            let released = Released { claimed: self.claimed.clone(), turn_began, at: self.claims.clock.passed() };
+            self.claims.recently_released().push_back(released);
+        }
         if Handle::try_current().is_err() {
             // The server is shutting down. The database deletes the claim after a while.
             return;

@@ -44,6 +44,7 @@ mod long_names;
 mod milestones;
 mod names;
 mod page_size;
+mod pending;
 mod precautions;
 mod progress;
 mod read_context;
@@ -66,6 +67,7 @@ pub mod statements;
 mod write_order;
 mod writes;
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -82,6 +84,7 @@ use self::entries::postings;
 use self::idempotency::key_table::{KeyTable, Reservation};
 use self::lease::{LeaseOptions, Leases};
 use self::names::{NameOptions, Names};
+use self::pending::Marker;
 use self::progress::Progress;
 use self::read_context::Bounds;
 use self::reads::{Found, Reader};
@@ -358,6 +361,9 @@ impl CassandraStore {
         self.check_open()?;
         let effort = self.effort(name, demand).await?;
         let claim = self.claim(name, demand).await?;
+        if claim.is_some() {
+            Box::pin(self.settle_pending(name, effort)).await?;
+        }
         let flight = self.begin(name).await;
         self.writer.doubts.settle(name, &self.reader.requests, effort).await?;
         let found = in_remote_store(self.reader.find(name, &selections, false, effort)).await?;
@@ -368,6 +374,15 @@ impl CassandraStore {
             Some(delta) => self.write((flight, claim, key.take()), name, delta, found, (demand, effort)).await,
             None => Ok(()),
         }
+    }
+
+    /// Resolves earlier conditional updates whose outcome is unknown. The caller holds the object's claim.
+    async fn settle_pending(&self, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
+        let (requests, sending_time) = (&self.reader.requests, self.write_deadline(true) + self.options.clock_skew_max);
+        for marker in Marker::find(name, requests, effort).await? {
+            marker.settle(requests, sending_time, effort).await?;
+        }
+        Ok(())
     }
 
     /// Makes a write. It completes even if the client disconnects.
@@ -384,7 +399,13 @@ impl CassandraStore {
         let limits = (effort.consistency, self.write_deadline(claim.is_some()));
         let (writer, name) = (self.writer.clone(), name.clone());
         let writing = Box::pin(async move {
-            let written = writer.write(flight, name, delta, proof, found, limits).await;
+            let is_marked = claim.is_some() && delta.puts.iter().any(|cell| cell.key.is_root_presence());
+            let marker = is_marked.then(|| (Marker::new(&name, delta.dot), writer.reader.clone()));
+            let write = pin!(writer.write(flight, name, delta, proof, found, limits));
+            let written = match marker {
+                Some((marker, reader)) => Box::pin(marker.guard(&reader.requests, limits.1, write)).await,
+                None => write.await,
+            };
             if let Some(mut claim) = claim.filter(|_| written.as_ref().is_err_and(|error| !error.is_certain())) {
                 // The write may still arrive. The next one must have a later time on any clock, and so win over it.
                 claim.lingers = skew * 2;

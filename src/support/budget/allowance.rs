@@ -28,6 +28,17 @@ pub(crate) struct Allowance {
     waited: Duration,
     /// Whether it allows only what needs no memory from a pool.
     is_small: bool,
+    restart: Restart,
+}
+
+/// Whether a read can start again instead of waiting while it holds memory of the pool's lane.
+#[derive(Debug, Default)]
+enum Restart {
+    #[default]
+    Impossible,
+    Possible,
+    /// The read has failed to get a reservation of this many bytes.
+    Needed(usize),
 }
 
 impl Allowance {
@@ -44,8 +55,35 @@ impl Allowance {
     /// Gives it a pool and a patience, unless it has them.
     pub(crate) fn draw_on(&mut self, pool: &Pool, patience: Duration) {
         if !self.reservation.has_pool() && !self.is_small {
-            *self = Self::new(pool, patience);
+            let is_bulk = self.reservation.is_bulk;
+            (self.reservation, self.taken_bytes, self.patience) = (pool.reservation(), 0, patience);
+            self.reservation.is_bulk = is_bulk;
         }
+    }
+
+    /// Marks the request as a page or batch, which may use only a part of the pool's lane.
+    pub(crate) fn mark_bulk(&mut self) {
+        self.reservation.is_bulk = true;
+    }
+
+    /// Until [`Self::end_restartable`], reads fail rather than wait while they hold memory of the lane.
+    pub(crate) fn begin_restartable(&mut self) {
+        self.restart = Restart::Possible;
+    }
+
+    /// Returns the size to pass to [`Self::restart`], if a read has failed for that reason.
+    pub(crate) fn end_restartable(&mut self) -> Option<usize> {
+        if let Restart::Needed(bytes) = std::mem::take(&mut self.restart) { Some(bytes) } else { None }
+    }
+
+    /// Releases all memory, and waits for twice the size that was refused. Doubling limits the number of restarts.
+    ///
+    /// # Errors
+    /// When that takes too long.
+    pub(crate) async fn restart(&mut self, refused_bytes: usize) -> Result<(), NoMemory> {
+        self.recount();
+        self.reservation.try_resize(0);
+        self.wait_for(refused_bytes.saturating_mul(2)).await
     }
 
     /// The bytes that can be taken without more memory.
@@ -72,15 +110,22 @@ impl Allowance {
         if self.try_make_room(bytes) {
             return Ok(());
         }
-        let left = self.patience.saturating_sub(self.waited);
-        if left.is_zero() {
+        if self.waited >= self.patience {
+            return Err(NoMemory);
+        }
+        if self.reservation.is_in_lane() && !matches!(self.restart, Restart::Impossible) {
+            self.restart = Restart::Needed(self.needed_with(bytes));
             return Err(NoMemory);
         }
         let needed = match self.needed_with(bytes) {
             needed if MODEST.contains(&needed) => needed,
             needed => needed.max(self.needed_with(0).saturating_mul(GROWTH_TIMES)),
         };
-        let began = Instant::now();
+        self.wait_for(needed).await
+    }
+
+    async fn wait_for(&mut self, needed: usize) -> Result<(), NoMemory> {
+        let (began, left) = (Instant::now(), self.patience.saturating_sub(self.waited));
         // The future is large, and few requests need it.
         let resized = Box::pin(timeout(left, self.reservation.resize(needed))).await;
         self.waited += began.elapsed();

@@ -6,6 +6,7 @@
 //! reservation at most, and that one never waits.
 //!
 //! Reservations of a modest size have a *lane* beside the pool, so that they do not wait behind very large ones.
+//! *Bulk* reservations, for pages and batches, may use only half of the lane. The rest stays free for single objects.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -35,6 +36,8 @@ struct Inner {
     /// Tells the first in the queue that the pool is no longer overdrawn or closed.
     repaid: Notify,
     lane_freed: Notify,
+    /// Bulk reservations wait separately, so that they cannot consume a wakeup for memory that they may not use.
+    lane_freed_for_bulk: Notify,
     observer: OnceLock<Box<dyn WaitObserver>>,
 }
 
@@ -67,8 +70,16 @@ impl Drop for Closure {
 
 impl Pool {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let (state, repaid, lane_freed, observer) = Default::default();
-        Self(Arc::new(Inner { bytes_max, state, queue: Semaphore::new(1), repaid, lane_freed, observer }))
+        let (state, repaid, lane_freed, lane_freed_for_bulk, observer) = Default::default();
+        Self(Arc::new(Inner {
+            bytes_max,
+            state,
+            queue: Semaphore::new(1),
+            repaid,
+            lane_freed,
+            lane_freed_for_bulk,
+            observer,
+        }))
     }
 
     /// A pool has at most one observer.
@@ -106,7 +117,7 @@ impl Pool {
 
     /// A reservation of no bytes yet.
     pub(crate) fn reservation(&self) -> Reservation {
-        Reservation { pool: Some(self.clone()), bytes: 0, overdraft: 0, is_in_lane: false }
+        Reservation { pool: Some(self.clone()), bytes: 0, overdraft: 0, is_in_lane: false, is_bulk: false }
     }
 
     /// Waits for a reservation of this size.
@@ -126,11 +137,16 @@ pub(crate) struct Reservation {
     /// The number of the last overdraft that it has caused.
     overdraft: u64,
     is_in_lane: bool,
+    pub(super) is_bulk: bool,
 }
 
 impl Reservation {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn is_in_lane(&self) -> bool {
+        self.is_in_lane && self.bytes > 0
     }
 
     pub(super) fn has_pool(&self) -> bool {
@@ -139,7 +155,10 @@ impl Reservation {
 
     /// Takes its memory out, and leaves it with none of the same pool.
     pub(crate) fn take(&mut self) -> Self {
-        std::mem::replace(self, Self { pool: self.pool.clone(), bytes: 0, overdraft: 0, is_in_lane: false })
+        std::mem::replace(
+            self,
+            Self { pool: self.pool.clone(), bytes: 0, overdraft: 0, is_in_lane: false, is_bulk: self.is_bulk },
+        )
     }
 
     /// Changes the size, unless that needs a wait. It can always shrink.
@@ -158,9 +177,10 @@ impl Reservation {
     async fn wait_for(&mut self, bytes: usize) {
         let Some(pool) = self.pool.clone() else { return };
         let _observed = pool.0.observer.get().map(|observer| observer.begin());
+        let lane_freed = if self.is_bulk { &pool.0.lane_freed_for_bulk } else { &pool.0.lane_freed };
         let (mut turn, mut first) = (pin!(pool.0.queue.acquire()), None);
         loop {
-            let (mut repaid, mut lane_freed) = (pin!(pool.0.repaid.notified()), pin!(pool.0.lane_freed.notified()));
+            let (mut repaid, mut lane_freed) = (pin!(pool.0.repaid.notified()), pin!(lane_freed.notified()));
             repaid.as_mut().enable();
             if MODEST.contains(&bytes) {
                 lane_freed.as_mut().enable();
@@ -189,12 +209,14 @@ impl Reservation {
                 false => is_first_in_queue || !pool.has_waiters(),
             };
             let lane_bytes = (state.lane_bytes - in_lane).saturating_add(bytes);
-            let fits_lane = MODEST.contains(&bytes) && lane_bytes <= pool.0.bytes_max / LANE_PART;
+            let lane_bytes_max = pool.0.bytes_max / LANE_PART / if self.is_bulk { 2 } else { 1 };
+            let fits_lane = MODEST.contains(&bytes) && lane_bytes <= lane_bytes_max;
             if !is_granted && bytes > self.bytes && !fits_lane {
                 return false;
             }
             if self.is_in_lane && (is_granted || bytes < self.bytes) {
                 pool.0.lane_freed.notify_one();
+                pool.0.lane_freed_for_bulk.notify_waiters();
             }
             self.is_in_lane = !is_granted;
             state.lane_bytes = if self.is_in_lane { lane_bytes } else { state.lane_bytes - in_lane };

@@ -36,6 +36,8 @@ pub struct Receipt {
     until_synced: bool,
     /// Whether the request has changed an object.
     is_applied: bool,
+    /// Whether an earlier request with the same idempotency key made the change. It is neither cloned nor absorbed.
+    is_replayed: bool,
     /// Resolves with the latest write. It exists once the receipt was polled.
     told: Option<oneshot::Receiver<Result<(), StoreError>>>,
     /// The memory for what the request has read. It is neither cloned nor absorbed.
@@ -84,6 +86,15 @@ impl Receipt {
     /// Whether the request has changed an object. If it fails all the same, the error must say so.
     pub(crate) fn is_applied(&self) -> bool {
         self.is_applied
+    }
+
+    /// Notes that an earlier request with the same idempotency key has already applied this request's change.
+    pub(crate) fn note_replayed(&mut self) {
+        (self.is_applied, self.is_replayed) = (true, true);
+    }
+
+    pub(crate) fn is_replayed(&self) -> bool {
+        self.is_replayed
     }
 
     /// Notes a write that was made or seen.

@@ -6,6 +6,7 @@
 mod answers;
 mod check;
 pub mod cluster;
+mod conditions;
 mod costs;
 mod data;
 mod front;

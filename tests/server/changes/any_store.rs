@@ -1,12 +1,13 @@
 //! Change feeds, on the store that the environment names.
 
 use std::collections::BTreeMap;
+use std::io::Read;
 
 use serde_json::{Value as Json, json};
 
 use crate::dumps::{backup, embedded, restored};
 use crate::requests::{in_register, map, update};
-use crate::support::{Server, wait_until};
+use crate::support::{Connection, Server, wait_until};
 use crate::v1::{Client, key};
 
 pub const HOUR: u64 = 3_600_000;
@@ -95,12 +96,15 @@ fn a_long_poll_and_a_stream_wait_for_their_prefix_and_tell_of_expiry() {
     let server = &Server::start();
     retain(server, "maps/b", HOUR);
     let path = format!("{FEED}?prefix=a&since={}", now(server));
-    let stream = |id: &str| Client::patient(server).events(&path, id).take(200);
+    let stream = |id: &str| Client::patient(server).events(&path, id).take(400);
     let mut lines = stream("");
     std::thread::scope(|scope| {
         let poll = scope.spawn(|| Client::patient(server).get(&format!("{path}&wait_ms=60000&limit=1")));
         write(server, "b", "v");
-        let ids: Vec<_> = lines.by_ref().take(4).step_by(2).collect();
+        let idle: Vec<_> = lines.by_ref().take(8).collect();
+        // Clients written for 0.3.0 may parse every `data:` line as a change.
+        assert!(idle.chunks(4).all(|event| event[..2] == ["event: position", "data"]), "{idle:?}");
+        let ids = [&idle[2], &idle[6]];
         assert!(ids[1].starts_with("id: ") && ids[0] != ids[1] && !poll.is_finished(), "{ids:?}");
         ["a1", "a2"].iter().for_each(|name| write(server, name, "v"));
         assert_eq!(poll.join().unwrap()["changes"], json!([{ "key": "a1", "deleted": false }]));
@@ -117,5 +121,71 @@ fn a_long_poll_and_a_stream_wait_for_their_prefix_and_tell_of_expiry() {
     server.printed(&["props", "set", "maps/b", r#"{"props":{"expire_after_ms":0}}"#]);
     let end: Vec<_> = lines.skip_while(|line| line != "event: error").collect();
     assert!(end.len() == 3 && end[1].contains(r#""code":"gone""#), "{end:?}");
+    id += "&prefix=a";
     assert_eq!([status(server, &id), status(server, &id[1..]), status(server, "")], [200, 400, 400]);
+}
+
+#[test]
+fn a_token_is_refused_with_a_different_prefix() {
+    let server = &Server::start();
+    retain(server, "maps/b", HOUR);
+    ["a1", "a2", "b"].iter().for_each(|name| write(server, name, "v"));
+    let (client, prefixes) = (&mut Client::patient(server), ["", "a", "a1", "b"]);
+    for (start, issued_for) in [("limit=1", "a"), ("since=now", "a"), ("since=now", "")] {
+        let page = client.get(&format!("{FEED}?{start}&prefix={issued_for}"));
+        let token = page["next"].as_str().unwrap();
+        let statuses = prefixes.map(|prefix| status(server, &format!("{token}&prefix={prefix}")));
+        assert_eq!(statuses, prefixes.map(|prefix| if prefix == issued_for { 200 } else { 410 }));
+        let headers = ["Accept: text/event-stream", &format!("Last-Event-ID: {token}")];
+        assert!(client.send("GET", &format!("{FEED}?prefix=b"), &headers, "").1.contains("a different prefix"));
+    }
+}
+
+#[test]
+fn paused_readers_of_pages_and_batches_do_not_block_other_reads() {
+    // The response pool has 12 MiB, and its reserve has 3 MiB.
+    let mut server = Server::start_with(&[
+        ("OMBAK_BUFFERED_BYTES_MAX", "32MiB"),
+        ("OMBAK_FRAME_SIZE_BYTES_MAX", "16MiB"),
+        ("OMBAK_WRITE_TIMEOUT_MS", "3600000"),
+        ("OMBAK_REQUEST_TIMEOUT_MS_DEFAULT", "3600000"),
+    ]);
+    retain(&server, "maps/b", HOUR);
+    let (client, bucket) = (&mut Client::of(&server), "/v1/types/maps/buckets/b");
+    let names: Vec<_> = (100..300).map(|number| number.to_string()).collect();
+    names.iter().for_each(|name| write(&server, name, &"v".repeat(40_000)));
+    let large = "v".repeat(600_000);
+    client.write("PUT", &key("default", "large"), json!({ "value": large }));
+    let send = |method: &str, route: &str, body: &str| {
+        let mut connection = Connection::open(server.http.unwrap());
+        let headers = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+        connection.send(format!("{method} {bucket}/{route} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes());
+        connection.stream
+    };
+    let page = || send("GET", "keys?values=true&limit=1000", "");
+    let batch = || send("POST", "get", &json!({ "keys": names }).to_string());
+    let paused = [(); 2].map(|()| {
+        let stream = page();
+        stream.peek(&mut [0]).unwrap();
+        stream
+    });
+    let waiting = [page(), batch()];
+    for _ in 0..5 {
+        assert!(client.get(&key("default", "large"))["siblings"][0]["value"] == large);
+        for (route, list) in [("keys", "objects"), ("changes", "changes")] {
+            let path = format!("{bucket}/{route}?values=true&limit=5");
+            wait_until("a small page is complete", || client.get(&path)[list].as_array().unwrap().len() == 5);
+        }
+    }
+    drop(paused);
+    std::thread::scope(|scope| {
+        for mut stream in waiting {
+            scope.spawn(move || {
+                let mut response = String::new();
+                stream.read_to_string(&mut response).unwrap();
+                assert_eq!(response.matches("r_register").count(), 200);
+            });
+        }
+    });
+    server.warnings();
 }

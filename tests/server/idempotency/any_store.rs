@@ -1,6 +1,6 @@
 //! Idempotency keys, on the store that the environment names.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
@@ -76,6 +76,89 @@ fn an_update_counts_once_through_every_front_end() {
     let values =
         [ours, &key("default", "old"), &key("maps", "k")].map(|path| Client::of(server).get(path)["value"].take());
     assert_eq!(values, [json!(4), json!(5), json!({ "a_counter": 1, "b_counter": 2 })]);
+}
+
+/// Sends a request that must succeed. Returns whether the response is marked as a replay, and its body.
+fn send_keyed(server: &Server, request: &str, idempotency_key: &str, body: &str) -> (bool, String) {
+    let (mut stream, mut response) = (dial(server.http.unwrap()).unwrap(), String::new());
+    let headers = format!("Host: localhost\r\nOrigin: {ORIGIN}\r\nIdempotency-Key: {idempotency_key}");
+    let content = format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.get_mut().write_all(format!("{request} HTTP/1.0\r\n{headers}\r\n{content}").as_bytes()).unwrap();
+    let head = head(&mut stream).unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    assert_eq!(&head[9..11], "20", "{request}: {response}");
+    let is_replayed = head.contains("\r\nIdempotent-Replayed: true\r\n");
+    let exposed = head.lines().find(|line| line.starts_with("Access-Control-Expose-Headers")).unwrap();
+    assert!(!is_replayed || exposed.contains("Idempotent-Replayed"), "{head}");
+    (is_replayed, response)
+}
+
+const ORIGIN: &str = "http://localhost:3000";
+const ALLOW_ORIGIN: (&str, &str) = ("OMBAK_HTTP_ALLOWED_ORIGINS", ORIGIN);
+
+#[test]
+fn every_route_marks_a_replay() {
+    let server = &Server::start_with(&[ALLOW_ORIGIN]);
+    server.connect().ask(&crate::requests::allow_siblings("b"));
+    for (request, body) in [
+        ("POST /v1/types/counters/buckets/b/keys/k", "1"),
+        ("POST /v1/types/counters/buckets/b/keys/k?return_body=true", "1"),
+        ("POST /v1/types/counters/buckets/b/write", r#"{"writes":[{"key":"k","increment":1}]}"#),
+        ("PUT /v1/types/default/buckets/plain/keys/k", r#"{"value":"v"}"#),
+        ("DELETE /v1/types/default/buckets/plain/keys/k", ""),
+        ("POST /types/counters/buckets/b/datatypes/k", "1"),
+        ("POST /types/counters/buckets/b/datatypes/k?returnbody=true", "1"),
+        ("POST /buckets/b/counters/old?returnvalue=true", "1"),
+        ("PUT /buckets/plain/keys/k?returnbody=true", "1"),
+        ("POST /types/default/buckets/plain/keys/k", "1"),
+        ("PUT /riak/plain/k", "1"),
+        ("DELETE /buckets/plain/keys/k", ""),
+    ] {
+        assert_eq!([(); 2].map(|()| send_keyed(server, request, request, body).0), [false, true], "{request}");
+    }
+}
+
+/// Sends a batch of writes to one counter. Returns the result of each write, and the counter's value.
+fn batch_results(server: &Server, name: &str, writes: &[&str]) -> String {
+    let writes: Vec<_> = writes.iter().map(|write| format!(r#"{{"key":"{name}",{write}}}"#)).collect();
+    let batch = format!(r#"{{"writes":[{}]}}"#, writes.join(","));
+    let (is_replayed, body) = send_keyed(server, "POST /v1/types/counters/buckets/b/write", "x", &batch);
+    let body: serde_json::Value = serde_json::from_str(&body).unwrap();
+    let results = body["results"].as_array().unwrap().iter();
+    let results: Vec<_> = results
+        .map(|result| if result["replayed"] == true { "replayed".into() } else { result["status"].to_string() })
+        .collect();
+    assert_eq!(is_replayed, results.iter().all(|result| result == "replayed"));
+    format!("{} = {}", results.join(" "), Client::of(server).get(&key("counters", name))["value"])
+}
+
+#[test]
+fn a_changed_batch_counts_nothing_twice() {
+    let server = &Server::start_with(&[ALLOW_ORIGIN]);
+    let (one, ten, own_key) = (r#""increment":1"#, r#""increment":10"#, r#""increment":5,"idempotency_key":"y""#);
+    let (malformed, unmet) = (r#""increment":1,"if_match":"x""#, r#""increment":100,"if_match":"\"x\"""#);
+    let (if_present, reordered) = (r#""increment":100,"if_match":"*""#, r#""if_match": "*", "increment": 100"#);
+    for (name, writes, expected) in [
+        ("longer", &[one][..], "204 = 1"),
+        ("longer", &[ten, one], "422 422 = 1"),
+        ("longer", &[malformed, one], "400 422 = 1"),
+        ("longer", &[ten, own_key, one], "422 204 422 = 6"),
+        ("longer", &[own_key, one], "replayed replayed = 6"),
+        ("shorter", &[malformed, unmet, one], "400 412 204 = 1"),
+        ("shorter", &[one], "422 = 1"),
+        ("shorter", &[unmet, one], "422 422 = 1"),
+        ("shorter", &[malformed, unmet, one], "400 412 replayed = 1"),
+        ("moved", &[one, unmet, ten], "204 412 204 = 11"),
+        ("moved", &[one, ten, unmet], "replayed 422 422 = 11"),
+        ("met-later", &[if_present, one], "412 204 = 1"),
+        ("met-later", &[reordered, one], "204 replayed = 101"),
+        ("met-later", &[if_present, one], "replayed replayed = 101"),
+        ("corrected", &[one, unmet], "204 412 = 1"),
+        ("corrected", &[one, ten], "replayed 204 = 11"),
+    ] {
+        assert_eq!(batch_results(server, name, writes), expected, "{name}: {writes:?}");
+    }
+    assert_eq!(status(server, "POST", &key("counters", "shorter"), "x", "1"), 422);
 }
 
 #[test]

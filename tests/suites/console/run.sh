@@ -13,12 +13,12 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 need_program
 need_tools "${CHROMIUM:-chromium}" node npm openssl curl flock
 
-playwright="playwright-core@1.64.1"
-packages=${CLIENTS_DIR:-${TMPDIR:-/tmp}/riak-clients}/$playwright
+of_npm=(playwright-core@1.64.1 eventsource4@npm:eventsource@4.1.1 eventsource5@npm:eventsource@5.1.9)
+packages=${CLIENTS_DIR:-${TMPDIR:-/tmp}/riak-clients}/console-$(echo "${of_npm[*]}" | cksum | cut -d' ' -f1)
 mkdir -p "$packages"
 (
     flock 9
-    [ -e "$packages/.done" ] || npm install --no-audit --no-fund --prefix "$packages" "$playwright" >&2
+    [ -e "$packages/.done" ] || npm install --no-audit --no-fund --prefix "$packages" "${of_npm[@]}" >&2
     touch "$packages/.done"
 ) 9>"$packages.lock"
 

@@ -72,6 +72,9 @@ def is_expected(failure, case, response):
         return status == 400 and case.query.get("since", "now") != "now" and "invalid token" in response.text
     if isinstance(failure, RejectedPositiveData):
         # Whether a condition holds depends on the object.
+        body = case.body if isinstance(case.body, dict) else {}
+        if status == 412 and (body.get("require") or (name_of(case) == "put" and "context" in body)):
+            return True
         return (status == 412 and "If-Match" in headers) or (status in (304, 412) and "If-None-Match" in headers)
     if isinstance(failure, AcceptedNegativeData) and name_of(case) == "write_many" and status == 200:
         # Each write is refused by itself, in its result.

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ombak::message::generated::{DtValue, MapEntry};
 use ombak::message::{Reply, Request};
+use serde_json::json;
 
 use crate::clients::Outcome;
 use crate::clients::pbc::{Pbc, value_of};
+use crate::jobs::sales;
 use crate::model::Value;
 use crate::program::Place;
 use crate::requests::{counter, fetch, get, in_counter, in_map, in_set, map, put, set, update};
@@ -19,7 +21,7 @@ use crate::support::text;
 struct Kind {
     writes_per_key: u64,
     /// Sends the write with the given index, which is below `writes_per_key`, to a key.
-    write: fn(&mut Pbc, &str, u64) -> Outcome,
+    write: fn(&Place, &str, u64) -> Outcome,
     /// Returns the indexes of the writes that a key contains. Panics if one was applied twice or partially.
     read: fn(&mut Pbc, &str) -> Outcome<Vec<u64>>,
 }
@@ -27,12 +29,14 @@ struct Kind {
 /// Each increment sets one base-4 digit of a counter, so a repeated increment is visible.
 const COUNTER_DIGITS: u64 = 30;
 
+const MAPS: &str = "/v1/types/maps/buckets/b/keys";
+
 const KINDS: &[Kind] = &[
     Kind {
         writes_per_key: 200,
-        write: |client, key, index| {
+        write: |place, key, index| {
             let inner = in_map("inner", &[], &[in_set("members", &[&index.to_string()], &[])]);
-            send(client, &update("maps", key, map(&[], &[in_counter("visits", 1), in_map("outer", &[], &[inner])])))
+            send(place, &update("maps", key, map(&[], &[in_counter("visits", 1), in_map("outer", &[], &[inner])])))
         },
         read: |client, key| {
             let fields = fetched(client, "maps", key)?.map_value;
@@ -44,7 +48,7 @@ const KINDS: &[Kind] = &[
     },
     Kind {
         writes_per_key: COUNTER_DIGITS,
-        write: |client, key, index| send(client, &update("counters", key, counter(1 << (2 * index)))),
+        write: |place, key, index| send(place, &update("counters", key, counter(1 << (2 * index)))),
         read: |client, key| {
             let value = fetched(client, "counters", key)?.counter_value();
             let indexes: Vec<_> = (0..COUNTER_DIGITS).filter(|index| (value >> (2 * index)) & 1 == 1).collect();
@@ -55,12 +59,12 @@ const KINDS: &[Kind] = &[
     },
     Kind {
         writes_per_key: 200,
-        write: |client, key, index| send(client, &update("sets", key, set(&[&index.to_string()], &[]))),
+        write: |place, key, index| send(place, &update("sets", key, set(&[&index.to_string()], &[]))),
         read: |client, key| Ok(parsed(&fetched(client, "sets", key)?.set_value)),
     },
     Kind {
         writes_per_key: 1,
-        write: |client, key, _| send(client, &put("default", "objects", key, key)),
+        write: |place, key, _| send(place, &put("default", "objects", key, key)),
         read: |client, key| {
             let reply = client.call(&get("default", "objects", key))?;
             let Reply::Get(reply) = reply else { panic!("{reply:?}") };
@@ -71,29 +75,69 @@ const KINDS: &[Kind] = &[
             }
         },
     },
+    Kind {
+        writes_per_key: 200,
+        write: |place, key, index| {
+            let path = format!("{MAPS}/conditional-{key}");
+            let body = json!({
+                "require": [{ "field": "orders_set", "lacks": index }],
+                "update": { "orders_set": { "add": index }, "sold_counter": 1 },
+            });
+            assert!(sales::write(place, "POST", &path, &body)?, "{path} already has order {index}");
+            // The condition must make this duplicate harmless, whatever has happened to the server.
+            let _ = sales::write(place, "POST", &path, &body);
+            Ok(())
+        },
+        read: |client, key| {
+            let fields = fetched(client, "maps", &format!("conditional-{key}"))?.map_value;
+            let indexes = parsed(&field(&fields, "orders").set_value);
+            assert_eq!(field(&fields, "sold").counter_value(), indexes.len() as i64, "map {key} has {indexes:?}");
+            Ok(indexes)
+        },
+    },
+    Kind {
+        writes_per_key: 1,
+        write: |place, key, _| {
+            for value in [json!({ "n_counter": 1, "draft_flag": true }), json!({ "n_counter": 2 })] {
+                assert!(sales::write(place, "PUT", &format!("{MAPS}/replaced-{key}"), &json!({ "value": value }))?);
+            }
+            Ok(())
+        },
+        read: |client, key| {
+            let fields = fetched(client, "maps", &format!("replaced-{key}"))?.map_value;
+            match (field(&fields, "n").counter_value(), fields.len()) {
+                (0, 0) | (1, 2) => Ok(vec![]),
+                (2, 1) => Ok(vec![0]),
+                _ => panic!("map {key} was partly replaced: {fields:?}"),
+            }
+        },
+    },
 ];
 
-const KIND_COUNT: u64 = KINDS.len() as u64;
+/// Releases up to 0.3.0 support only the first four kinds.
+fn kind_count() -> u64 {
+    if std::env::var_os("OMBAK_EARLIER_PROGRAM").is_some() { 4 } else { KINDS.len() as u64 }
+}
 
 pub fn write(place: &Place, number: u64) -> Outcome {
-    let (kind, rank) = (&KINDS[(number % KIND_COUNT) as usize], number / KIND_COUNT);
-    (kind.write)(&mut Pbc::open(place)?, &(rank / kind.writes_per_key).to_string(), rank % kind.writes_per_key)
+    let (kind, rank) = (&KINDS[(number % kind_count()) as usize], number / kind_count());
+    (kind.write)(place, &(rank / kind.writes_per_key).to_string(), rank % kind.writes_per_key)
 }
 
 /// Returns the numbers of the writes that a server contains, given how many were sent.
 pub fn read_all(place: &Place, sent: u64) -> Outcome<BTreeSet<u64>> {
     let (mut client, mut numbers) = (Pbc::open(place)?, BTreeSet::new());
-    for (offset, kind) in (0..).zip(KINDS) {
-        for key in 0..=sent / KIND_COUNT / kind.writes_per_key {
+    for (offset, kind) in (0..kind_count()).zip(KINDS) {
+        for key in 0..=sent / kind_count() / kind.writes_per_key {
             let indexes = (kind.read)(&mut client, &key.to_string())?;
-            numbers.extend(indexes.iter().map(|index| (key * kind.writes_per_key + index) * KIND_COUNT + offset));
+            numbers.extend(indexes.iter().map(|index| (key * kind.writes_per_key + index) * kind_count() + offset));
         }
     }
     Ok(numbers)
 }
 
-fn send(client: &mut Pbc, request: &Request) -> Outcome {
-    client.call(request).map(drop)
+fn send(place: &Place, request: &Request) -> Outcome {
+    Pbc::open(place)?.call(request).map(drop)
 }
 
 fn fetched(client: &mut Pbc, bucket_type: &str, key: &str) -> Outcome<DtValue> {

@@ -12,6 +12,7 @@ pub mod parts;
 pub mod properties;
 pub mod queries;
 pub mod readers;
+pub mod sales;
 pub mod search;
 pub mod space;
 pub mod watches;

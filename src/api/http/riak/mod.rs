@@ -50,7 +50,8 @@ const NOTHING: &str = "nothing";
 impl Api for RiakApi {
     type Route = Option<Route>;
     type Error = Refusal;
-    const EXPOSED_HEADERS: &'static str = "ETag, Last-Modified, Link, Location, X-Riak-Deleted, X-Riak-Vclock";
+    const EXPOSED_HEADERS: &'static str =
+        "ETag, Idempotent-Replayed, Last-Modified, Link, Location, X-Riak-Deleted, X-Riak-Vclock";
 
     fn route(&self, head: &Head) -> Option<Route> {
         Route::of(head).filter(|route| !self.is_for_report || route.is_of_server())

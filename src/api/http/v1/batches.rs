@@ -6,10 +6,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use hyper::StatusCode;
 
+use super::batch_retries::{Sequence, Step};
 use super::call::{Call, Shared, require, text};
-use super::endpoints::Need;
+use super::endpoints::{Need, READ};
 use super::headers;
-use super::parameters::LIMIT_MAX;
+use super::parameters::{LIMIT_MAX, Parameters};
 use super::values::{TOGETHER, Values};
 use super::writes::Write;
 use crate::api::http::api::ApiError;
@@ -54,50 +55,98 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
             "conditional headers are not supported on a batch: set `if_match` or `if_none_match` on each write",
         ));
     }
+    if call.parameters.returns_body {
+        require(&call.access, READ, call.name)?;
+    }
     call.engine.data_type_bucket(&call.name.bucket)?;
     let body = call.json_body().await?;
     let mut counts = HashMap::new();
     let mut items = list(&body, "writes", |item| Item::read(item, &mut counts))?;
     items.iter_mut().for_each(|item| item.writes = counts[&item.key]);
     call.exchange.held.note_batch_keys(counts.keys());
-    let Call { api, name, guarantees, access, receipt, exchange, .. } = call;
+    let Call { api, name, parameters, guarantees, access, receipt, exchange, .. } = call;
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
+    let sequences: HashMap<_, _> = counts.into_keys().map(|key| (key, Sequence::default())).collect();
+    let mut are_all_replayed = !items.is_empty();
     while !rest.is_empty() {
         // The writes of one key keep their order.
         let is_new = |at: &usize| rest[..*at].iter().all(|earlier| earlier.key != rest[*at].key);
         let (together, later) = rest.split_at((0..rest.len().min(TOGETHER)).take_while(is_new).count());
         let writes = together.iter().map(|item| async {
-            let (name, mut receipt) =
-                (ObjectName { bucket: name.bucket.clone(), key: item.key.clone() }, Receipt::default());
-            (item.make(&api.shared, &access, &name, guarantees, &mut receipt).await, receipt)
+            let name = ObjectName { bucket: name.bucket.clone(), key: item.key.clone() };
+            item.run(&api.shared, &access, &name, guarantees, &sequences[&item.key]).await
         });
         for (item, (made, of_item)) in together.iter().zip(join_all(writes).await) {
+            let returns_object = parameters.returns_body && made.is_ok();
             if let Err(problem) = &made {
                 exchange.held.note_failed_part(problem, problem.severity());
             }
             push_result(
                 &mut json,
                 &item.key,
+                of_item.is_replayed(),
                 made.map_err(|problem| if of_item.is_applied() { problem.after_write() } else { problem }),
             );
+            are_all_replayed &= of_item.is_replayed();
             receipt.absorb(of_item);
+            if returns_object {
+                push_object(&mut json, &api.shared, (name, &parameters), &item.key, receipt).await;
+            }
         }
         rest = later;
         tokio::task::yield_now().await;
+    }
+    if are_all_replayed {
+        receipt.note_replayed();
     }
     json.extend(b"]}\n");
     Ok(response::json(StatusCode::OK, json))
 }
 
-fn push_result(json: &mut Vec<u8>, key: &[u8], made: Result<(), Problem>) {
+fn push_result(json: &mut Vec<u8>, key: &[u8], is_replayed: bool, made: Result<(), Problem>) {
     json.extend_from_slice(if json.ends_with(b"[") { b"{\"key\":" } else { b",{\"key\":" });
     push_bytes(json, key);
+    if is_replayed {
+        json.extend(b",\"replayed\":true");
+    }
     match made {
         Ok(()) => json.extend(b",\"status\":204}"),
         Err(problem) => {
             json.extend(format!(",\"status\":{},\"error\":{}}}", problem.status().as_u16(), problem.json()).bytes())
         }
     }
+}
+
+/// Adds `object` to the last result. The write has succeeded, so a failed read is reported only inside `object`.
+async fn push_object(
+    json: &mut Vec<u8>,
+    shared: &Shared,
+    request: (&ObjectName, &Parameters),
+    key: &Bytes,
+    receipt: &mut Receipt,
+) {
+    json.pop();
+    json.extend(b",\"object\":");
+    let read = async {
+        if json.len() >= ANSWER_BYTES_MAX.min(shared.service.reply_size_bytes_max) {
+            return Err(Problem::new(
+                Code::TOO_LARGE,
+                "the response reached its size limit: read the object separately",
+            ));
+        }
+        let values = Values::read_for(shared, request, std::slice::from_ref(key), ANSWER_BYTES_MAX, receipt).await?;
+        shared.engine.afford(json.len(), receipt).await?;
+        Ok(values)
+    };
+    match read.await {
+        Ok(values) => values.items.iter().for_each(|(item, _)| json.extend_from_slice(&values.json[item.clone()])),
+        Err(problem) => {
+            json.extend(b"{\"key\":");
+            push_bytes(json, key);
+            json.extend(format!(",\"error\":{}}}", problem.json()).bytes());
+        }
+    }
+    json.push(b'}');
 }
 
 /// Reads a body whose only member is a list.
@@ -140,6 +189,7 @@ struct Item<'a> {
     /// The body of its single request.
     body: String,
     has_value: bool,
+    json: Raw<'a>,
 }
 
 impl<'a> Item<'a> {
@@ -159,7 +209,28 @@ impl<'a> Item<'a> {
         let ([.., idempotency_key], count) = (own, counts.entry(key.clone()).or_default());
         let ordinal = *count;
         *count += u32::from(idempotency_key.is_none_or(Raw::is_null));
-        Ok(Self { key, ordinal, writes: 0, own, body, has_value })
+        Ok(Self { key, ordinal, writes: 0, own, body, has_value, json: item })
+    }
+
+    /// Makes the write, as a part of `sequence` if the write uses the idempotency key of the batch.
+    async fn run(
+        &self,
+        shared: &Shared,
+        access: &Access,
+        name: &ObjectName,
+        of_batch: &Guarantees,
+        sequence: &Sequence,
+    ) -> (Result<(), Problem>, Receipt) {
+        let attempt = |idempotency_key| async move {
+            let (guarantees, mut receipt) = (Guarantees { idempotency_key, ..of_batch.clone() }, Receipt::default());
+            (self.make(shared, access, name, &guarantees, &mut receipt).await, receipt)
+        };
+        let [.., own_key] = self.own;
+        let Some(key) = of_batch.idempotency_key.as_ref().filter(|_| own_key.is_none_or(Raw::is_null)) else {
+            return attempt(None).await;
+        };
+        let (key, is_last) = (key.nth(self.ordinal, self.writes), self.ordinal + 1 == self.writes);
+        sequence.run(&shared.engine, Step { name, key, json: self.json, is_last }, |key| attempt(Some(key))).await
     }
 
     async fn make(
@@ -178,7 +249,7 @@ impl<'a> Item<'a> {
             None if self.has_value => Write::put(shared, name)?,
             None => Write::update(shared, name)?,
         };
-        write.make(shared, name, self.body.as_bytes(), &self.guarantees(of_batch)?, receipt).await
+        write.make(shared, access, name, self.body.as_bytes(), &self.guarantees(of_batch)?, receipt).await
     }
 
     fn guarantees(&self, of_batch: &Guarantees) -> Result<Guarantees, Problem> {
@@ -194,10 +265,9 @@ impl<'a> Item<'a> {
         guarantees.preconditions.if_match = if_match?.map(|tags| headers::if_match(tags.as_bytes())).transpose()?;
         guarantees.preconditions.if_none_match =
             if_none_match?.map(|tags| headers::if_none_match(tags.as_bytes())).transpose()?;
-        guarantees.idempotency_key = match idempotency_key? {
-            Some(text) => Some(IdempotencyKey::new(unquoted(text.as_bytes()))?),
-            None => of_batch.idempotency_key.as_ref().map(|key| key.nth(self.ordinal, self.writes)),
-        };
+        if let Some(text) = idempotency_key? {
+            guarantees.idempotency_key = Some(IdempotencyKey::new(unquoted(text.as_bytes()))?);
+        }
         Ok(guarantees)
     }
 }

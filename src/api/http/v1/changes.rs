@@ -47,6 +47,7 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     // A browser that connects again repeats its first URL.
     let last_event = exchange.head.header("last-event-id").filter(|id| !id.is_empty());
     let since = since(last_event.as_deref().or(asked.since.as_deref()))?;
+    let starts_now = matches!(since, Since::Now);
     let feed = exchange.idle(engine.change_feed(rights.name.bucket.clone(), asked.prefix.clone(), since)).await?;
     if feed.token().cursor.listed.is_some() {
         api.shared.service.check(Switch::StreamListKeys).map_err(|off| {
@@ -59,7 +60,12 @@ pub(super) async fn changes(call: Call<'_, '_>) -> Result<Response, Problem> {
     let (shared, stopping, deadline) = (api.shared.clone(), api.stopping.clone(), Instant::now() + wait);
     let mut reader = Reader { shared, feed, asked, rights, stopping, is_stream, has_more: true, _watcher };
     if is_stream {
-        let first = Some(exchange.idle(reader.events(Duration::ZERO)).await?);
+        // Until the client has a token, a reconnect would repeat `since=now` and skip changes.
+        let first = Some(if starts_now {
+            position_event(reader.feed.token()).into()
+        } else {
+            exchange.idle(reader.events(Duration::ZERO)).await?
+        });
         return Ok(events::stream(Events { first, reader: Some(reader) }));
     }
     loop {
@@ -125,6 +131,9 @@ impl Changes {
     }
 
     fn events(self, page: &Page, next: &Token) -> Vec<u8> {
+        if page.keys.is_empty() {
+            return position_event(next);
+        }
         let mut text = Vec::new();
         for (at, (key, cursor)) in page.keys.iter().zip(page.cursors.iter().cloned()).enumerate() {
             text.extend(b"event: change\ndata: ");
@@ -159,6 +168,9 @@ impl Reader {
         let turn = shared.feed_turns.prompt.acquire().await;
         for size in [full, short] {
             receipt.memory = Allowance::new(&shared.engine.budget().answers, Duration::ZERO);
+            if size == full {
+                receipt.memory.mark_bulk();
+            }
             if size == short || receipt.memory.try_make_room(SMALL_BYTES_MAX + 1) {
                 match self.read(size, receipt).await {
                     Err(problem) if matches!(problem.severity(), Severity::Limit) => {}
@@ -217,7 +229,7 @@ impl Reader {
         now < deadline && !self.stopping.is_cancelled()
     }
 
-    /// The events of the next page with changes. If none comes in time, this is only a new id.
+    /// The events of the next page with changes. If none comes in time, this is a `position` event.
     async fn events(&mut self, patience: Duration) -> Result<Bytes, Problem> {
         let (deadline, mut receipt) = (Instant::now() + patience, Receipt::default());
         let text = loop {
@@ -234,6 +246,14 @@ impl Reader {
         let memory = receipt.memory.settle(&self.shared.engine.budget().answers, text.len()).await;
         Ok(afforded(text.into(), memory))
     }
+}
+
+/// An event that only carries a token. npm's `eventsource` 4 ignores the id of an event that has no data field. The
+/// field has no colon, so that clients which parse every `data:` line as a change skip it.
+fn position_event(token: &Token) -> Vec<u8> {
+    let mut text = b"event: position\ndata\n".to_vec();
+    push_id(&mut text, token);
+    text
 }
 
 /// Ends an event.

@@ -231,7 +231,7 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         method: Method::POST,
         path: "/v1/types/{type}/buckets/{bucket}/write",
         need: Need::AnyWrite,
-        parameters: &[IgnoreAbsent],
+        parameters: &[ReturnBody, IgnoreAbsent, ValueBytesMax, Etags, Documents],
         body: Some("WriteMany"),
         answer: Some("Results"),
         summary: "Write multiple objects; each write succeeds or fails independently",
@@ -256,7 +256,7 @@ pub(super) static ENDPOINTS: [Endpoint; 22] = [
         parameters: &[ReturnBody, Documents],
         body: Some("Put"),
         answer: Some("Object"),
-        summary: "Store a plain value; send the context from an earlier read to replace the values that were read",
+        summary: "Store a plain value or replace a map; send the context from an earlier read to replace what was read",
     },
     Endpoint {
         action: Action::Update,

@@ -1,6 +1,7 @@
 //! Ombak's own API: JSON under `/v1`. `endpoints` has the table from which the router, the checks and the OpenAPI
 //! document are made.
 
+mod batch_retries;
 mod batches;
 mod call;
 mod changes;
@@ -49,7 +50,7 @@ pub(super) const V1_PATH: &str = "/v1";
 impl Api for V1 {
     type Route = Route;
     type Error = Problem;
-    const EXPOSED_HEADERS: &'static str = "Allow, ETag";
+    const EXPOSED_HEADERS: &'static str = "Allow, ETag, Idempotent-Replayed";
 
     fn route(&self, head: &Head) -> Route {
         Route::of(head)
@@ -110,6 +111,12 @@ impl V1 {
         let guarantees = &Guarantees { ignores_absent: parameters.ignores_absent, infers_context: true, ..asked };
         if !endpoint.is_of_server() {
             exchange.admit().await;
+        }
+        if matches!(
+            endpoint.action,
+            Action::Keys | Action::Index | Action::Search | Action::GetMany | Action::WriteMany
+        ) {
+            receipt.memory.mark_bulk();
         }
         let engine = &self.shared.engine;
         let call = Call { api: self, engine, name, member, parameters, guarantees, access, exchange, receipt };

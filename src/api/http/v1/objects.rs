@@ -75,7 +75,7 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
         Write::Delete(_) => without_bom(call.exchange.body().await?)?,
         _ => call.json_body().await?,
     };
-    write.make(&call.api.shared, call.name, &body, call.guarantees, call.receipt).await?;
+    write.make(&call.api.shared, &call.access, call.name, &body, call.guarantees, call.receipt).await?;
     drop(body);
     if !call.parameters.returns_body {
         return Ok(response::empty(StatusCode::NO_CONTENT));

@@ -141,7 +141,8 @@ fn responses(endpoint: &Endpoint) -> Json {
     if endpoint.action == Action::Changes {
         responses["200"]["description"] =
             "A page of changes. With `Accept: text/event-stream`, each Change is sent as a `change` event. To resume \
-             the stream, send the last event's id in `Last-Event-ID`."
+             the stream, send the last event's id in `Last-Event-ID`. A `position` event has an id and empty data. A \
+             token is valid only with the `prefix` for which it was issued."
                 .into();
     }
     let description = "The object's entity tag, for use in If-Match and If-None-Match.";
@@ -154,6 +155,16 @@ fn responses(endpoint: &Endpoint) -> Json {
     }
     if endpoint.answer.is_none() || endpoint.parameters.contains(&Parameter::ReturnBody) {
         responses["204"] = json!({ "description": "The change is durable." });
+    }
+    if endpoint.writes() {
+        let description = "Present if an earlier request with the same idempotency key applied the write, or every \
+                           write of a batch. A returned object shows the current state, not the original response.";
+        let header = json!({ "description": description, "schema": { "type": "string", "enum": ["true"] } });
+        for status in ["200", "204"] {
+            if let Some(response) = responses.get_mut(status) {
+                response["headers"]["Idempotent-Replayed"] = header.clone();
+            }
+        }
     }
     responses
 }

@@ -44,7 +44,26 @@ impl Values {
     }
 
     /// The same without a request, for the bucket of `place`.
+    ///
+    /// A page that outgrows the memory reserve is discarded before it waits, so that it does not block smaller reads.
     pub(super) async fn read_for(
+        shared: &Shared,
+        request: (&ObjectName, &Parameters),
+        keys: &[Bytes],
+        bytes_max: usize,
+        receipt: &mut Receipt,
+    ) -> Result<Self, Problem> {
+        loop {
+            receipt.memory.begin_restartable();
+            let values = Self::read_once(shared, request, keys, bytes_max, receipt).await;
+            match receipt.memory.end_restartable() {
+                Some(bytes) if values.is_err() => receipt.memory.restart(bytes).await.map_err(EngineError::from)?,
+                _ => return values,
+            }
+        }
+    }
+
+    async fn read_once(
         shared: &Shared,
         (place, asked): (&ObjectName, &Parameters),
         keys: &[Bytes],

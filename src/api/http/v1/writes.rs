@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 
-use super::call::{Shared, text};
+use super::call::{Shared, require, text};
+use super::endpoints::READ;
 use crate::api::http::problem::{Code, Problem};
-use crate::api::json::operation::{Parser, TERMS_MAX, check_elements};
+use crate::api::json::operation::{Parser, TERMS_MAX, check_elements, take_member};
 use crate::api::json::raw::Raw;
-use crate::api::json::{Dialect, content, shape};
+use crate::api::json::{Dialect, condition, content, literal, shape};
 use crate::domain::content::Content;
 use crate::domain::context::ObjectIdentity;
-use crate::domain::datatype::DataType;
+use crate::domain::datatype::condition::Conditions;
+use crate::domain::datatype::{DataType, Operation};
 use crate::domain::key::ObjectName;
 use crate::domain::object::PutCondition;
 use crate::domain::part::{PartContext, is_part_context};
@@ -18,6 +20,8 @@ use crate::engine::{
     DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, WriteOptions,
     decode_aside, text_elements,
 };
+use crate::security::Access;
+use crate::support::erlang::json::Object;
 use crate::support::receipt::Receipt;
 
 /// The body of a delete has three terms. A few more give a better error than their number.
@@ -26,10 +30,14 @@ const DELETE_TERMS_MAX: usize = 1000;
 const CONTEXT_REQUIRED: &str = "replacing an object in a strongly consistent bucket requires a context: read the \
                                 object, then send its `context` in the body or its ETag in If-Match";
 
+const MAP_REQUIRED: &str = "this bucket is configured for the data type map: send an object of map fields in `value`, \
+                            or send an update with POST instead";
+
 /// A write that fits its bucket.
 pub(super) enum Write {
     Put,
     Update(DataTypeBucket, DataType),
+    Replace(DataTypeBucket, DataType),
     /// The context is that of the query.
     Delete(Option<Bytes>),
 }
@@ -37,6 +45,11 @@ pub(super) enum Write {
 impl Write {
     pub(super) fn put(shared: &Shared, name: &ObjectName) -> Result<Self, Problem> {
         if let Some(data_type) = shared.engine.declared_data_type(name)? {
+            if data_type == DataType::Map {
+                let bucket = shared.engine.data_type_bucket(&name.bucket)?;
+                bucket.check_siblings()?;
+                return check_name(name).map(|()| Self::Replace(bucket, data_type));
+            }
             let detail = format!(
                 "cannot store a plain value, because this bucket is configured for the data type {}: send an update \
                  with POST instead",
@@ -62,6 +75,7 @@ impl Write {
     pub(super) async fn make(
         self,
         Shared { engine, service, .. }: &Shared,
+        access: &Access,
         name: &ObjectName,
         body: &[u8],
         guarantees: &Guarantees,
@@ -69,6 +83,7 @@ impl Write {
     ) -> Result<(), Problem> {
         let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
         let _turn = engine.turn_to_decode(text_elements(body)).await?;
+        let replaces_value = matches!(self, Self::Replace(..));
         let made = match self {
             Self::Put => {
                 let request = decode_aside(body.len(), || read_put(&parser, body))?;
@@ -78,11 +93,19 @@ impl Write {
                     made => made.map(drop),
                 }
             }
-            Self::Update(bucket, data_type) => {
-                let update = decode_aside(body.len(), || {
+            Self::Update(bucket, data_type) | Self::Replace(bucket, data_type) => {
+                let (update, conditions) = decode_aside(body.len(), || {
                     check_elements(body, engine.update_elements_max()).map_err(EngineError::from)?;
-                    read_update(&parser, data_type, name, body)
+                    if replaces_value {
+                        read_replacement(&parser, body)
+                    } else {
+                        read_update(&parser, data_type, name, body)
+                    }
                 })?;
+                if !conditions.is_empty() {
+                    require(access, READ, name)?;
+                }
+                let guarantees = &Guarantees { conditions, replaces_value, ..guarantees.clone() };
                 engine.update_with(name, &bucket, update, guarantees, None, receipt).await?.into_result().map(drop)
             }
             Self::Delete(context) => {
@@ -116,14 +139,37 @@ fn read_put(parser: &Parser, body: &[u8]) -> Result<PutRequest, Problem> {
     })
 }
 
-fn read_update(parser: &Parser, data_type: DataType, name: &ObjectName, body: &[u8]) -> Result<Update, Problem> {
-    let (operation, mut context) = parser.parse(data_type, text(body)?)?;
+fn read_update(
+    parser: &Parser,
+    data_type: DataType,
+    name: &ObjectName,
+    body: &[u8],
+) -> Result<(Update, Conditions), Problem> {
+    let (operation, mut context, conditions) = parser.parse_conditional(data_type, text(body)?)?;
     check_given(context.as_ref())?;
     if let Some(bytes) = context.as_mut().filter(|bytes| is_part_context(bytes)) {
         let object = ObjectIdentity::of(name);
         *bytes = PartContext::decode(bytes, object)?.for_operation(&operation)?.encode(object);
     }
-    Ok(Update { operation, context, options: WriteOptions::default() })
+    Ok((Update { operation, context, options: WriteOptions::default() }, conditions))
+}
+
+fn read_replacement(parser: &Parser, body: &[u8]) -> Result<(Update, Conditions), Problem> {
+    let (mut body, context) = parser.body(text(body)?)?;
+    let conditions = condition::take(&mut body, DataType::Map)?;
+    let value = take_member(&mut body, "value").filter(|value| Object::of(value).is_some());
+    let value = value.ok_or_else(|| Problem::new(Code::WRONG_TYPE, MAP_REQUIRED))?;
+    shape::members(&body, |name, member| match name {
+        b"type" if member.as_binary().is_none_or(|name| name != "map") => Err("must be \"map\"".into()),
+        // Reads return these members next to the value.
+        b"type" | b"siblings" | b"key" | b"etag" => Ok(()),
+        _ => {
+            Err("is unknown or repeated: to replace a map, send `value`, and optionally `context` and `require`".into())
+        }
+    })?;
+    let map = literal::map(&value, parser.map_depth_max).map_err(|error| error.within(b"value"))?;
+    let context = of_whole_object(context)?;
+    Ok((Update { operation: Operation::Map(map), context, options: WriteOptions::default() }, conditions))
 }
 
 fn read_delete(parser: &Parser, body: &[u8], mut context: Option<Bytes>) -> Result<DeleteRequest, Problem> {

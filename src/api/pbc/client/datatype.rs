@@ -5,16 +5,18 @@ use prost::Message;
 
 use super::{Client, ClientError, encode_frame, unexpected};
 use crate::api::pbc::frame::Frame;
+use crate::api::pbc::message::condition::{self, map_field};
 use crate::api::pbc::message::generated::dt_fetch_resp::DataType as WireType;
 use crate::api::pbc::message::generated::map_field::MapFieldType;
 use crate::api::pbc::message::generated::map_update::FlagOp;
 use crate::api::pbc::message::generated::{
-    CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapField,
-    MapUpdate, SetOp, extended,
+    CounterOp, DtFetchReq, DtFetchResp, DtOp, DtUpdateReq, DtUpdateResp, DtValue, GSetOp, HllOp, MapEntry, MapUpdate,
+    SetOp, extended,
 };
-use crate::api::pbc::message::map_op::{MapOp, field_type};
+use crate::api::pbc::message::map_op::MapOp;
 use crate::api::pbc::message::{Reply, Request};
 use crate::domain::cell::{FieldKind, FieldName};
+use crate::domain::datatype::condition::Condition;
 use crate::domain::datatype::{
     DataType, FieldOperation, FieldUpdate, FieldValue, MapOperation, Operation, SetOperation, Value,
 };
@@ -52,10 +54,14 @@ impl Client {
         &mut self,
         request: DtUpdateReq,
         operation: &Operation,
+        conditions: &[Condition],
         idempotency_key: Option<&Bytes>,
     ) -> Result<DataTypeReply, ClientError> {
         let return_body = request.return_body();
-        let request = data_type_update(request, operation);
+        // A server that ignores conditions also ignores `conditional_op`, so it cannot apply the update.
+        let op = Some(op_of(operation));
+        let (op, conditional_op) = if conditions.is_empty() { (op, None) } else { (None, op) };
+        let request = Request::DtUpdate(Box::new(DtUpdateReq { op, ..request }));
         // The server cannot detect the layout of such an operation.
         let only_removes_fields =
             matches!(operation, Operation::Map(map) if map.updates.is_empty() && !map.removes.is_empty());
@@ -63,6 +69,8 @@ impl Client {
         let extension = extended::DtUpdateReq {
             idempotency_key: idempotency_key.cloned(),
             released_layout: only_removes_fields.then_some(true),
+            require: conditions.iter().map(condition::encode).collect(),
+            conditional_op,
             ..Default::default()
         };
         let payload = [&request.encode()[..], &extension.encode_to_vec()].concat().into();
@@ -125,10 +133,6 @@ fn map_update(given: &FieldUpdate) -> MapUpdate {
     update
 }
 
-fn map_field(field: &FieldName) -> MapField {
-    MapField { name: Some(field.name.clone()), r#type: Some(field_type(field.kind).into()) }
-}
-
 /// Reads the field of the message that belongs to the data type.
 fn value_of(data_type: DataType, value: DtValue) -> Result<Value, ClientError> {
     Ok(match data_type {
@@ -161,6 +165,7 @@ fn field_of(entry: MapEntry) -> Result<(FieldName, FieldValue), ClientError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::pbc::message::generated::MapField;
 
     fn field(name: &'static str, kind: FieldKind) -> FieldName {
         FieldName { name: name.into(), kind }

@@ -148,7 +148,7 @@ impl Client {
 
     /// Updates a data type. `operation` replaces the one in the request.
     pub async fn update(&mut self, request: DtUpdateReq, operation: &Operation) -> Result<Updated, ClientError> {
-        let reply = self.update_data_type(request, &operation_of(operation.clone()), None).await?;
+        let reply = self.update_data_type(request, &operation_of(operation.clone()), &[], None).await?;
         Ok(Updated { key: reply.key, value: reply.value.map(value_of), context: reply.context })
     }
 }

@@ -5,6 +5,7 @@
 
 mod client_request;
 pub mod code;
+pub(crate) mod condition;
 mod elements;
 mod error;
 mod fields;

@@ -70,6 +70,7 @@ pub(super) fn text(refusal: &Refusal) -> String {
         Refusal::Type(TypeError::Store(error)) => store_error(error),
         Refusal::CounterWithoutSiblings => "\"Counters require bucket property 'allow_mult=true'\"".into(),
         Refusal::IdempotencyKey(error) => error.to_string(),
+        Refusal::Condition(text) => text.clone(),
         Refusal::Stale => "failed".into(),
         Refusal::CountersOnly => "\"non-counter operation on default bucket\"".into(),
         // Riak's text differs from that for a fetch.

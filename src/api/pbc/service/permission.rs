@@ -16,6 +16,10 @@ pub(super) fn check(access: &Access, code: Code, request: &DecodedRequest) -> Re
         && let Some((permission, place)) = required(code, request)
     {
         access.check(permission, place)?;
+        // The outcome of a condition reveals data.
+        if matches!(request, DecodedRequest::DtUpdate(update) if !update.require.is_empty()) {
+            access.check(Permission::GET.name(), place)?;
+        }
     }
     Ok(())
 }

@@ -7,10 +7,12 @@ use crate::api::pbc::message::MessageError;
 use crate::api::pbc::message::map_op::MapOpError;
 use crate::api::riak::props_message;
 use crate::api::riak::{NotStarted, Off, metadata_limit};
+use crate::domain::datatype::condition::ConditionError;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::idempotency::KeyError;
 use crate::domain::index::IndexFailure;
 use crate::domain::pattern::PatternError;
+use crate::domain::precondition::Unmet;
 use crate::engine::{EngineError, TypeError};
 use crate::mapreduce::{Busy, JobError};
 use crate::search::SearchError;
@@ -92,6 +94,9 @@ pub(super) enum Refusal {
     /// An update cannot have its idempotency key.
     #[error(transparent)]
     IdempotencyKey(#[from] KeyError),
+    /// A condition of an update is invalid, cannot be enforced, or does not hold.
+    #[error("{0}")]
+    Condition(String),
     /// A write to a strongly consistent bucket lacks the current vclock.
     #[error("the vclock in the request does not match the object's current vclock")]
     Stale,
@@ -130,6 +135,21 @@ pub(super) enum Refusal {
     /// The request has panicked.
     #[error(transparent)]
     Panicked(#[from] Panicked),
+}
+
+impl From<ConditionError> for Refusal {
+    fn from(error: ConditionError) -> Self {
+        Self::Condition(error.to_string())
+    }
+}
+
+impl From<Unmet> for Refusal {
+    fn from(unmet: Unmet) -> Self {
+        match unmet {
+            Unmet::Condition(failed) => Self::Condition(failed.to_string()),
+            _ => Self::Stale,
+        }
+    }
 }
 
 impl From<NotStarted> for Refusal {

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use super::values;
+use crate::api::json::content;
+use crate::api::json::literal::{counter, map, set};
 use crate::api::json::shape::{self, Mismatch};
-use crate::api::json::{Dialect, content, field};
-use crate::domain::cell::{FieldKind, FieldName};
-use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
+use crate::domain::datatype::{DataType, Operation};
 use crate::domain::hll::{Form, Registers};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::replacement::Replacement;
@@ -104,38 +104,13 @@ pub(crate) fn parse(line: &[u8]) -> Result<Replacement, Mismatch> {
 /// The operation that makes this value of an empty one.
 fn operation(data_type: DataType, value: &Term) -> Result<Operation, Mismatch> {
     Ok(match data_type {
-        DataType::Counter => Operation::Counter(values::counter(value)?),
+        DataType::Counter => Operation::Counter(counter(value)?),
         DataType::Set => Operation::Set(set(value)?),
         DataType::GSet => Operation::GSet(set(value)?.adds),
         // The estimate follows from the registers.
-        DataType::Hll => values::counter(value).map(|_| Operation::Hll(Vec::new()))?,
+        DataType::Hll => counter(value).map(|_| Operation::Hll(Vec::new()))?,
         DataType::Map => Operation::Map(map(value, MAP_DEPTH_MAX)?),
     })
-}
-
-fn set(value: &Term) -> Result<SetOperation, Mismatch> {
-    Ok(SetOperation { adds: shape::list(value, values::scalar)?, removes: Vec::new() })
-}
-
-fn map(value: &Term, depth_left: usize) -> Result<MapOperation, Mismatch> {
-    let depth_left = depth_left.checked_sub(1).ok_or("is nested deeper than the maximum map depth")?;
-    let mut updates = Vec::new();
-    shape::members(value, |name, value| {
-        let field = field::parse(name, Dialect::Extended)
-            .map_err(|error| format!("is not a valid field name: {}", error.fault));
-        let FieldName { name, kind } = field?;
-        let operation = match kind {
-            FieldKind::Counter => FieldOperation::Counter(values::counter(value)?),
-            FieldKind::Set => FieldOperation::Set(set(value)?),
-            FieldKind::Register if value.is_atom("null") => FieldOperation::Register(None),
-            FieldKind::Register => FieldOperation::Register(Some(values::scalar(value)?)),
-            FieldKind::Flag => FieldOperation::Flag(shape::boolean(value)?),
-            FieldKind::Map => FieldOperation::Map(map(value, depth_left)?),
-        };
-        updates.push(FieldUpdate { name, operation });
-        Ok(())
-    })?;
-    Ok(MapOperation { updates, ..MapOperation::default() })
 }
 
 fn hll_registers(term: &Term) -> Result<Registers, Mismatch> {

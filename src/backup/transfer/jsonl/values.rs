@@ -1,10 +1,7 @@
-//! Reads the counters, registers, set members and siblings of a line, in every form that `/v1` accepts.
-
-use std::str::FromStr;
-
-use bytes::Bytes;
+//! Reads the numbers and siblings of a line, in every form that `/v1` accepts.
 
 use crate::api::json::content;
+use crate::api::json::literal::number;
 use crate::api::json::operation::Parser;
 use crate::api::json::raw::Raw;
 use crate::api::json::shape::{self, Mismatch};
@@ -29,29 +26,6 @@ fn convert_floats(term: &mut Term) {
             }
         }
         _ => {}
-    }
-}
-
-fn number<T: FromStr>(text: &[u8]) -> Option<T> {
-    str::from_utf8(text).ok()?.parse().ok()
-}
-
-/// Reads a counter, which may be a string of digits.
-pub(super) fn counter(term: &Term) -> Result<i64, Mismatch> {
-    let value = match term {
-        Term::Binary(digits) => number(digits),
-        Term::Atom(text) => number(text).and_then(|float| shape::integer(&Term::Float(float)).ok()),
-        _ => shape::integer(term).ok(),
-    };
-    Ok(value.ok_or("must be a 64-bit integer")?)
-}
-
-/// Reads a set member or a register. A number or a boolean is stored as its JSON text.
-pub(super) fn scalar(term: &Term) -> Result<Bytes, Mismatch> {
-    match term {
-        Term::Integer(number) => Ok(number.to_string().into()),
-        Term::Atom(text) if text != "null" => Ok(text.clone()),
-        _ => shape::bytes(term),
     }
 }
 

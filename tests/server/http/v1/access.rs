@@ -136,6 +136,8 @@ fn every_route_needs_its_grant_and_no_other() {
         expect_status(200, &ask_as("but-put", "GET", &format!("/v1/types/maps/buckets/b/{page}"), ""));
     }
     expect_status(403, &ask_as("only-put", "POST", &key("maps", "new?return_body=true"), "{}"));
+    expect_status(403, &ask_as("only-put", "POST", &key("maps", "new"), r#"{"require":[{"exists":false}]}"#));
+    expect_status(403, &ask_as("only-put", "POST", "/v1/types/maps/buckets/b/write?return_body=true", writes));
     expect_status(404, &ask_as("only-get", "GET", &key("maps", "new"), ""));
     assert_eq!(exact_header(&ask_as("", "GET", "/v1/status", ""), "Www-Authenticate"), "Basic realm=\"Riak\"");
     server.warnings();
@@ -218,6 +220,9 @@ fn a_user_who_may_only_write_is_told_to_name_the_data_type() {
     let refused = text(&server.ombak(&update).stderr);
     assert!(refused.contains("'riak_kv.get'") && refused.contains("--as DATATYPE"), "{refused}");
     server.printed(&[&update[..], &["--as", "counter"]].concat());
+    let conditional = [r#"{"require":[{"at_least":0}],"increment":1}"#, "--as", "counter"];
+    let refused = text(&server.ombak(&[&update[..3], &conditional, &update[4..]].concat()).stderr);
+    assert!(refused.contains("'riak_kv.get'"), "{refused}");
     server.warnings();
 }
 

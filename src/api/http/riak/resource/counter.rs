@@ -67,8 +67,9 @@ impl Resource for Counter {
         let bucket = datatype::bucket(engine, &self.name.bucket)?;
         let returns_value = ask.head.says("returnvalue", "true");
         match datatype::increment(engine, &self.name, &bucket, self.amount, options, returns_value, ask.receipt).await {
-            Ok(Some(value)) => Ok(response::text(StatusCode::OK, value.to_string())),
-            Ok(None) => Ok(response::empty(StatusCode::NO_CONTENT)),
+            Ok(Ok(Some(value))) => Ok(response::text(StatusCode::OK, value.to_string())),
+            Ok(Ok(None)) => Ok(response::empty(StatusCode::NO_CONTENT)),
+            Ok(Err(unmet)) => Err(unmet.into()),
             Err(EngineError::MustAllowMult) => Err(Refusal::CounterWithoutSiblings),
             Err(other) => Err(other.into()),
         }

@@ -21,6 +21,7 @@ pub(super) fn parse(
         Fault::Context => "Couldn't decode JSON: the context is not valid base64\n".to_owned(),
         Fault::Updates => "Couldn't decode JSON: the update is not an object\n".to_owned(),
         Fault::FieldName(name) => format!("Invalid map field name '{name}'\n"),
+        fault @ (Fault::Condition(_) | Fault::ConditionShape(_)) => format!("{fault}\n"),
         Fault::TooDeep(max) => format!("Maps may be nested at most {max} levels deep.\n"),
         Fault::Invalid { kind, excerpt, .. } => format!("Invalid operation on datatype '{kind}': {excerpt}\n"),
     })

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::forms::{Named, all, any_of, described, list, object, of_type, or_null, schema};
+use super::forms::{Named, all, any_of, described, extended, list, object, of_type, or_null, schema};
 use crate::api::http::problem::Code;
 use crate::domain::datatype::DataType;
 
@@ -32,7 +32,17 @@ pub(super) fn schemas() -> Named {
     let items = || list(schema("Item"));
     let keys = object(json!({ "keys": list(bytes()), "objects": items(), "next": next() }), &["objects"]);
     let hits = json!({ "keys": list(bytes()), "terms": list(bytes()), "objects": items(), "next": next_of(text()) });
-    let result = object(json!({ "key": bytes(), "status": count(), "error": schema("Problem") }), &["error"]);
+    let replayed =
+        described("True if the write had already been applied under its idempotency key.", of_type("boolean"));
+    let result = object(
+        json!({ "key": bytes(), "status": count(), "replayed": replayed, "error": schema("Problem") }),
+        &["replayed", "error"],
+    );
+    let result = extended(&result, json!({ "object": schema("Item") }), &["object"]);
+    let problem = json!({
+        "title": text(), "status": count(), "code": { "enum": codes }, "detail": text(),
+        "condition": described("The position in `require` of the first condition that failed, from 0.", count()),
+    });
     vec![
         ("Status", all(status)),
         ("Types", all(json!({ "types": list(bucket_type), "next": next() }))),
@@ -56,6 +66,6 @@ pub(super) fn schemas() -> Named {
         ("Members", all(json!({ "members": list(bytes()), "next": next(), "context": context() }))),
         ("Member", all(json!({ "member": bytes(), "context": context() }))),
         ("Count", all(json!({ "count": count() }))),
-        ("Problem", all(json!({ "title": text(), "status": count(), "code": { "enum": codes }, "detail": text() }))),
+        ("Problem", object(problem, &["condition"])),
     ]
 }

@@ -6,13 +6,14 @@ use super::forms::{
     Named, all, any_of, described, extended, fields, list, of_type, one_or_list, or_null, schema, some_of, tuple,
     union_of,
 };
+use crate::domain::datatype::condition::CONDITIONS_MAX;
 use crate::domain::idempotency::KEY_BYTES_MAX;
 
 /// An entity tag of a list.
 const TAG: &str = r#"[ \t]*(W/)?"[^,]*"[ \t]*"#;
 
 pub(super) fn schemas(items_max: usize) -> Named {
-    [operations(), bodies(), batches(items_max)].concat()
+    [operations(), conditions(), bodies(), batches(items_max)].concat()
 }
 
 fn counter(verb: &str) -> Json {
@@ -41,10 +42,12 @@ fn put() -> Json {
             json!({}),
         )
     };
+    let map_only = |schema| described("Accepted only in a map bucket.", schema);
     // `Base64` would take a document that has such a member among others.
     let value = any_of([schema("Document"), schema("Scalar"), list(json!({})), of_type("null")]);
     json!({
-        "description": "Either `value` or `json` is required.",
+        "description": "Either `value` or `json` is required. In a map bucket, `value` is the new map, in the form \
+            that a GET returns. If the map has changed since `context` was read, the response is 412.",
         "type": "object", "unevaluatedProperties": of_type("null"),
         "properties": {
             "value": described("A string is stored as raw bytes, and so is the decoded content of an object with a \
@@ -54,6 +57,8 @@ fn put() -> Json {
             "meta": pairs(), "indexes": pairs(), "links": or_null(list(tuple(or_null(bytes()), 3))),
             "deleted": or_null(json!({ "type": "boolean", "not": { "const": true } })),
             "last_modified_us": ignored(), "vtag": ignored(),
+            "type": map_only(json!({ "enum": ["map"] })), "require": map_only(condition_list()),
+            "siblings": map_only(json!({})), "key": map_only(json!({})), "etag": map_only(json!({})),
         },
         "if": { "properties": { "value": of_type("null") } },
         "then": { "required": ["json"] },
@@ -63,6 +68,26 @@ fn put() -> Json {
 
 fn with_context(body: &Json) -> Json {
     extended(body, json!({ "context": schema("Context") }), &["context"])
+}
+
+fn condition_list() -> Json {
+    json!({ "type": "array", "items": schema("Condition"), "maxItems": CONDITIONS_MAX })
+}
+
+fn conditional(body: &Json) -> Json {
+    extended(body, json!({ "require": condition_list() }), &["require"])
+}
+
+fn conditions() -> Named {
+    let mut condition = some_of(json!({
+        "field": one_or_list(schema("FieldName")),
+        "equals": schema("Scalar"), "at_least": schema("Integer"), "at_most": schema("Integer"),
+        "contains": schema("Scalar"), "lacks": schema("Scalar"), "exists": of_type("boolean"),
+    }));
+    condition["examples"] = json!([{ "field": ["stock_map", "left_counter"], "at_least": 1 }]);
+    let description = "A condition on the value before the write. It has exactly one member besides `field`. Without \
+                       `field`, it applies to the object itself. Conditions require the riak_kv.get permission.";
+    vec![("Condition", described(description, condition))]
 }
 
 fn operations() -> Named {
@@ -87,10 +112,10 @@ fn bodies() -> Named {
         any_of(["MapUpdate", "SetUpdate", "IncrementUpdate", "DecrementUpdate", "Integer", "Step"].map(schema));
     update["examples"] = json!([{ "update": { "visits_counter": 1, "likes_set": { "add": ["surf"] } } }]);
     vec![
-        ("MapUpdate", with_context(&map())),
-        ("SetUpdate", with_context(&set())),
-        ("IncrementUpdate", with_context(&counter("increment"))),
-        ("DecrementUpdate", with_context(&counter("decrement"))),
+        ("MapUpdate", with_context(&conditional(&map()))),
+        ("SetUpdate", with_context(&conditional(&set()))),
+        ("IncrementUpdate", with_context(&conditional(&counter("increment")))),
+        ("DecrementUpdate", with_context(&conditional(&counter("decrement")))),
         ("Update", described("An operation for the data type of the bucket.", update)),
         ("Put", with_context(&put())),
         ("Delete", some_of(json!({ "context": schema("Context") }))),
@@ -108,10 +133,10 @@ fn batches(items_max: usize) -> Named {
     // `from_dict` of Python's client cannot tell these apart. Only the first keeps the members of all the others.
     let writes = vec![
         ("PutWrite", write(put())),
-        ("MapWrite", write(map())),
-        ("SetWrite", write(set())),
-        ("IncrementWrite", write(counter("increment"))),
-        ("DecrementWrite", write(counter("decrement"))),
+        ("MapWrite", write(conditional(&map()))),
+        ("SetWrite", write(conditional(&set()))),
+        ("IncrementWrite", write(conditional(&counter("increment")))),
+        ("DecrementWrite", write(conditional(&counter("decrement")))),
         ("DeleteWrite", write(all(json!({ "delete": { "type": "boolean", "const": true } })))),
     ];
     let batch = |name: &str, item: &str, example: Json| {

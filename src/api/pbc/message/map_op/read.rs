@@ -100,14 +100,17 @@ impl Reader {
 
 fn field_name(element: &Bytes, field: FieldParts<'_>) -> Result<FieldName, MapOpDefect> {
     let (name, wire_type) = name_and_type(element, field)?;
-    let kind = match wire_type {
+    Ok(FieldName { name, kind: field_kind(wire_type) })
+}
+
+pub(crate) fn field_kind(wire_type: MapFieldType) -> FieldKind {
+    match wire_type {
         MapFieldType::Counter => FieldKind::Counter,
         MapFieldType::Set => FieldKind::Set,
         MapFieldType::Register => FieldKind::Register,
         MapFieldType::Flag => FieldKind::Flag,
         MapFieldType::Map => FieldKind::Map,
-    };
-    Ok(FieldName { name, kind })
+    }
 }
 
 #[inline]

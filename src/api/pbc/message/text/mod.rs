@@ -16,7 +16,7 @@ use thiserror::Error;
 use self::schema::descriptor;
 use self::utf8::unescape_utf8;
 use super::code::Code;
-use super::generated::DtUpdateReq;
+use super::generated::extended::DtUpdateReq;
 use super::map_op::{MapOp, MapOpLayout, MapOpLayoutOption, MapOpOptions};
 
 pub(crate) use self::describe::{describe, describe_codes};
@@ -88,7 +88,8 @@ fn shown_layout(code: Code, payload: &Bytes) -> Option<MapOpLayout> {
 }
 
 fn map_op(code: Code, payload: &Bytes) -> Option<MapOp> {
-    (code == Code::DtUpdateReq).then(|| DtUpdateReq::decode(payload.clone()).ok()?.op?.map_op)?
+    let request = (code == Code::DtUpdateReq).then(|| DtUpdateReq::decode(payload.clone()).ok())??;
+    request.op.or(request.conditional_op)?.map_op
 }
 
 #[cfg(test)]

@@ -67,8 +67,9 @@ pub(super) async fn increment(
 ) -> Result<Option<i64>, Refusal> {
     let bucket = datatype::bucket(&service.engine, &name.bucket)?;
     let value = datatype::increment(&service.engine, name, &bucket, amount, options, return_value, receipt).await;
-    value.map_err(|error| match error {
+    let value = value.map_err(|error| match error {
         EngineError::MustAllowMult => Refusal::CounterWithoutSiblings,
         other => other.into(),
-    })
+    })?;
+    Ok(value?)
 }

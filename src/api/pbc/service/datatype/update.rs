@@ -4,14 +4,15 @@
 use super::counter::increment;
 use super::operation::{LayoutHints, operation};
 use super::{refusal, untyped};
-use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::generated::DtUpdateResp;
 use crate::api::pbc::message::generated::extended::DtUpdateReq;
 use crate::api::pbc::message::value::{EncodedReply, ValueReply};
+use crate::api::pbc::message::{Reply, condition};
 use crate::api::pbc::service::fields::{quorum, timeout};
 use crate::api::pbc::service::refusal::{Defect, Refusal};
 use crate::api::pbc::service::{ClientState, Service};
 use crate::api::riak::{ReplyValue, datatype};
+use crate::domain::datatype::DataType;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::{EngineError, Guarantees, Update, UpdateOutcome, WriteOptions, name_to_write};
@@ -29,8 +30,15 @@ pub(in crate::api::pbc::service) async fn update(
     };
     let has_key = request.key.is_some();
     let idempotency_key = IdempotencyKey::of_request(request.idempotency_key.take(), has_key)?;
-    let guarantees = Guarantees { idempotency_key, ..Guarantees::default() };
+    let mut guarantees = Guarantees { idempotency_key, ..Guarantees::default() };
+    if request.conditional_op.is_some() {
+        if request.op.is_some() {
+            return Err(Refusal::Condition("an update cannot have both op and conditional_op".to_owned()));
+        }
+        request.op = request.conditional_op.take();
+    }
     if bucket_name.is_default_type() {
+        guarantees.conditions = condition::decode(std::mem::take(&mut request.require), DataType::Counter)?;
         return Box::pin(update_legacy_counter(service, bucket_name, *request, &guarantees, receipt)).await;
     }
 
@@ -39,6 +47,7 @@ pub(in crate::api::pbc::service) async fn update(
     let hints = LayoutHints { declares_released: request.released_layout(), has_context: request.context.is_some() };
     let operation = operation(service, state, request.op, hints)?;
     let data_type = bucket.data_type().map_err(refused_in(&bucket_name))?;
+    guarantees.conditions = condition::decode(request.require, data_type)?;
     let name = name_to_write(bucket_name, request.key)?;
 
     let update = Update { operation, context: request.context, options };
@@ -48,8 +57,7 @@ pub(in crate::api::pbc::service) async fn update(
     let context = match outcome.map_err(refused_in(&name.bucket))? {
         UpdateOutcome::Applied => None,
         UpdateOutcome::AppliedAndRead(seen) => datatype::context(&name, data_type, &seen, request.include_context),
-        // This does not occur, because `guarantees` has no preconditions.
-        UpdateOutcome::Unmet(_) => return Err(Refusal::Stale),
+        UpdateOutcome::Unmet(unmet) => return Err(unmet.into()),
     };
 
     let reply = DtUpdateResp { key: (!has_key).then_some(name.key), context, ..DtUpdateResp::default() };
@@ -90,6 +98,7 @@ fn write_options(request: &DtUpdateReq) -> WriteOptions {
 /// Converts an engine error into the refusal that Riak gives for an update in this bucket.
 fn refused_in(bucket: &BucketName) -> impl FnOnce(EngineError) -> Refusal {
     |error| match error {
+        EngineError::ConsistentUnavailable => Refusal::Condition(error.to_string()),
         EngineError::NoDataType => Refusal::UpdateWithoutDataType,
         other => refusal(other, &bucket.bucket_type),
     }

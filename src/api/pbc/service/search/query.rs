@@ -14,6 +14,7 @@ use crate::api::pbc::service::fields::required;
 use crate::api::pbc::service::refusal::{Refusal, SearchTask};
 use crate::search::Output;
 use crate::search::solr::answer::StoredField;
+use crate::search::solr::request::Dialect;
 use crate::search::solr::value::{Scalar, print_float};
 use crate::search::solr::{Answer, QueryError, request};
 use crate::support::receipt::Receipt;
@@ -28,7 +29,8 @@ pub(in crate::api::pbc::service) async fn query(
         return Err(Refusal::MissingQuery);
     }
     let index = required(request.index.clone());
-    let answered = async { search.query(&index, &parameters(request)?, reply_bytes_max, receipt, write).await };
+    let answered =
+        async { search.query(&index, &parameters(request)?, Dialect::Solr, reply_bytes_max, receipt, write).await };
     let (payload, ()) = answered.await.map_err(|error| SearchTask::Query.failed(&index, error))?;
     Ok(query_reply(payload))
 }

@@ -13,6 +13,7 @@ use crate::api::http::riak::decide::Resource;
 use crate::api::http::riak::error::{Refusal, search_status};
 use crate::api::http::riak::negotiate::{Chosen, Offer};
 use crate::api::riak::search::error_text;
+use crate::search::solr::request::Dialect;
 use crate::search::solr::response::Response as SolrResponse;
 use crate::search::solr::{Answer, QueryError, request};
 use crate::search::{Output, Search, SearchError};
@@ -46,8 +47,14 @@ impl Resource for Query {
             let response = SolrResponse::new(&echoed, began.elapsed());
             response.write_answer(answer, out).map(|()| response.media_type())
         };
-        let answered =
-            self.search.query(&self.index, &parameters, ask.api.service.reply_size_bytes_max, ask.receipt, word);
+        let answered = self.search.query(
+            &self.index,
+            &parameters,
+            Dialect::Solr,
+            ask.api.service.reply_size_bytes_max,
+            ask.receipt,
+            word,
+        );
         let (body, media_type) = answered.await.map_err(|error| refusal(error, &parameters))?;
         Ok(response::with_body(StatusCode::OK, media_type, Bytes::from(body)))
     }

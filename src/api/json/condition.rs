@@ -1,0 +1,65 @@
+//! Parses `require`, the list of conditions in an update.
+
+use super::error::{Fault, OperationError};
+use super::operation::take_member;
+use super::shape::{self, Mismatch};
+use super::{Dialect, field, literal};
+use crate::domain::cell::{FieldKind, FieldName, Path};
+use crate::domain::datatype::DataType;
+use crate::domain::datatype::condition::{Condition, Conditions, Predicate};
+use crate::support::erlang::Term;
+use crate::support::erlang::json::Object;
+
+const PREDICATES: &str = "exactly one of equals, at_least, at_most, contains, lacks and exists";
+
+/// Removes `require` from a request body, and parses it.
+pub(crate) fn take(body: &mut Term, data_type: DataType) -> Result<Conditions, OperationError> {
+    let Some(list) = take_member(body, "require") else { return Ok(Conditions::default()) };
+    let conditions =
+        shape::list(&list, condition).map_err(|error| Fault::ConditionShape(error.within(b"require").to_string()))?;
+    Ok(Conditions::new(conditions, data_type).map_err(Fault::Condition)?)
+}
+
+fn condition(term: &Term) -> Result<Condition, Mismatch> {
+    let wrong_count = || Mismatch::from(format!("must have {PREDICATES}, and may have one `field`"));
+    let (mut field, mut test) = (None, None);
+    for (name, value) in Object::of(term).ok_or("must be a JSON object")?.members() {
+        let slot = if name == b"field" { &mut field } else { &mut test };
+        if slot.replace((name, value)).is_some() {
+            return Err(wrong_count());
+        }
+    }
+    let path = field.map_or(Ok(Path::root()), |(name, value)| path(value).map_err(|error| error.within(name)))?;
+    let (name, operand) = test.ok_or_else(wrong_count)?;
+    let predicate = predicate(&path, name, operand).map_err(|error| error.within(name))?;
+    Ok(Condition { path, predicate })
+}
+
+fn path(term: &Term) -> Result<Path, Mismatch> {
+    match term {
+        Term::List(_) => shape::list(term, field_name).map(Path::from),
+        _ => field_name(term).map(|name| Path::root().child(name)),
+    }
+}
+
+fn field_name(term: &Term) -> Result<FieldName, Mismatch> {
+    field::parse(term.as_binary().ok_or("must be a field name")?, Dialect::Extended)
+        .map_err(|error| format!("is not a valid field name: {}", error.fault).into())
+}
+
+fn predicate(path: &Path, name: &[u8], operand: &Term) -> Result<Predicate, Mismatch> {
+    Ok(match name {
+        b"equals" => match path.fields().last().map(|field| field.kind) {
+            None | Some(FieldKind::Counter) => Predicate::CounterEquals(literal::counter(operand)?),
+            Some(FieldKind::Register) => Predicate::RegisterEquals(literal::scalar(operand)?),
+            Some(FieldKind::Flag) => Predicate::FlagEquals(shape::boolean(operand)?),
+            Some(FieldKind::Set | FieldKind::Map) => return Err("requires a counter, a register or a flag".into()),
+        },
+        b"at_least" => Predicate::AtLeast(literal::counter(operand)?),
+        b"at_most" => Predicate::AtMost(literal::counter(operand)?),
+        b"contains" => Predicate::Contains(literal::scalar(operand)?),
+        b"lacks" => Predicate::Lacks(literal::scalar(operand)?),
+        b"exists" => Predicate::Exists(shape::boolean(operand)?),
+        _ => return Err(format!("is unknown: a condition has {PREDICATES}").into()),
+    })
+}

@@ -1,0 +1,189 @@
+//! Conditions on the value of a data type, which must hold before an update is applied.
+
+use std::fmt;
+
+use bytes::Bytes;
+use thiserror::Error;
+
+use super::DataType;
+use super::value::Kind;
+use crate::domain::cell::{CellKey, CounterShare, Element, FieldKind, Path, Payload};
+use crate::domain::key::quoted;
+use crate::domain::part::DEPTH_MAX;
+use crate::domain::selection::{LiveCells, Selection};
+
+pub(crate) const CONDITIONS_MAX: usize = 100;
+/// The limit on the field names and operands of all conditions in an update.
+const CONDITIONS_BYTES_MAX: usize = 1024 * 1024;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Condition {
+    /// The root path selects the object itself.
+    pub(crate) path: Path,
+    pub(crate) predicate: Predicate,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Predicate {
+    CounterEquals(i64),
+    RegisterEquals(Bytes),
+    FlagEquals(bool),
+    AtLeast(i64),
+    AtMost(i64),
+    Contains(Bytes),
+    Lacks(Bytes),
+    Exists(bool),
+}
+
+/// Why a list of conditions cannot be evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub(crate) enum ConditionError {
+    #[error("invalid condition require[{index}]: {reason}")]
+    Invalid { index: usize, reason: &'static str },
+    #[error("an update is limited to {CONDITIONS_MAX} conditions, with {CONDITIONS_BYTES_MAX} bytes in total")]
+    OverLimit,
+}
+
+/// A condition that does not hold, and its position in the request.
+#[derive(Debug, Error)]
+#[error("precondition failed: require[{index}] is not met: {condition}")]
+pub(crate) struct FailedCondition {
+    pub(crate) index: usize,
+    condition: Condition,
+}
+
+/// Conditions that fit their data type and are within the limits.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Conditions(Vec<Condition>);
+
+impl Conditions {
+    pub(crate) fn new(conditions: Vec<Condition>, data_type: DataType) -> Result<Self, ConditionError> {
+        let size_bytes: usize = conditions.iter().map(Condition::size_bytes).sum();
+        if conditions.len() > CONDITIONS_MAX || size_bytes > CONDITIONS_BYTES_MAX {
+            return Err(ConditionError::OverLimit);
+        }
+        for (index, condition) in conditions.iter().enumerate() {
+            condition.validate(data_type).map_err(|reason| ConditionError::Invalid { index, reason })?;
+        }
+        Ok(Self(conditions))
+    }
+
+    pub(crate) fn all(&self) -> &[Condition] {
+        &self.0
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds the cells that [`check`](Self::check) needs.
+    pub(crate) fn plan(&self, selections: &mut Vec<Selection>) {
+        for condition in &self.0 {
+            selections.push(Selection::Key(condition.key()));
+            if matches!(&condition.predicate, Predicate::RegisterEquals(value) if value.is_empty()) {
+                selections.push(Selection::Key(condition.presence()));
+            }
+        }
+    }
+
+    /// Fails with the first condition that does not hold.
+    pub(crate) fn check(&self, seen: &LiveCells) -> Result<(), FailedCondition> {
+        match self.0.iter().enumerate().find(|(_, condition)| !condition.holds(seen)) {
+            Some((index, condition)) => Err(FailedCondition { index, condition: condition.clone() }),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Condition {
+    fn validate(&self, data_type: DataType) -> Result<(), &'static str> {
+        if self.path.fields().len() > DEPTH_MAX {
+            return Err("the field is nested too deeply");
+        }
+        let mut kind = Kind::Root(data_type);
+        for field in self.path.fields() {
+            if !kind.is_map() {
+                return Err("only a map has fields");
+            }
+            kind = Kind::Field(field.kind);
+        }
+        let (fits, reason) = match self.predicate {
+            Predicate::CounterEquals(_) | Predicate::AtLeast(_) | Predicate::AtMost(_) => (
+                matches!(kind, Kind::Root(DataType::Counter) | Kind::Field(FieldKind::Counter)),
+                "only a counter can be compared with a number",
+            ),
+            Predicate::RegisterEquals(_) => (kind == Kind::Field(FieldKind::Register), "the field must be a register"),
+            Predicate::FlagEquals(_) => (kind == Kind::Field(FieldKind::Flag), "the field must be a flag"),
+            Predicate::Contains(_) | Predicate::Lacks(_) => (kind.is_set(), "`contains` and `lacks` require a set"),
+            Predicate::Exists(_) => return Ok(()),
+        };
+        if fits { Ok(()) } else { Err(reason) }
+    }
+
+    fn size_bytes(&self) -> usize {
+        let operand_bytes = match &self.predicate {
+            Predicate::RegisterEquals(bytes) | Predicate::Contains(bytes) | Predicate::Lacks(bytes) => bytes.len(),
+            _ => 0,
+        };
+        operand_bytes + self.path.fields().iter().map(|field| field.name.len()).sum::<usize>()
+    }
+
+    fn key(&self) -> CellKey {
+        let element = match &self.predicate {
+            Predicate::CounterEquals(_) | Predicate::AtLeast(_) | Predicate::AtMost(_) => Element::Counter,
+            Predicate::RegisterEquals(_) => Element::Register,
+            Predicate::FlagEquals(_) => Element::Flag,
+            Predicate::Contains(member) | Predicate::Lacks(member) => Element::Member(member.clone()),
+            Predicate::Exists(_) => Element::Presence,
+        };
+        CellKey { path: self.path.clone(), element }
+    }
+
+    fn presence(&self) -> CellKey {
+        CellKey { path: self.path.clone(), element: Element::Presence }
+    }
+
+    fn holds(&self, seen: &LiveCells) -> bool {
+        let cells = seen.at(&self.key());
+        let (mut counter, mut register) = (CounterShare::default(), None);
+        for cell in cells {
+            match &cell.payload {
+                Payload::Counter(share) => counter = counter.and(*share),
+                Payload::Register(value) => register = register.max(Some(value)),
+                _ => {}
+            }
+        }
+        match &self.predicate {
+            Predicate::CounterEquals(number) => counter.value() == i128::from(*number),
+            Predicate::AtLeast(number) => counter.value() >= i128::from(*number),
+            Predicate::AtMost(number) => counter.value() <= i128::from(*number),
+            Predicate::RegisterEquals(expected) => match register {
+                Some(register) => register.value.as_ref() == Some(expected),
+                // A register that was added but never assigned is read as empty.
+                None => expected.is_empty() && !seen.at(&self.presence()).is_empty(),
+            },
+            Predicate::FlagEquals(true) | Predicate::Exists(true) | Predicate::Contains(_) => !cells.is_empty(),
+            Predicate::FlagEquals(false) | Predicate::Exists(false) | Predicate::Lacks(_) => cells.is_empty(),
+        }
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (depth, field) in (1..).zip(self.path.fields()) {
+            let separator = if depth < self.path.fields().len() { '.' } else { ' ' };
+            let kind = format!("{:?}", field.kind).to_lowercase();
+            write!(out, "{}_{kind}{separator}", quoted(&field.name))?;
+        }
+        match &self.predicate {
+            Predicate::CounterEquals(number) => write!(out, "equals {number}"),
+            Predicate::RegisterEquals(value) => write!(out, "equals `{}`", quoted(value)),
+            Predicate::FlagEquals(is_enabled) => write!(out, "equals {is_enabled}"),
+            Predicate::AtLeast(number) => write!(out, "at_least {number}"),
+            Predicate::AtMost(number) => write!(out, "at_most {number}"),
+            Predicate::Contains(member) => write!(out, "contains `{}`", quoted(member)),
+            Predicate::Lacks(member) => write!(out, "lacks `{}`", quoted(member)),
+            Predicate::Exists(exists) => write!(out, "exists {exists}"),
+        }
+    }
+}
