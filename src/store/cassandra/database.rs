@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 
+use super::topology::Topology;
 use crate::domain::dot::{ActorId, Time};
 use crate::support::receipt::StoreError;
 
@@ -335,6 +336,12 @@ pub trait Database: Send + Sync + 'static {
     /// The number of replicas that a partition has in this datacenter, if it is known.
     fn replicas<'a>(&'a self, _partition: &'a Partition) -> Answer<'a, Option<u32>> {
         Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// The operations across datacenters, if several datacenters accept writes independently.
+    #[doc(hidden)]
+    fn topology(&self) -> Option<&dyn Topology> {
+        None
     }
 
     /// A number that identifies the database.

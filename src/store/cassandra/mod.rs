@@ -63,6 +63,8 @@ pub mod setup;
 pub mod slots;
 mod snapshot;
 pub mod statements;
+#[doc(hidden)]
+pub mod topology;
 mod write_order;
 mod writes;
 
