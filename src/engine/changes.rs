@@ -125,7 +125,7 @@ impl Engine {
     /// The history that its tokens have, and its retention.
     fn feed_of(&self, bucket: &BucketName) -> Option<(u64, Duration)> {
         let feed = self.inner.buckets.feeds().of(bucket)?;
-        Some((xxh3_64_with_seed(&encode_bucket(bucket), feed.epoch ^ self.inner.buckets.history()), feed.retention))
+        Some((xxh3_64_with_seed(&encode_bucket(bucket), feed.epoch ^ self.inner.feed_history()), feed.retention))
     }
 
     fn is_replaced(&self) -> bool {
@@ -245,6 +245,12 @@ impl ChangeFeed {
         let (history, retention) =
             self.engine.feed_of(&self.bucket).ok_or(FeedError::Gone("the bucket's change feed is now disabled"))?;
         let age_max_ms = inner.age_max_in(&self.bucket).map_or(u64::MAX, |age| age.as_millis() as u64);
+        if history != self.token.history && self.engine.datacenters().is_some() {
+            return Err(FeedError::Gone(
+                "the token is from another bucket or datacenter, or was invalidated when the datacenters were \
+                 resynchronized, the store was restored or the feed was disabled",
+            ));
+        }
         if history != self.token.history {
             return Err(FeedError::Gone(
                 "the token is from another bucket or store, or was invalidated when the store was restored or \

@@ -38,6 +38,7 @@ impl Engine {
         if !self.is_shared() {
             return Ok(false);
         }
+        self.inner.consult_datacenters(name).await?;
         let seen = self.inner.store.inspect(name, self.inner.majority_of(props), receipt).await?.values;
         Ok(condition.check(context, &self.inner.unexpired(props, seen).cells, props).is_err())
     }

@@ -10,6 +10,7 @@ mod changes;
 mod clock;
 mod conditions;
 mod consistent;
+mod datacenters;
 mod datatypes;
 mod error;
 mod expiry;
@@ -432,6 +433,7 @@ impl Inner {
 
     /// Removes the tombstones of an object, if they are still those that the context names.
     async fn reap(self: Arc<Self>, name: ObjectName, context: CausalContext) -> Result<(), EngineError> {
+        self.consult_datacenters(&name).await?;
         let _permit = self.uncounted_permit(&name, 0, self.options.request_timeout_default).await?;
         let Some(props) = self.buckets.props(&name.bucket) else { return Ok(()) };
         let demand = self.majority_of(&props);

@@ -73,7 +73,10 @@ impl ObjectView {
         let mut dots = values().map(|(dot, _)| dot);
         let tag = if values().count() > 1 {
             let context = dots.collect::<CausalContext>().encode(ObjectIdentity::of(name));
-            Some(base62::encode(Md5::digest(context).into()).into())
+            // A reader whose context omits a sibling may also lack an earlier sibling of the same actor.
+            let is_whole = self.siblings.iter().all(|(dot, _)| self.context.covers(*dot));
+            let hash = Md5::new_with_prefix(context).chain_update(if is_whole { "" } else { "partial" });
+            Some(base62::encode(hash.finalize().into()).into())
         } else {
             dots.next().map(Dot::vtag)
         };
@@ -130,6 +133,9 @@ impl Engine {
         let options = if props.is_consistent() { consistent::read(options) } else { options };
         options.check(&props)?;
         let demand = inner.demand(options.level(&props), options.timeout);
+        if props.is_consistent() {
+            inner.consult_datacenters(name).await?;
+        }
         let seen = inner.read_values(name, demand, receipt).await;
         let seen = inner.unexpired(&props, seen.map_err(|error| options.failure(&props, error))?);
         options.check_confirmed(&props, &seen.cells)?;
@@ -155,6 +161,9 @@ impl Engine {
     ) -> Result<ObjectView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
         let demand = self.inner.majority_of(&props);
+        if props.is_consistent() {
+            self.inner.consult_datacenters(name).await?;
+        }
         let seen = self.inner.read_values(name, demand, receipt).await?;
         self.view(name, &props, self.inner.unexpired(&props, seen), sink, demand, receipt).await
     }
@@ -497,7 +506,11 @@ impl Engine {
         cells: &LiveCells,
         context: CausalContext,
     ) -> ObjectView {
-        let typed = last_update(&cells.data_type_clock())
+        let clock = cells.data_type_clock();
+        // A reader that may lack an earlier update from another datacenter must not get the tag of the whole value.
+        let may_lack_updates = !context.covers_all(&clock) && self.datacenters().is_some();
+        let typed = last_update(&clock)
+            .map(|dot| if may_lack_updates { Dot { actor: ActorId(!dot.actor.0), ..dot } } else { dot })
             .map(|dot| TypedContent { dot, data_type: props.data_type_in(&name.bucket).unwrap_or(DataType::Counter) });
         let mut shown = object::shown(cells, props);
         if props.is_consistent() || (typed.is_some() && !self.inner.store.has_eager_tombstones()) {

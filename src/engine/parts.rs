@@ -101,10 +101,8 @@ impl Engine {
             }
             // Where several servers write, only the pages tell that the last update is complete.
             if let (Some(typed), []) = (view.typed, &view.siblings[..]) {
-                return Ok(ObjectView {
-                    context: send_value(typed.data_type, pages, sink, &mut receipt.memory).await?,
-                    ..view
-                });
+                let context = send_value(typed.data_type, pages, sink, &mut receipt.memory).await?;
+                return Ok(self.view_of(name, &props, &values, context));
             }
             receipt.memory.release();
         }

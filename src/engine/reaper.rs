@@ -18,7 +18,7 @@ use super::removers::Removers;
 use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::pacing::RemovalPacer;
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Cause, StoreError};
 use crate::support::telemetry::task;
 
 /// The number of objects whose tombstones are removed at the same time.
@@ -29,6 +29,9 @@ const WAITING_BYTES: usize = 512;
 
 /// The shortest pause between two searches.
 const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The pause after removals that must wait for an unreachable datacenter.
+const POSTPONED_PAUSE: Duration = Duration::from_secs(1);
 
 /// Removes the tombstones of the objects that it is given. All wait equally long.
 #[derive(Clone)]
@@ -269,8 +272,13 @@ where
     async fn remove_together(&self, due: &[(ObjectName, CausalContext)], pacer: &mut RemovalPacer) {
         let removals = due.iter().cloned().map(|(name, context)| (self.remove)(name, context));
         let removals: Vec<_> = removals.map(|removal| task::spawn("the removal of a tombstone", removal)).collect();
-        for error in join_all(removals).await.into_iter().flatten().filter_map(Result::err) {
+        let mut is_postponed = false;
+        for ((name, context), removed) in due.iter().zip(join_all(removals).await) {
+            let Ok(Err(error)) = removed else { continue };
             match error {
+                EngineError::Store(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                    is_postponed |= !self.waiting.has(name) && self.waiting.add(name, context.clone());
+                }
                 EngineError::Timeout => self.waiting.missed.notify_one(),
                 EngineError::Store(error) if error.is_disk_full() => self.waiting.missed.notify_one(),
                 // The next start finds the tombstone.
@@ -279,6 +287,9 @@ where
             }
         }
         self.removers.rest(pacer, due.len(), 0).await;
+        if is_postponed {
+            sleep(POSTPONED_PAUSE).await;
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use super::fence::{Entered, Fence};
 use super::maps::MapDelta;
 use super::used_keys::UsedKeys;
 use crate::domain::cell::Cell;
+use crate::domain::dot::Time;
 use crate::domain::idempotency::UsedKey;
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
@@ -26,10 +27,13 @@ pub(crate) struct Abilities<'a> {
     pub(crate) used_keys: Option<&'a dyn UsedKeys>,
     pub(crate) change_log: Option<&'a dyn ChangeLog>,
     pub(crate) disk: Option<&'a dyn Disk>,
+    pub(crate) datacenters: Option<&'a dyn OtherDatacenters>,
     /// Only the store of a server with an archive has one.
     pub(crate) fence: Option<&'a Arc<Fence>>,
     /// Whether other servers write too, and the condition of a write does not exclude theirs.
     pub(crate) has_local_conditions: bool,
+    /// Whether servers write in another datacenter although only one may. `None` if the store has no datacenters.
+    pub(crate) has_datacenter_conflict: Option<bool>,
 }
 
 impl<'a> Abilities<'a> {
@@ -59,6 +63,45 @@ impl<'a> Abilities<'a> {
 pub(crate) trait Disk: Sync {
     /// Whether others may write so many bytes there.
     fn can_spare(&self, bytes: u64) -> bool;
+}
+
+/// Has replicas in other datacenters that accept writes independently. A read may lack their writes.
+pub(crate) trait OtherDatacenters: Sync {
+    /// Afterwards, reads of [the object's values](crate::domain::selection::Selection::values) include every write that
+    /// any datacenter acknowledged before this call.
+    ///
+    /// # Errors
+    /// When a datacenter is unreachable.
+    fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()>;
+
+    /// The time up to which reads of an object include the acknowledged writes of all datacenters.
+    fn complete_until(&self, name: &ObjectName) -> Time;
+
+    /// A number that differs between datacenters, and changes when writes have arrived without feed entries.
+    fn feed_history(&self) -> u64;
+
+    fn status(&self) -> DatacenterStatus;
+}
+
+/// How far this datacenter has caught up with the writes of the others.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DatacenterStatus {
+    pub(crate) others: Vec<String>,
+    pub(crate) unreachable: Vec<String>,
+    /// All acknowledged writes up to this time have arrived, and have their feed entries.
+    pub(crate) complete_until: Option<Time>,
+    pub(crate) lag: Duration,
+    pub(crate) scan: Option<Scan>,
+    /// Whether a datacenter is unreachable, a scan is needed, or the lag is well above normal.
+    pub(crate) is_behind: bool,
+}
+
+/// The state of a comparison of all objects between the datacenters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scan {
+    /// A server that does not record its writes for other datacenters still has a lease.
+    WaitsForUpgrade,
+    Running,
 }
 
 /// Fills a new store before it is opened. This is fastest for what comes in the store's own order.

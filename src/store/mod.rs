@@ -53,6 +53,7 @@ mod abilities;
 mod backoff;
 pub mod cassandra;
 pub(crate) mod change_log;
+mod datacenter_report;
 pub mod embedded;
 mod encoding;
 mod fence;
@@ -91,7 +92,9 @@ use crate::support::budget::Allowance;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::measure::Measure;
 
-pub(crate) use self::abilities::{Abilities, Ages, BulkLoad, Disk, Recovery, ResolveRace, SharedRecords};
+pub(crate) use self::abilities::{
+    Abilities, Ages, BulkLoad, DatacenterStatus, Disk, OtherDatacenters, Recovery, ResolveRace, Scan, SharedRecords,
+};
 pub(crate) use self::backoff::Backoff;
 pub(crate) use self::fence::Fence;
 pub use self::grant::Grant;

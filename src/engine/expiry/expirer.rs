@@ -16,7 +16,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::engine::{DeleteMode, EngineError, Inner};
 use crate::store::pacing::RemovalPacer;
-use crate::support::receipt::{FailureKind, Receipt, StoreError};
+use crate::support::receipt::{Cause, FailureKind, Receipt, StoreError};
 use crate::support::telemetry::task;
 
 /// An object stays this long after it has expired. Another server may have begun to renew it in its last moment, and
@@ -231,6 +231,11 @@ async fn sweep(inner: &Inner, name: &ObjectName) -> Result<bool, EngineError> {
     let Some(before) = age_max() else { return Ok(false) };
     if inner.is_younger(name, before, &mut Receipt::default()).await? {
         return Ok(false);
+    }
+    match inner.consult_datacenters(name).await {
+        // The unreachable datacenter may have renewed the object. A later search decides.
+        Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => return Ok(false),
+        consulted => consulted?,
     }
     let demand = inner.majority_in(&name.bucket);
     let _permit = inner.uncounted_permit(name, 0, demand.timeout).await?;

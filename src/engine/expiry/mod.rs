@@ -10,12 +10,13 @@ use std::time::Duration;
 use super::clock::{WallClock, wall_clock};
 use super::{Engine, EngineError, Inner, ObjectPermit};
 use crate::domain::delta::Delta;
+use crate::domain::dot::Time;
 use crate::domain::expiry;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{Demand, Seen};
-use crate::support::receipt::Receipt;
+use crate::support::receipt::{Cause, Receipt};
 
 /// How an engine lets objects expire. By default, only the properties of a bucket make them.
 #[derive(Clone)]
@@ -90,6 +91,7 @@ impl Inner {
         age_max: Duration,
         demand: Demand,
     ) -> Result<(), EngineError> {
+        let is_conditional = demand.is_conditional;
         // What is removed depends on what was read, so both must meet.
         let demand = Demand { level: demand.level.at_least_majority(), is_conditional: false, ..demand };
         // Where an age costs less than the object, it comes first.
@@ -99,8 +101,34 @@ impl Inner {
                 return Ok(());
             }
         }
+        let known_until = self.store.abilities().datacenters.map(|datacenters| datacenters.complete_until(name));
+        if self.remove_if_certain(name, age_max, known_until, demand).await? {
+            return Ok(());
+        }
+        match self.consult_datacenters(name).await {
+            Ok(()) => self.remove_if_certain(name, age_max, None, demand).await.map(drop),
+            // The unreachable datacenter may have renewed the object, so it stays.
+            Err(error) if !is_conditional && Cause::of(&error) == Some(Cause::DatacenterUnreachable) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Removes an expired object. Returns `false` instead if a write after `known_until` could have renewed it.
+    async fn remove_if_certain(
+        &self,
+        name: &ObjectName,
+        age_max: Duration,
+        known_until: Option<Time>,
+        demand: Demand,
+    ) -> Result<bool, EngineError> {
+        let mut is_certain = true;
         let resolve = |seen: LiveCells| {
             if !expiry::has_expired(&seen, age_max, self.clock.wall()) {
+                return Ok(None);
+            }
+            is_certain =
+                known_until.is_none_or(|time| expiry::has_expired(&seen, age_max, Duration::from_micros(time.0)));
+            if !is_certain {
                 return Ok(None);
             }
             Ok(Some(Delta { dot: self.clock.draw()?, puts: Vec::new(), floors: expiry::floors_over(&seen) }))
@@ -109,6 +137,6 @@ impl Inner {
         if self.update(name, Selection::values(), demand, &mut Receipt::default(), resolve).await? {
             self.objects_expired.fetch_add(1, Ordering::Relaxed);
         }
-        Ok(())
+        Ok(is_certain)
     }
 }

@@ -94,6 +94,12 @@ impl SharedLog {
         try_join_all(entries.iter().map(|entry| self.append_one(entry, time, effort))).await.map(drop)
     }
 
+    /// Writes new entries for an earlier write, which readers may have passed before it became visible.
+    pub(super) async fn append_now(&self, name: &ObjectName, feeds: InFeeds) -> Result<(), StoreError> {
+        let effort = self.requests().quorum_within(self.reader.bounds.write_deadline);
+        self.append(name, feeds, self.requests().clock.wall(), effort).await
+    }
+
     async fn append_one(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
         let id = bucket_id(&name.bucket);
         let mut mutations = vec![rows::put_entry(&id, &name.key, time)];

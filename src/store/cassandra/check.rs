@@ -187,7 +187,7 @@ impl Writer {
             return Ok(None);
         }
         let name = ObjectName { bucket: bucket.clone(), key: entries::key_of(row)? };
-        let siblings = self.reader.stored_siblings(&name, self.effort_to_check()).await?;
+        let siblings = self.reader.stored_siblings(&name, self.reader.everywhere(self.effort_to_check())?).await?;
         let has_value = entries::value_time(index, row, &siblings)?.is_some();
         Ok((!has_value).then(|| milestones::delete_row(row.key.clone(), time)))
     }

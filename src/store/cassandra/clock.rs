@@ -33,6 +33,11 @@ pub(super) fn later(time: Time, by: Duration) -> Time {
     Time(time.0.saturating_add(micros(by)))
 }
 
+/// The time before a duration.
+pub(super) fn earlier(time: Time, by: Duration) -> Time {
+    Time(time.0.saturating_sub(micros(by)))
+}
+
 /// The duration between two times. It is 0 if `to` is before `from`.
 pub(super) fn until(from: Time, to: Time) -> Duration {
     Duration::from_micros(to.0.saturating_sub(from.0))

@@ -5,10 +5,11 @@
 //! an actor's rows with a timestamp is a floor. So servers need no locks for objects, and no reads before most writes.
 //!
 //! - [`database`]: the interface to the database, which tests simulate
-//! - [`session`], [`statements`]: the database over the network, and its CQL statements
+//! - [`session`], `session_topology`, [`statements`]: the database over the network, and its CQL statements
 //! - `driver`: the driver's options, its choice of nodes, its errors, and lightweight transactions
 //! - `attempts`: what an error of the driver says about a request
 //! - [`schema`], [`setup`], `settings`: the tables, and the checks when a server starts
+//! - `remote_writers`: the check that only one datacenter writes, if the configuration says so
 //! - `rows`, `sections`, `long_names`: the encoding of cells and names in rows
 //! - `read_context`, `progress`: which context a reader gets
 //! - `write_order`, `lease`: the order of a server's writes, and its right to write as an actor
@@ -16,6 +17,7 @@
 //! - `levels`, `page_size`: how many replicas a request needs, and how many rows it asks for
 //! - `names`, `cleaner`, `entries`, `records`: keys and buckets, secondary indexes, bucket types
 //! - `change_log`, `change_rows`: change feeds
+//! - `datacenters`: several datacenters that accept writes independently
 //! - `idempotency`: idempotency keys
 //! - `record_checks`: when a change of bucket types or users holds at all servers
 //! - `recovery`: the removal of what a crashed server has left in lists of keys and indexes
@@ -35,6 +37,7 @@ mod clock_check;
 mod complete_writes;
 mod counters;
 pub mod database;
+mod datacenters;
 mod driver;
 mod entries;
 mod idempotency;
@@ -51,6 +54,7 @@ mod reads;
 mod record_checks;
 mod records;
 mod recovery;
+mod remote_writers;
 mod replaced_chunks;
 mod requests;
 mod reusable_rows;
@@ -58,6 +62,7 @@ mod rows;
 pub mod schema;
 mod sections;
 pub mod session;
+mod session_topology;
 mod settings;
 pub mod setup;
 pub mod slots;
@@ -80,6 +85,7 @@ use self::change_log::SharedLog;
 use self::claims::{Claim, Claims};
 use self::complete_writes::Known;
 use self::database::Database;
+use self::datacenters::{Datacenters, REQUIRED_READ_TIME};
 use self::entries::postings;
 use self::idempotency::key_table::{KeyTable, Reservation};
 use self::lease::{LeaseOptions, Leases};
@@ -105,7 +111,7 @@ use crate::store::{
     Abilities, Demand, Fence, Grant, Layout, ObjectState, OpenObject, Records, Resolve, Seen, Snapshot, Store,
     StoreBase, StoreFuture,
 };
-use crate::support::receipt::{Receipt, StoreError};
+use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 use crate::support::telemetry::task;
 use crate::support::telemetry::work::in_remote_store;
@@ -117,8 +123,6 @@ pub(crate) use self::settings::Behaviour;
 
 /// How often a server tries to get a lease when it starts.
 const STARTS_MAX: usize = 3;
-/// How long a server tries to give a bucket type its keyspace.
-const SETTLING_TIME: Duration = Duration::from_secs(10);
 
 /// The options of a store. All servers of a cluster need the same options, except the holder.
 #[derive(Clone, Copy, Debug)]
@@ -227,21 +231,30 @@ impl CassandraStore {
             precautions,
         };
         let (progress, writes_ended) = Progress::new();
+        let bounds = Bounds { write_deadline, clock_skew_max, precautions };
+        let requests =
+            Arc::new(Requests::new(database.clone(), clock.clone(), options.requests_max, write_deadline / 5));
+        let leases = Leases::new(database.clone(), clock.clone(), lease);
+        leases.check_clock().await.map_err(|error| error.told(true))?;
         let reader = Arc::new(Reader {
             progress,
-            leases: Leases::new(database.clone(), clock.clone(), lease),
+            leases,
+            datacenters: Box::pin(Datacenters::open(requests.clone(), bounds, options.known_objects_max)).await?,
             flights: Flights::new(options.turns),
             known: Known::new(options.known_objects_max),
-            bounds: Bounds { write_deadline, clock_skew_max, precautions },
-            requests: Requests::new(database.clone(), clock.clone(), options.requests_max, write_deadline / 5),
+            bounds,
+            requests,
         });
-        reader.leases.check_clock().await.map_err(|error| error.told(true))?;
         for attempt in 1.. {
             match reader.leases.keep(&reader.flights).await {
                 Ok(()) => break,
                 Err(error) if attempt < STARTS_MAX && error.may_pass() => {}
                 Err(error) => return Err(error.told(true)),
             }
+        }
+        if let Some(datacenters) = &reader.datacenters {
+            datacenters.start_journal().await?;
+            task::spawn("the datacenter monitor", datacenters::monitor(Arc::downgrade(&reader)));
         }
         let names = Names::new(
             reader.clone(),
@@ -342,9 +355,18 @@ impl CassandraStore {
 
     /// Claims the object if the write has a condition that must hold on all servers.
     async fn claim(&self, name: &ObjectName, demand: Demand) -> Result<Option<Claim>, StoreError> {
-        match demand.is_conditional && self.options.claims {
-            true => self.claims.claim(name, self.time_to_write(demand)).await.map(Some),
-            false => Ok(None),
+        if !demand.is_conditional || !self.options.claims {
+            return Ok(None);
+        }
+        let claiming = self.claims.claim(name, self.time_to_write(demand));
+        let Some(datacenters) = &self.reader.datacenters else { return claiming.await.map(Some) };
+        tokio::select! {
+            biased;
+            () = datacenters.until_unreachable() => Err(Cause::DatacenterUnreachable.error()),
+            claimed = claiming => claimed.map(Some).map_err(|error| match error {
+                StoreError::Unanswered { .. } => Cause::NotClaimed.error(),
+                error => error,
+            }),
         }
     }
 
@@ -361,8 +383,12 @@ impl CassandraStore {
         let effort = self.effort(name, demand).await?;
         let claim = self.claim(name, demand).await?;
         let flight = self.begin(name).await;
-        self.writer.doubts.settle(name, &self.reader.requests, effort).await?;
-        let found = in_remote_store(self.reader.find(name, &selections, false, effort)).await?;
+        self.writer.doubts.settle(name, &self.reader, effort).await?;
+        // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
+        let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some());
+        let reading = consulted.map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, REQUIRED_READ_TIME))?;
+        let found = in_remote_store(self.reader.find(name, &selections, false, reading)).await;
+        let found = if consulted.is_some() { found.map_err(datacenters::unreachable)? } else { found? };
         if claim.as_ref().is_some_and(|claim| !claim.lasts(self.write_deadline(true))) {
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
         }
@@ -500,7 +526,9 @@ impl StoreBase for CassandraStore {
             used_keys: Some(self),
             change_log: Some(&self.writer.changes),
             disk: None,
+            datacenters: self.reader.datacenters.is_some().then_some(self),
             has_local_conditions: !self.options.claims,
+            has_datacenter_conflict: Some(self.database().has_datacenter_conflict()),
         }
     }
 
@@ -527,8 +555,7 @@ impl Store for CassandraStore {
     }
 
     fn settle_type<'a>(&'a self, bucket_type: &'a Bytes, replicas: u32) -> StoreFuture<'a, ()> {
-        let settled = repeated(SETTLING_TIME, move || self.database().settle_type(bucket_type, replicas));
-        Box::pin(async move { settled.await.map_err(|error| error.told(false)) })
+        Box::pin(self.records.settle_type(bucket_type, replicas))
     }
 
     fn note_seen(&self, name: &ObjectName, context: &CausalContext) {

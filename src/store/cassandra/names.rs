@@ -16,6 +16,7 @@ use quick_cache::sync::Cache;
 
 use super::clock::later;
 use super::database::{Change, Mutation, Part, Partition, Row, RowKey, Slice, Table};
+use super::datacenters::{OPTIONAL_READ_TIME, REQUIRED_READ_TIME};
 use super::long_names::{beginning, cut_name, end, partition_of, place, shard_of};
 use super::milestones;
 use super::precautions::Precaution;
@@ -184,11 +185,33 @@ impl Names {
             _ => return Ok(exists && listed.is_named),
         };
         let mutation = Mutation { partition: self.partition(&name), changes: self.cleared(listed, &columns) };
-        if let Err(error) = self.reader.requests.write(&mutation, effort).await {
+        if self.is_same_everywhere(&name, listed, exists, effort).await.unwrap_or(false)
+            && let Err(error) = self.reader.requests.write(&mutation, effort).await
+        {
             // The next listing tries again.
             tracing::debug!(%error, "cannot remove a stale entry from a bucket's list of keys");
         }
         Ok(exists && listed.is_named)
+    }
+
+    /// Whether the other datacenters, if any, agree on the rows of a name and on whether its object exists.
+    async fn is_same_everywhere(
+        &self,
+        name: &ObjectName,
+        listed: &Listed,
+        exists: bool,
+        effort: Effort,
+    ) -> Result<bool, StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return Ok(true) };
+        let effort = datacenters.everywhere(effort, OPTIONAL_READ_TIME)?;
+        let has_same_rows = self.rows_of(name, effort).await?.iter().map(|it| &it.rows).eq([&listed.rows]);
+        Ok(has_same_rows && self.reader.exists(name, effort).await? == exists)
+    }
+
+    /// Whether the other datacenters, if any, agree that a bucket is empty.
+    async fn is_empty_everywhere(&self, bucket: &BucketName, effort: Effort) -> Result<bool, StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return Ok(true) };
+        Ok(self.keys(bucket, None, 1, datacenters.everywhere(effort, REQUIRED_READ_TIME)?).await?.is_empty())
     }
 
     /// Whether no server can still rely on a name with this time.
@@ -365,20 +388,21 @@ impl Names {
         // The name of the bucket was read before its keys. So if another server relied on an older name, its key would
         // be here by now.
         if self.keys(&name, None, 1, effort).await?.is_empty() {
-            self.clean_bucket(bucket_type, listed, effort).await;
+            self.clean_bucket(&name, listed, effort).await;
             return Ok(None);
         }
         Ok(Some(name.bucket))
     }
 
     /// Removes the name of an empty bucket, if no server relies on it.
-    async fn clean_bucket(&self, bucket_type: &Bytes, listed: &Listed, effort: Effort) {
+    async fn clean_bucket(&self, bucket: &BucketName, listed: &Listed, effort: Effort) {
         let wall = self.reader.requests.clock.wall();
         let mut times = listed.rows.iter().flat_map(|row| row.columns.iter().flatten()).map(|column| column.time);
-        if !times.all(|time| self.is_old(time, wall)) {
+        let is_old = times.all(|time| self.is_old(time, wall));
+        if !is_old || !self.is_empty_everywhere(bucket, effort).await.unwrap_or(false) {
             return;
         }
-        let mutation = Mutation { partition: buckets_of(bucket_type), changes: self.cleared(listed, &[WHOLE]) };
+        let mutation = Mutation { partition: buckets_of(&bucket.bucket_type), changes: self.cleared(listed, &[WHOLE]) };
         if let Err(error) = self.reader.requests.write(&mutation, effort).await {
             tracing::debug!(%error, "cannot remove an empty bucket from the bucket list");
         }

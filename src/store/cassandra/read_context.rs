@@ -122,6 +122,12 @@ impl Shown {
         self.last.get(&actor).map(|last| last.time)
     }
 
+    /// Which server stored an actor's last write, and when. For a restored or imported write, this is not its dot.
+    pub(super) fn last_write(&self, actor: ActorId) -> Option<Dot> {
+        let last = self.last.get(&actor)?;
+        Some(Dot { actor: last.ticket.map_or(actor, |ticket| ticket.actor), time: last.written })
+    }
+
     /// Decides which writes are fresh and which are complete. `at` is the state when the read began, and `before` is
     /// the result of the previous read.
     pub(super) fn judge(&self, at: &Beginning, before: Option<&Self>, bounds: Bounds) -> Judged {

@@ -7,15 +7,17 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::complete_writes::Known;
-use super::database::{Part, Partition, Slice};
+use super::database::{Consistency, Part, Partition, Slice};
+use super::datacenters::{Arrived, Datacenters};
 use super::lease::Leases;
 use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
 use super::progress::{self, Progress};
 use super::read_context::{Beginning, Bounds, Incomplete, Shown};
-use super::requests::{Effort, Merged, Requests, Stream};
+use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
+use super::topology::Replicas;
 use super::write_order::Flights;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;
@@ -34,11 +36,13 @@ const PAGE_ROWS: usize = 1_000;
 /// How many cells are looked up by one request.
 const PLACES_TOGETHER: usize = 100;
 /// The number of chunks in a page.
-const PAGE_CHUNKS: usize = 16;
+pub(super) const PAGE_CHUNKS: usize = 16;
 
 /// Reads objects.
 pub(super) struct Reader {
-    pub(super) requests: Requests,
+    pub(super) requests: Arc<Requests>,
+    /// Set if several datacenters accept writes independently.
+    pub(super) datacenters: Option<Datacenters>,
     pub(super) leases: Leases,
     pub(super) flights: Flights,
     pub(super) known: Known,
@@ -51,6 +55,7 @@ pub(super) struct Look {
     /// The state of this server when the last read began, and the writes that it has found complete.
     at: Beginning,
     shown: Shown,
+    arrived: Option<Arrived>,
     /// The presence of the root, and the plain values.
     pub(super) values: Vec<Cell>,
     /// The content of the data type, or `None` if it is larger than a page.
@@ -71,6 +76,8 @@ pub(super) struct Found {
     pub(super) cells: Vec<Cell>,
     /// `None` if they were not selected.
     pub(super) siblings: Option<Vec<StoredSibling>>,
+    /// The writes of other datacenters that had arrived before the read.
+    pub(super) arrived: Option<Arrived>,
 }
 
 /// What selections take of the content of an object.
@@ -108,6 +115,20 @@ struct ChunkReads {
 }
 
 impl Reader {
+    /// Extends reads to every datacenter that may have other writes. A removal must be based on such a read.
+    ///
+    /// # Errors
+    /// When a datacenter is known to be unreachable.
+    pub(super) fn everywhere(&self, effort: Effort) -> Result<Effort, StoreError> {
+        self.datacenters.as_ref().map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, READ_TIME))
+    }
+
+    /// Extends reads to all replicas, or to all local replicas while another datacenter is unreachable.
+    pub(super) fn all_replicas(&self, effort: Effort) -> Effort {
+        let is_cut_off = self.datacenters.as_ref().is_some_and(|datacenters| !datacenters.are_reachable());
+        Effort { consistency: Consistency::All, read_from: is_cut_off.then_some(Replicas::AllLocal), ..effort }
+    }
+
     /// Reads an object, again if necessary, and computes the context for the client. Without `memory` for
     /// large values, it leaves them out.
     pub(super) async fn look(
@@ -116,11 +137,12 @@ impl Reader {
         mut memory: Option<&mut Allowance>,
         effort: Effort,
     ) -> Result<Look, StoreError> {
-        let mut attempts = ChunkReads::default();
+        let (mut attempts, mut may_hasten) = (ChunkReads::default(), true);
         loop {
-            match self.look_once(name, memory.as_deref_mut(), &mut attempts, effort).await {
+            match self.look_once(name, memory.as_deref_mut(), &mut attempts, may_hasten, effort).await {
+                Ok(Some(look)) => return Ok(look),
+                Ok(None) => may_hasten = false,
                 Err(error) => self.check_retry(error, &attempts, effort)?,
-                looked => return looked,
             }
         }
     }
@@ -136,14 +158,17 @@ impl Reader {
         }
     }
 
+    /// Returns `None` if the read should be repeated, because more writes of other datacenters have just arrived.
     async fn look_once(
         &self,
         name: &ObjectName,
         memory: Option<&mut Allowance>,
         attempts: &mut ChunkReads,
+        may_hasten: bool,
         effort: Effort,
-    ) -> Result<Look, StoreError> {
+    ) -> Result<Option<Look>, StoreError> {
         let partition = rows::partition(name);
+        let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
         let mut before = None;
         let mut looks = 0;
         // The writes that earlier looks have found complete, or have waited for.
@@ -166,7 +191,7 @@ impl Reader {
                 }
             }
             let is_enough = judged.is_at_rest() || (!is_whole && judged.has_all_siblings(&shown));
-            let context = match &before {
+            let mut context = match &before {
                 _ if is_enough || !self.bounds.precautions.include(Precaution::SecondLook) => shown.context(&judged),
                 Some((shown_before, judged_before)) if looks == LOOKS_MAX => {
                     shown_before.context_by_later(judged_before, &shown, &judged)
@@ -178,6 +203,16 @@ impl Reader {
                     continue;
                 }
             };
+            if let Some((datacenters, arrived)) = self.datacenters.as_ref().zip(arrived.as_ref()) {
+                let limited = arrived.limit(&context, &shown);
+                if may_hasten
+                    && limited != context
+                    && Box::pin(datacenters.hasten(name, &context, arrived, effort)).await
+                {
+                    return Ok(None);
+                }
+                context = limited;
+            }
             self.known.learn(name, &context);
             // Later pages may lack rows that were counted here.
             at.known.join(&context);
@@ -194,7 +229,7 @@ impl Reader {
             }
             let content = rows.iter().filter(|row| row.section == CONTENT).map(rows::cell);
             let content = if is_whole { Some(content.collect::<Result<_, _>>()?) } else { None };
-            return Ok(Look { at, shown, values, content, context });
+            return Ok(Some(Look { at, shown, arrived, values, content, context }));
         }
     }
 
@@ -265,6 +300,8 @@ impl Reader {
         let dots: Vec<Dot> =
             siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot).collect();
         *attempts = ChunkReads { count: if dots == attempts.dots { attempts.count + 1 } else { 1 }, dots };
+        // If the same values are still incomplete, they may have overtaken their chunks on the way to this datacenter.
+        let effort = if attempts.count > 1 && !attempts.dots.is_empty() { self.everywhere(effort)? } else { effort };
         let whole = siblings.into_iter().map(async |mut sibling| {
             if sibling.is_chunked() {
                 let chunks = Stream::new(partition.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
@@ -303,6 +340,7 @@ impl Reader {
     ) -> Result<Found, StoreError> {
         let Some(last_section) = selections.iter().map(section).max() else { return Ok(Found::default()) };
         let partition = rows::partition(name);
+        let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
         let (rows, is_whole) = if last_section == CONTENT {
             let first = self.first_rows(&partition, effort).await?;
             (first.rows, first.is_whole)
@@ -325,7 +363,7 @@ impl Reader {
             cells.extend(self.find_content(&partition, &content, &writers, effort).await?);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
-        Ok(Found { cells, siblings })
+        Ok(Found { cells, siblings, arrived })
     }
 
     /// Reads the selected cells of a large content.
@@ -400,7 +438,7 @@ impl Look {
         from: Option<CellKey>,
         patience: Duration,
     ) -> (LiveCells, Box<dyn CellPages>) {
-        let Self { at, shown, values, content, context } = self;
+        let Self { at, shown, arrived, values, content, context } = self;
         let is_asked_for =
             |cell: &Cell| cell.key.path.is_within(path) && from.as_ref().is_none_or(|from| cell.key >= *from);
         let pages: Box<dyn CellPages> = match content {
@@ -416,7 +454,7 @@ impl Look {
                 let streams = shown.writers_of_content().map(of_writer).collect();
                 let rows = Merged::new(streams, rows::place_of);
                 let (name, shown) = (name.clone(), shown.without_counts());
-                Box::new(ContentPages { reader, name, rows, from, at, shown, patience })
+                Box::new(ContentPages { reader, name, rows, from, at, shown, arrived, patience })
             }
         };
         (LiveCells::new(values), pages)
@@ -449,6 +487,7 @@ struct ContentPages {
     /// The state of this server when the heads were read, and their writes.
     at: Beginning,
     shown: Shown,
+    arrived: Option<Arrived>,
     patience: Duration,
 }
 
@@ -478,7 +517,10 @@ impl CellPages for ContentPages {
     fn seen(&self) -> CausalContext {
         // The content was read after the heads, so no head is fresh.
         let judged = self.shown.judge(&self.at, Some(&self.shown), self.reader.bounds);
-        let context = self.shown.context(&judged);
+        let mut context = self.shown.context(&judged);
+        if let Some(arrived) = &self.arrived {
+            context = arrived.limit(&context, &self.shown);
+        }
         self.reader.known.learn(&self.name, &context);
         context
     }

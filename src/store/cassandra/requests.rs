@@ -13,6 +13,7 @@ use super::counters::Counters;
 use super::database::{Consistency, Database, DatabaseError, Mutation, Page, Part, Partition, Query, Row, Slice};
 use super::milestones;
 use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
+use super::topology::Replicas;
 use crate::domain::dot::Time;
 use crate::support::receipt::{Cause, QuorumName, StoreError};
 use crate::support::telemetry::work;
@@ -37,6 +38,8 @@ const LISTINGS_SHARE: usize = 8;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Effort {
     pub(super) consistency: Consistency,
+    /// If set, reads use these replicas instead. Writes always use `consistency`.
+    pub(super) read_from: Option<Replicas>,
     pub(super) deadline: Time,
     pub(super) is_listing: bool,
 }
@@ -44,7 +47,7 @@ pub(super) struct Effort {
 impl Effort {
     /// A listing has no deadline here. Its caller drops it when the request's time is over.
     pub(super) const LISTING: Self =
-        Self { consistency: Consistency::Quorum, deadline: Time(u64::MAX), is_listing: true };
+        Self { consistency: Consistency::Quorum, read_from: None, deadline: Time(u64::MAX), is_listing: true };
 }
 
 /// Asks again while the database does not answer, for about this time. The request must be safe to repeat.
@@ -98,7 +101,12 @@ impl Requests {
 
     /// More than half of the replicas, with a deadline after this time.
     pub(super) fn quorum_within(&self, time: Duration) -> Effort {
-        Effort { consistency: Consistency::Quorum, deadline: later(self.clock.wall(), time), is_listing: false }
+        Effort {
+            consistency: Consistency::Quorum,
+            read_from: None,
+            deadline: later(self.clock.wall(), time),
+            is_listing: false,
+        }
     }
 
     /// Whether a page of this partition has lately had too many deletions or bytes.
@@ -106,7 +114,7 @@ impl Requests {
         self.heavy.contains(partition, self.clock.passed())
     }
 
-    fn time_left(&self, effort: Effort) -> Duration {
+    pub(super) fn time_left(&self, effort: Effort) -> Duration {
         until(self.clock.wall(), effort.deadline)
     }
 
@@ -237,7 +245,11 @@ impl Stream {
             let _room = requests.room(effort).await?;
             let query = Query { page_rows_max: self.size.rows, ..self.query.clone() };
             let time = requests.time_left(effort).min(PAGE_TIMEOUT);
-            let error = match requests.database.read(query, effort.consistency, time).await {
+            let reading = match effort.read_from.zip(requests.database.topology()) {
+                Some((replicas, topology)) => topology.read_from(query, replicas, time),
+                None => requests.database.read(query, effort.consistency, time),
+            };
+            let error = match reading.await {
                 Ok(page) => return Ok(page),
                 Err(error) => error,
             };

@@ -18,3 +18,5 @@ pub(super) const PROOFS: i64 = 6;
 pub(super) const KEYS: i64 = 7;
 /// Not a part of an object: the entries of change feeds, and the buckets and minutes that have any.
 pub(super) const CHANGES: i64 = 8;
+/// Not a part of an object: the journal of writes, and how far each datacenter has read it.
+pub(super) const DATACENTERS: i64 = 9;

@@ -4,6 +4,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::{TryFutureExt, join, try_join};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -12,6 +13,7 @@ use super::change_log::SharedLog;
 use super::cleaner::Cleaner;
 use super::clock::later;
 use super::database::{Change, Consistency, Mutation, Part, Partition};
+use super::datacenters::OPTIONAL_READ_TIME;
 use super::entries::{self, Dated, EntryChanges};
 use super::idempotency::doubts::Doubts;
 use super::milestones;
@@ -73,7 +75,7 @@ pub(super) struct Writer {
     pub(super) changes: SharedLog,
     pub(super) fence: OnceLock<Arc<Fence>>,
     places: Places,
-    cleaner: Cleaner,
+    pub(super) cleaner: Cleaner,
     tidying: Arc<Semaphore>,
 }
 
@@ -145,25 +147,26 @@ impl Writer {
         let time_to_write = if takes(Precaution::Deadline) { time_to_write } else { Duration::MAX };
         let deadline = later(delta.dot.time, time_to_write);
         let feeds = self.changes.covers(&name.bucket);
-        // A reader of the feed looks at the object only once.
-        let consistency = if feeds.any() { consistency.max(Consistency::Quorum) } else { consistency };
-        let effort = Effort { consistency, deadline, is_listing: false };
+        // Readers of a feed or of the journal look at the object only once.
+        let is_followed = feeds.any() || reader.datacenters.is_some();
+        let consistency = if is_followed { consistency.max(Consistency::Quorum) } else { consistency };
+        let effort = Effort { consistency, read_from: None, deadline, is_listing: false };
         // Names and index entries are in other partitions. A quorum is always necessary there, because reads of the
         // object do not repair them.
         let elsewhere = Effort { consistency: consistency.max(Consistency::Quorum), ..effort };
 
-        let is_shown = found.cells.iter().any(is_living);
-        let siblings = match found.siblings {
-            Some(siblings) => siblings,
-            None if touches_siblings(&delta) => reader.stored_siblings(&name, effort).await?,
-            None => Vec::new(),
-        };
+        // A write from another datacenter may have overtaken its name.
+        let is_named = |cell: &Cell| found.arrived.as_ref().is_none_or(|arrived| arrived.is_caught_up(cell.dot));
+        let is_shown = found.cells.iter().any(|cell| is_living(cell) && is_named(cell));
+        let siblings = self.siblings_before(&name, &delta, found, effort).await?;
         let has_head = delta.puts.iter().any(|cell| cell.key.is_root_presence());
         let ticket = has_head.then(|| reader.progress.begin(&reader.leases)).transpose()?;
         let Steps { mut object, mut entries } =
             self.steps(&name, &delta, &siblings, ticket.as_ref().map(|it| it.dot))?;
         if feeds.any() {
-            Box::pin(self.changes.append(&name, feeds, delta.dot.time, elsewhere)).await?;
+            // Other datacenters' feeds depend on the journal, so even a write that fails must have its journal entry.
+            let in_feeds = self.changes.append(&name, feeds, delta.dot.time, elsewhere);
+            Box::pin(try_join(in_feeds, self.journal(&name, delta.dot.time, elsewhere))).await?;
         }
         let has_key = proof.is_some();
         object.changes.extend(proof);
@@ -189,7 +192,8 @@ impl Writer {
         if !takes(Precaution::OldEntriesLast) {
             reader.requests.write_all(&entries.removed, elsewhere).await?;
         }
-        let written = self.write_object(&name, object, is_begun, effort).await;
+        let writing = self.write_object(&name, object, is_begun, effort);
+        let (written, journaled) = join(writing, self.journal(&name, delta.dot.time, elsewhere)).await;
         let is_in_time = reader.requests.clock.wall() <= deadline;
         let is_held = reader.leases.is_held(delta.dot.actor);
         if let (Ok(()), Some(place)) = (&written, own_place) {
@@ -205,14 +209,14 @@ impl Writer {
         }
 
         let acknowledged = match written {
-            Ok(()) if is_in_time && is_held => Ok(()),
+            Ok(()) if is_in_time && is_held && journaled.is_ok() => Ok(()),
             Ok(()) => Err(StoreError::Unanswered { wanted: 1, had: 0 }),
             failed => failed,
         };
         if let Err(error) = acknowledged {
             if !error.is_certain() {
                 reader.requests.counters.writes_unknown.count();
-                if feeds.any() {
+                if is_followed {
                     self.append_again(feeds, name.detached(), delta.dot.time);
                 }
             }
@@ -233,6 +237,40 @@ impl Writer {
             self.try_on(delta.dot.time, entries.removed);
         }
         removed.map_err(|error| in_doubt(error, true))
+    }
+
+    /// The siblings whose index entries and chunks a delta may have to remove.
+    async fn siblings_before(
+        &self,
+        name: &ObjectName,
+        delta: &Delta,
+        found: Found,
+        effort: Effort,
+    ) -> Result<Vec<StoredSibling>, StoreError> {
+        let mut floors = delta.floors.iter().filter(|floor| floor.target == FloorTarget::Siblings);
+        if let Some((datacenters, arrived)) = self.reader.datacenters.as_ref().zip(found.arrived)
+            && floors.any(|floor| !arrived.includes(&floor.context))
+        {
+            let time_max = OPTIONAL_READ_TIME.min(self.reader.requests.time_left(effort) / 2);
+            if let Ok(effort) = datacenters.everywhere(effort, time_max)
+                && let Ok(siblings) = Box::pin(self.reader.stored_siblings(name, effort)).await
+            {
+                return Ok(siblings);
+            }
+            // The delta may replace values that have not arrived. A sweep will remove their index entries.
+            self.unfinished.abandon(delta.dot.time);
+        }
+        match found.siblings {
+            Some(siblings) => Ok(siblings),
+            None if touches_siblings(delta) => self.reader.stored_siblings(name, effort).await,
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Tells the other datacenters about a write, if they accept writes independently.
+    async fn journal(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
+        let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
+        Box::pin(datacenters.journal.append(name, time, effort)).await
     }
 
     /// Writes or marks the name of the object. Returns whether this has changed what a listing may show.
@@ -312,7 +350,7 @@ impl Writer {
     }
 
     async fn remove_traces(&self, name: &ObjectName, traces: &Traces, effort: Effort) -> Result<(), StoreError> {
-        let siblings = self.reader.stored_siblings(name, effort).await?;
+        let siblings = self.reader.stored_siblings(name, self.reader.everywhere(effort)?).await?;
         if entries::outlast(&traces.entries, &siblings) {
             self.unfinished.note_outlasting(self.reader.requests.clock.wall());
         }
@@ -326,7 +364,7 @@ impl Writer {
         if is_lost && traces.is_named { self.names.mark(name, effort).await } else { Ok(()) }
     }
 
-    /// Makes a second entry in the feed for a write whose outcome is unknown, once it can no longer appear.
+    /// Makes a second entry in the feeds and the journal for a write with an unknown outcome, once it has settled.
     fn append_again(self: &Arc<Self>, feeds: InFeeds, name: ObjectName, write: Time) {
         let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
@@ -335,7 +373,8 @@ impl Writer {
             let Reader { requests, bounds, .. } = &*writer.reader;
             let append = |_| {
                 let effort = requests.quorum_within(bounds.write_deadline);
-                writer.changes.append(&name, feeds, requests.clock.wall(), effort)
+                let journaled = writer.journal(&name, requests.clock.wall(), effort);
+                try_join(writer.changes.append_now(&name, feeds), journaled).map_ok(drop)
             };
             writer.keep_trying(write, append).await;
             drop(tidying);

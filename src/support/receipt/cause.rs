@@ -24,6 +24,10 @@ pub(crate) enum Cause {
     KeyInDoubt,
     /// The store has as many idempotency keys as it may.
     TooManyKeys,
+    /// The request needs a quorum of every datacenter.
+    DatacenterUnreachable,
+    /// A conditional write could not claim its object across the datacenters in time.
+    NotClaimed,
 }
 
 /// The quorums of Riak's requests.
@@ -64,6 +68,10 @@ const KEY_IN_DOUBT: &str =
     "this idempotency key was used during the backup that was restored, which may lack its write: read the object";
 const TOO_MANY_KEYS: &str =
     "nothing was written, because there are too many idempotency keys: try again later, or raise idempotency_keys_max";
+const DATACENTER_UNREACHABLE: &str =
+    "nothing was written, because this request needs every datacenter and one is unreachable";
+const NOT_CLAIMED: &str =
+    "nothing was written, because the object could not be locked for this conditional write in time: try again";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
@@ -74,6 +82,8 @@ impl Cause {
             KEY_REUSED => return Some(Self::KeyReused),
             KEY_IN_DOUBT => return Some(Self::KeyInDoubt),
             TOO_MANY_KEYS => return Some(Self::TooManyKeys),
+            DATACENTER_UNREACHABLE => return Some(Self::DatacenterUnreachable),
+            NOT_CLAIMED => return Some(Self::NotClaimed),
             _ => {}
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
@@ -97,6 +107,8 @@ impl Cause {
             Self::KeyReused => KEY_REUSED.to_owned(),
             Self::KeyInDoubt => KEY_IN_DOUBT.to_owned(),
             Self::TooManyKeys => TOO_MANY_KEYS.to_owned(),
+            Self::DatacenterUnreachable => DATACENTER_UNREACHABLE.to_owned(),
+            Self::NotClaimed => NOT_CLAIMED.to_owned(),
         }
     }
 
@@ -107,7 +119,11 @@ impl Cause {
 
     pub(super) fn severity(self) -> Severity {
         match self {
-            Self::Shortfall { .. } | Self::Standby | Self::Replaced => Severity::Known,
+            Self::Shortfall { .. }
+            | Self::Standby
+            | Self::Replaced
+            | Self::DatacenterUnreachable
+            | Self::NotClaimed => Severity::Known,
             Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys => Severity::Limit,
             Self::KeyReused | Self::KeyInDoubt => Severity::None,
         }

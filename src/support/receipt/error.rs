@@ -183,6 +183,8 @@ mod tests {
             Cause::KeyReused,
             Cause::KeyInDoubt,
             Cause::TooManyKeys,
+            Cause::DatacenterUnreachable,
+            Cause::NotClaimed,
         ];
         for cause in shortfalls.into_iter().chain(others) {
             let error = cause.error();

@@ -10,8 +10,9 @@ use crate::domain::cell::Element;
 use crate::domain::delta::Delta;
 use crate::domain::dot::Time;
 use crate::domain::key::ObjectName;
-use crate::store::cassandra::database::{Consistency, Partition};
-use crate::store::cassandra::requests::{Effort, Requests, Stream};
+use crate::store::cassandra::database::Partition;
+use crate::store::cassandra::reads::Reader;
+use crate::store::cassandra::requests::{Effort, Stream};
 use crate::store::cassandra::rows;
 use crate::store::cassandra::sections::CONTENT;
 use crate::support::receipt::StoreError;
@@ -48,11 +49,11 @@ impl Doubts {
     pub(in crate::store::cassandra) async fn settle(
         &self,
         name: &ObjectName,
-        requests: &Requests,
+        reader: &Reader,
         effort: Effort,
     ) -> Result<(), StoreError> {
         if self.objects().contains_key(name) {
-            Box::pin(repair(rows::partition(name), requests, effort)).await?;
+            Box::pin(repair(rows::partition(name), reader, effort)).await?;
             self.objects().remove(name);
         }
         Ok(())
@@ -62,12 +63,12 @@ impl Doubts {
 /// Gives all replicas the cells that any of them has. A read repairs only the rows that it reads.
 pub(in crate::store::cassandra) async fn repair(
     object: Partition,
-    requests: &Requests,
+    reader: &Reader,
     effort: Effort,
 ) -> Result<(), StoreError> {
     let mut stream = Stream::new(object, rows::sections_to(CONTENT), PAGE_ROWS);
     while !stream.is_ended {
-        stream.go_on(requests, Effort { consistency: Consistency::All, ..effort }).await?;
+        stream.go_on(&reader.requests, reader.all_replicas(effort)).await?;
         stream.rows.clear();
     }
     Ok(())

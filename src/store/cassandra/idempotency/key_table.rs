@@ -18,7 +18,7 @@ use super::key_rows::{self, KeyRow, Proof, SHARDS, STATES, State, hour_of};
 use crate::domain::dot::Time;
 use crate::domain::idempotency::{KeyId, UsedKey};
 use crate::store::cassandra::clock::later;
-use crate::store::cassandra::database::{Change, Consistency, Mutation, Part, RowKey, Slice};
+use crate::store::cassandra::database::{Change, Mutation, Part, RowKey, Slice};
 use crate::store::cassandra::reads::Reader;
 use crate::store::cassandra::requests::{Effort, READ_TIME, Requests, Stream, in_doubt};
 use crate::store::cassandra::rows;
@@ -166,10 +166,10 @@ impl KeyTable {
     /// Finds out what an attempt has left unknown. If its server has noted the key as used meanwhile, that wins.
     async fn settle(&self, row: KeyRow, effort: Effort) -> Result<(), StoreError> {
         let State::Begun(proof) = &row.state else { return Ok(()) };
-        if !self.is_proven(&row, proof, Effort { consistency: Consistency::All, ..effort }).await? {
+        if !self.is_proven(&row, proof, self.reader.all_replicas(effort)).await? {
             return self.requests().write(&KeyRow { state: State::Withdrawn, ..row }.mutation(), effort).await;
         }
-        doubts::repair(proof.object.clone(), self.requests(), effort).await?;
+        doubts::repair(proof.object.clone(), &self.reader, effort).await?;
         self.note_used(&row, effort).await?;
         self.write_later(removal(&row, proof));
         Ok(())

@@ -15,13 +15,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join3};
 use tokio::time::sleep;
 
 use self::unfinished::{NEVER, Unfinished};
 use super::check::whole_name;
 use super::clock::later;
 use super::database::{Change, Mutation, Part, Row, RowKey, Slice, Table};
+use super::datacenters::catch_up;
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows;
 use super::sections::SERVERS;
@@ -89,9 +90,9 @@ impl Heartbeat {
         self.change(vec![Change::Put { row: self.key(kind), columns, time: self.requests().clock.wall() }]).await
     }
 
-    async fn rows(&self) -> Result<Vec<Row>, StoreError> {
+    async fn rows(&self, effort: Effort) -> Result<Vec<Row>, StoreError> {
         let stream = Stream::new(rows::own_partition(b"servers"), Slice::of(vec![Part::Number(SERVERS)]), PAGE_ROWS);
-        self.requests().rows(stream, self.effort()).await
+        self.requests().rows(stream, effort).await
     }
 
     async fn beat(&self) -> Result<(), StoreError> {
@@ -104,7 +105,8 @@ impl Heartbeat {
         let Unfinished { abandoned, outlasting, .. } = &self.writer.unfinished;
         for (kind, first) in [(ABANDONED, abandoned), (OUTLASTING, outlasting)] {
             // A row that still waits for its sweep must grow old, so it is not written again.
-            if first.load(Ordering::Acquire) != NEVER && self.rows().await?.iter().all(|row| row.key != self.key(kind))
+            if first.load(Ordering::Acquire) != NEVER
+                && self.rows(self.effort()).await?.iter().all(|row| row.key != self.key(kind))
             {
                 let time = first.swap(NEVER, Ordering::AcqRel);
                 self.put(kind, time).await.inspect_err(|_| _ = first.fetch_min(time, Ordering::AcqRel))?;
@@ -183,7 +185,9 @@ impl Recovery for Heartbeat {
                 if self.writer.is_standby() {
                     continue;
                 }
-                let Ok(rows) = self.rows().await else { continue };
+                // Servers in an unreachable datacenter only appear to have crashed.
+                let Ok(effort) = self.writer.reader.everywhere(self.effort()) else { continue };
+                let Ok(rows) = self.rows(effort).await else { continue };
                 if let Err(error) = self.recover(&rows, resolve).await {
                     tracing::warn!(%error, again_in = ?RETRY_PAUSE, "the recovery sweep has failed");
                     sleep(RETRY_PAUSE).await;
@@ -191,7 +195,7 @@ impl Recovery for Heartbeat {
             }
         };
         Box::pin(async {
-            join(beating, recovering).await;
+            join3(beating, recovering, catch_up::run(&self.writer, resolve, &self.is_closed)).await;
         })
     }
 

@@ -1,0 +1,29 @@
+//! What the engine does differently if other datacenters accept writes independently.
+
+use super::{Engine, Inner};
+use crate::domain::key::ObjectName;
+use crate::store::OtherDatacenters;
+use crate::support::receipt::StoreError;
+
+impl Engine {
+    pub(crate) fn has_datacenter_conflict(&self) -> Option<bool> {
+        self.inner.store.abilities().has_datacenter_conflict
+    }
+
+    pub(crate) fn datacenters(&self) -> Option<&dyn OtherDatacenters> {
+        self.inner.store.abilities().datacenters
+    }
+}
+
+impl Inner {
+    /// See [`OtherDatacenters::consult`]. This does nothing if there are no such datacenters.
+    pub(super) async fn consult_datacenters(&self, name: &ObjectName) -> Result<(), StoreError> {
+        let Some(datacenters) = self.store.abilities().datacenters else { return Ok(()) };
+        datacenters.consult(name).await
+    }
+
+    /// A number that changes whenever objects may have changed without feed entries.
+    pub(super) fn feed_history(&self) -> u64 {
+        self.buckets.history() ^ self.store.abilities().datacenters.map_or(0, OtherDatacenters::feed_history)
+    }
+}

@@ -1,0 +1,277 @@
+//! Follows the other datacenters' writes through the journal, and brings listings, indexes and feeds up to date.
+//!
+//! The servers of a datacenter divide the journal's shards among themselves. All steps are idempotent, so it is harmless
+//! if two servers work on the same shard for a while.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+use quick_cache::sync::Cache;
+use tokio::time::sleep;
+
+use super::journal::{self, Journal, Shard};
+use super::state::{DatacenterId, Entry};
+use super::{Datacenters, PERIOD};
+use crate::domain::dot::Time;
+use crate::domain::key::{BucketName, ObjectName};
+use crate::domain::selection::Selection;
+use crate::store::ResolveRace;
+use crate::store::cassandra::change_rows::{minute_of, start_of};
+use crate::store::cassandra::check::whole_name;
+use crate::store::cassandra::clock::earlier;
+use crate::store::cassandra::database::Table;
+use crate::store::cassandra::entries;
+use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
+use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
+use crate::store::cassandra::rows;
+use crate::store::cassandra::writes::Writer;
+use crate::support::receipt::StoreError;
+
+/// How many objects of one shard are read at the same time.
+const OBJECTS_TOGETHER: usize = 32;
+/// How many keys or buckets a scan handles in one step.
+const SCANNED_TOGETHER: usize = 128;
+const RELAYED_OBJECTS_MAX: usize = 100_000;
+/// Entries are kept for this long after every datacenter has read them, in case a datacenter was just added.
+const TRIM_DELAY: Duration = Duration::from_secs(600);
+/// After so many failures in a row, a step logs a warning.
+const FAILURES_PER_WARNING: usize = 30;
+
+struct CatchUp<'a> {
+    datacenters: &'a Datacenters,
+    writer: &'a Writer,
+    resolve: &'a ResolveRace,
+    is_closed: &'a AtomicBool,
+    /// For recently relayed objects, the time up to which their entries need no more work.
+    relayed: Cache<u128, Time>,
+    /// Limits the memory for chunks.
+    large_value: tokio::sync::Mutex<()>,
+}
+
+/// Runs until the store is closed. Returns immediately unless several datacenters accept writes independently.
+pub(in crate::store::cassandra) async fn run(writer: &Writer, resolve: &ResolveRace, is_closed: &AtomicBool) {
+    let Some(datacenters) = &writer.reader.datacenters else { return };
+    let relayed = Cache::new(RELAYED_OBJECTS_MAX);
+    let this = &CatchUp { datacenters, writer, resolve, is_closed, relayed, large_value: ().into() };
+    let following = journal::shards().map(|shard| this.repeat(move || this.follow(shard)));
+    tokio::join!(
+        join_all(following),
+        this.repeat(|| this.announce()),
+        this.repeat(|| this.scan()),
+        this.repeat(|| this.trim())
+    );
+}
+
+impl CatchUp<'_> {
+    async fn repeat<F: Future<Output = Result<(), StoreError>>>(&self, step: impl Fn() -> F) {
+        while self.retry(&step).await.is_ok() {
+            sleep(PERIOD).await;
+        }
+    }
+
+    /// Repeats a step until it succeeds or the store is closed.
+    async fn retry<T, F: Future<Output = Result<T, StoreError>>>(&self, step: impl Fn() -> F) -> Result<T, StoreError> {
+        let mut failures = 0;
+        while !self.is_closed.load(Ordering::Acquire) {
+            let error = match step().await {
+                Ok(result) => return Ok(result),
+                Err(error) => error,
+            };
+            failures = if self.datacenters.are_reachable() { failures + 1 } else { 0 };
+            if failures == FAILURES_PER_WARNING {
+                tracing::warn!(%error, "cannot catch up with the writes of other datacenters");
+                failures = 0;
+            }
+            sleep(PERIOD).await;
+        }
+        Err(StoreError::Closed)
+    }
+
+    fn local(&self) -> Effort {
+        self.datacenters.requests.quorum_within(READ_TIME)
+    }
+
+    fn everywhere(&self) -> Result<Effort, StoreError> {
+        self.datacenters.everywhere(self.local(), READ_TIME)
+    }
+
+    async fn announce(&self) -> Result<(), StoreError> {
+        let Some(grant) = self.writer.reader.leases.grant() else { return Ok(()) };
+        self.datacenters.record(&[(Entry::Server(self.datacenters.id, grant.actor), self.datacenters.now())]).await
+    }
+
+    /// Whether a shard is assigned to this server. A server with a wrong clock has no grant, and so no shard.
+    fn owns(&self, shard: Shard) -> bool {
+        let servers = self.datacenters.observed().state.servers(self.datacenters.id, self.datacenters.now());
+        let owner = servers.iter().cycle().nth(shard.0 as usize);
+        self.writer.reader.leases.grant().is_some_and(|grant| owner == Some(&grant.actor))
+    }
+
+    /// The time up to which all writes are complete, and all gaps in the journal are known.
+    fn horizon(&self) -> Time {
+        let datacenters = self.datacenters;
+        let probed = datacenters.observed().last_probe.map(|probe| probe.started).unwrap_or_default();
+        let margin = datacenters.bounds.write_deadline + datacenters.bounds.clock_skew_max;
+        earlier(datacenters.now(), datacenters.delay()).min(earlier(probed, margin))
+    }
+
+    fn needs_scan(&self) -> bool {
+        self.datacenters.observed().state.needs_scan(self.datacenters.id, self.datacenters.now())
+    }
+
+    /// Relays a shard's entries up to the horizon.
+    async fn follow(&self, shard: Shard) -> Result<(), StoreError> {
+        let (datacenters, horizon) = (self.datacenters, self.horizon());
+        while self.owns(shard) && !self.needs_scan() {
+            let cursor = datacenters.observed().state.cursor(datacenters.id, shard);
+            if cursor >= horizon {
+                break;
+            }
+            let (mut pages, end) = Journal::open(shard, cursor, horizon);
+            while let rows @ [_, ..] = &pages.next(&datacenters.requests, self.everywhere()?).await?[..] {
+                let mut hashes = HashSet::new();
+                let mut writes: Vec<_> = rows.iter().filter_map(|row| datacenters.journal.remote_write(row)).collect();
+                writes.retain(|(time, name)| {
+                    let hash = journal::hash_of(name);
+                    self.relayed.get(&hash) < Some(*time) && hashes.insert(hash)
+                });
+                for together in writes.chunks(OBJECTS_TOGETHER) {
+                    let relayed = join_all(together.iter().map(|(_, name)| self.relay(name, horizon))).await;
+                    relayed.into_iter().collect::<Result<(), _>>()?;
+                }
+            }
+            datacenters.record(&[(Entry::Position(datacenters.id, shard), end)]).await?;
+        }
+        Ok(())
+    }
+
+    /// Brings an object up to date, and announces it in this datacenter's feeds.
+    async fn relay(&self, name: &ObjectName, horizon: Time) -> Result<(), StoreError> {
+        self.reconcile(name).await?;
+        self.writer.changes.append_now(name, self.writer.changes.covers(&name.bucket)).await?;
+        self.relayed.insert(journal::hash_of(name), horizon);
+        Ok(())
+    }
+
+    /// Copies an object from the other datacenters, and updates its name and its index entries.
+    async fn reconcile(&self, name: &ObjectName) -> Result<(), StoreError> {
+        let Writer { reader, names, options, .. } = self.writer;
+        self.datacenters.copy(name, Effort { is_listing: false, ..Effort::LISTING }).await?;
+        let found = match reader.find(name, &Selection::values(), false, self.local()).await {
+            // Clients that read the object get this error. It must not stop the catch-up of other objects.
+            Err(StoreError::Damaged { .. }) => return Ok(()),
+            found => found?,
+        };
+        let siblings = found.siblings.unwrap_or_default();
+        for sibling in siblings.iter().filter(|sibling| sibling.is_chunked()) {
+            let _only_one = self.large_value.lock().await;
+            let chunks = Stream::new(rows::partition(name), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
+            reader.requests.rows(chunks, self.everywhere()?).await?;
+        }
+        if found.cells.iter().any(is_living) {
+            names.ensure(name, false, self.local()).await?;
+        } else {
+            names.mark(name, self.local()).await?;
+            self.writer.cleaner.take(name);
+        }
+        reader.requests.write_all(&entries::of_siblings(name, options.entry_shards, &siblings), self.local()).await?;
+        if siblings.len() > 1 && !self.writer.is_standby() {
+            (self.resolve)(name.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Reconciles every object if the journal has a gap. This invalidates feed tokens and search indexes.
+    async fn scan(&self) -> Result<(), StoreError> {
+        let (datacenters, horizon) = (self.datacenters, self.horizon());
+        let gap_end = datacenters.observed().state.gap_end();
+        if !self.owns(Shard(0)) || !self.needs_scan() || horizon < gap_end || !datacenters.are_reachable() {
+            return Ok(());
+        }
+        tracing::info!("comparing all objects with the other datacenters, because the journal has a gap");
+        for bucket_type in datacenters.requests.database.bucket_types().await.map_err(|error| error.told(true))? {
+            self.scan_type(bucket_type).await?;
+        }
+        self.scan_unlisted().await?;
+        let positions = journal::shards().map(|shard| (Entry::Position(datacenters.id, shard), horizon));
+        let entries: Vec<_> = positions.chain([(Entry::Scanned(datacenters.id), datacenters.now())]).collect();
+        self.retry(|| datacenters.record(&entries)).await?;
+        tracing::info!("all objects have been compared with the other datacenters");
+        Ok(())
+    }
+
+    async fn scan_type(&self, bucket_type: Bytes) -> Result<(), StoreError> {
+        let mut after = None;
+        loop {
+            let list =
+                || async { self.writer.names.buckets(&bucket_type, after.as_ref(), 1, self.everywhere()?).await };
+            let Some(bucket) = self.retry(list).await?.pop() else { return Ok(()) };
+            self.scan_bucket(BucketName { bucket_type: bucket_type.clone(), bucket: bucket.clone() }).await?;
+            after = Some(bucket);
+        }
+    }
+
+    async fn scan_bucket(&self, bucket: BucketName) -> Result<(), StoreError> {
+        let mut after = None;
+        loop {
+            let list = || async {
+                self.writer.names.keys(&bucket, after.as_ref(), SCANNED_TOGETHER, self.everywhere()?).await
+            };
+            let keys = self.retry(list).await?;
+            let mut names: Vec<_> = keys.into_iter().map(|key| ObjectName { bucket: bucket.clone(), key }).collect();
+            try_join_all(names.iter().map(|name| self.retry(move || self.reconcile(name)))).await?;
+            if names.len() < SCANNED_TOGETHER {
+                return Ok(());
+            }
+            after = names.pop().map(|name| name.key);
+        }
+    }
+
+    /// Finds local objects that no listing has. Another datacenter has deleted them, or 0.3.0 has lost their names.
+    async fn scan_unlisted(&self) -> Result<(), StoreError> {
+        let mut after = None;
+        loop {
+            let (partitions, next) = self.retry(|| self.writer.partitions(Table::Objects, after.clone())).await?;
+            let names: Vec<_> = partitions.iter().filter_map(whole_name).collect();
+            for together in names.chunks(SCANNED_TOGETHER) {
+                try_join_all(together.iter().map(|name| self.retry(move || self.reconcile_unlisted(name)))).await?;
+            }
+            after = next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn reconcile_unlisted(&self, name: &ObjectName) -> Result<(), StoreError> {
+        if self.writer.names.has(name, self.local()).await? {
+            return Ok(());
+        }
+        match self.writer.reader.exists(name, self.local()).await {
+            Ok(true) => self.reconcile(name).await,
+            Ok(false) | Err(StoreError::Damaged { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Deletes the oldest minute of the journal, once every datacenter has read it or its retention has ended.
+    async fn trim(&self) -> Result<(), StoreError> {
+        let datacenters = self.datacenters;
+        let all = datacenters.others().into_iter().map(|other| DatacenterId::of(&other)).chain([datacenters.id]);
+        let (oldest, read_by_all) = {
+            let state = &datacenters.observed().state;
+            (state.get(Entry::Trimmed).or(state.journal_start()), all.map(|id| state.slowest_cursor(id)).min())
+        };
+        let Some(minute) = oldest.map(minute_of).filter(|_| self.owns(Shard(0))) else { return Ok(()) };
+        let needed_from =
+            earlier(read_by_all.unwrap_or_default(), TRIM_DELAY).max(earlier(datacenters.now(), journal::RETENTION));
+        if start_of(minute + 1) > needed_from {
+            return Ok(());
+        }
+        datacenters.journal.delete_minute(minute, self.local()).await?;
+        datacenters.record(&[(Entry::Trimmed, start_of(minute + 1))]).await
+    }
+}

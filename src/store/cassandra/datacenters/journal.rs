@@ -1,0 +1,112 @@
+//! The journal lists which objects were written, when, and in which datacenter. Each shard has one partition per minute.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quick_cache::sync::Cache;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::state::DatacenterId;
+use crate::domain::dot::Time;
+use crate::domain::feed::{encode_bucket, take_bucket};
+use crate::domain::key::ObjectName;
+use crate::store::cassandra::change_rows::{between, minute_of, number_of, start_of};
+use crate::store::cassandra::clock::later;
+use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, Slice};
+use crate::store::cassandra::requests::{Effort, Merged, Requests, Stream};
+use crate::store::cassandra::rows;
+use crate::store::cassandra::sections::DATACENTERS;
+use crate::support::receipt::StoreError;
+
+const SHARDS: u64 = 8;
+const PAGE_ROWS: usize = 256;
+/// An entry also stands for its server's further writes to the object within this time.
+pub(super) const ENTRY_SPAN: Duration = Duration::from_secs(1);
+/// Entries of this age are deleted even if a datacenter has not read them.
+pub(super) const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Shard(pub(super) u64);
+
+pub(super) fn shards() -> impl Iterator<Item = Shard> {
+    (0..SHARDS).map(Shard)
+}
+
+pub(super) fn shard_of(name: &ObjectName) -> Shard {
+    Shard(hash_of(name) as u64 % SHARDS)
+}
+
+pub(super) fn hash_of(name: &ObjectName) -> u128 {
+    xxh3_128(&encode(name))
+}
+
+fn encode(name: &ObjectName) -> Bytes {
+    [&encode_bucket(&name.bucket)[..], &name.key].concat().into()
+}
+
+fn partition(shard: Shard, minute: u64) -> Partition {
+    rows::own_partition(&[&b"journal"[..], &minute.to_be_bytes(), &shard.0.to_be_bytes()].concat())
+}
+
+pub(in crate::store::cassandra) struct Journal {
+    requests: Arc<Requests>,
+    local: DatacenterId,
+    /// The time of this server's last entry for recently written objects.
+    appended: Cache<u128, Time>,
+}
+
+impl Journal {
+    pub(super) fn new(requests: Arc<Requests>, local: DatacenterId, objects_max: usize) -> Self {
+        Self { requests, local, appended: Cache::new(objects_max) }
+    }
+
+    /// Ensures that an entry stands for a write at `time`. `effort` must end within one write deadline after `time`.
+    pub(in crate::store::cassandra) async fn append(
+        &self,
+        name: &ObjectName,
+        time: Time,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        let hash = hash_of(name);
+        if self.appended.get(&hash).is_some_and(|last| (last..=later(last, ENTRY_SPAN)).contains(&time)) {
+            return Ok(());
+        }
+        let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes()].concat();
+        let row = vec![Part::Number(DATACENTERS), Part::Number(time.0.cast_signed()), Part::Blob(place.into())];
+        let changes = vec![Change::Put { row, columns: [Some(encode(name)), None], time }];
+        self.requests
+            .write(&Mutation { partition: partition(shard_of(name), minute_of(time)), changes }, effort)
+            .await?;
+        if self.requests.clock.wall() > effort.deadline {
+            return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+        }
+        self.appended.insert(hash, time);
+        Ok(())
+    }
+
+    /// Opens the entries after `after`, up to `until` or the end of their minute. Also returns that end.
+    pub(super) fn open(shard: Shard, after: Time, until: Time) -> (Merged<u64>, Time) {
+        let minute = minute_of(Time(after.0 + 1));
+        let end = until.min(start_of(minute + 1).previous());
+        let rows = Slice { prefix: vec![Part::Number(DATACENTERS)], ..between(after.0 + 1, end.0) };
+        (Merged::new(vec![Stream::new(partition(shard, minute), rows, PAGE_ROWS)], number_of), end)
+    }
+
+    /// The time and the object of an entry, unless this datacenter wrote it.
+    pub(super) fn remote_write(&self, row: &Row) -> Option<(Time, ObjectName)> {
+        if matches!(row.key.last()?, Part::Blob(place) if place.starts_with(&self.local.0.to_be_bytes())) {
+            return None;
+        }
+        let mut key = row.columns[0].as_ref()?.value.clone();
+        Some((Time(number_of(row)), ObjectName { bucket: take_bucket(&mut key)?, key }))
+    }
+
+    pub(super) async fn delete_minute(&self, minute: u64, effort: Effort) -> Result<(), StoreError> {
+        let deletion = |shard| Mutation {
+            partition: partition(shard, minute),
+            changes: vec![Change::Delete { rows: rows::section(DATACENTERS), time: start_of(minute + 1) }],
+        };
+        self.requests.write_all(&shards().map(deletion).collect::<Vec<_>>(), effort).await
+    }
+}
