@@ -29,6 +29,17 @@ pub(super) const RETIRED: u128 = 0;
 const KNOWS_FEEDS: u128 = (u32::from_be_bytes(*b"feed") as u128) << 96;
 const RANDOM_BITS: u128 = u128::MAX >> 32;
 
+/// A server that journals its writes for other datacenters sets slot versions to multiples of this. Other servers add one.
+pub(super) const JOURNALING_STEP: u64 = 1 << 20;
+
+/// How often a change of this server's slot is sent if its own earlier changes keep arriving first.
+const CHANGE_ATTEMPTS_MAX: usize = 3;
+
+/// The version that a slot gets when this server changes it.
+pub(super) fn next_version(database: &dyn Database, version: u64) -> u64 {
+    (version + 1).next_multiple_of(if database.topology().is_some() { JOURNALING_STEP } else { 1 })
+}
+
 /// The settings for leases.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaseOptions {
@@ -174,20 +185,36 @@ impl Leases {
     async fn renew(&self, lease: Lease, issued: Time) -> Result<bool, DatabaseError> {
         let asked = self.clock.passed();
         let bound = later(self.clock.wall().max(issued), self.options.length).max(lease.bound);
-        let slot = self.slot(lease.actor, lease.version + 1, bound);
-        if !self.put(lease.number, Some(lease.version), &slot).await? {
-            return Ok(false);
-        }
+        let Some(version) = self.change(lease, Some(self.holder()), bound).await? else { return Ok(false) };
         // The server may have given up the actor in the meantime.
         if let Some(held) = self.lease().as_mut().filter(|held| held.actor == lease.actor) {
-            *held = Lease { version: slot.version, bound, asked, ..lease };
+            *held = Lease { version, bound, asked, ..lease };
             return Ok(true);
         }
         Ok(false)
     }
 
-    fn slot(&self, actor: ActorId, version: u64, bound: Time) -> Slot {
-        Slot { actor, holder: Some(KNOWS_FEEDS | self.options.holder & RANDOM_BITS), version, bound }
+    fn holder(&self) -> u128 {
+        KNOWS_FEEDS | self.options.holder & RANDOM_BITS
+    }
+
+    /// Changes the slot of a lease. Returns its new version, or `None` if this server no longer holds the slot.
+    async fn change(&self, lease: Lease, holder: Option<u128>, bound: Time) -> Result<Option<u64>, DatabaseError> {
+        let mut since = lease.version;
+        for _ in 0..CHANGE_ATTEMPTS_MAX {
+            let slot = Slot { actor: lease.actor, holder, version: next_version(&*self.database, since), bound };
+            if self.put(lease.number, Some(since), &slot).await? {
+                return Ok(Some(slot.version));
+            }
+            // An earlier renewal that timed out may have been applied after all.
+            match self.database.slot(lease.number).await? {
+                Some(found) if found.holder == Some(self.holder()) && found.actor == lease.actor => {
+                    since = found.version
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok(None)
     }
 
     /// Changes a slot, and returns whether that succeeded. If the answer is lost, it reads the slot to find out.
@@ -222,7 +249,12 @@ impl Leases {
                 None => (self.new_actor(number), 0, Time(0)),
             };
             let after = if takes(Precaution::LeaseGoesOn) { wall.max(issued) } else { wall };
-            let slot = self.slot(actor, version + 1, later(after, self.options.length));
+            let slot = Slot {
+                actor,
+                holder: Some(self.holder()),
+                version: next_version(&*self.database, version),
+                bound: later(after, self.options.length),
+            };
             if self.put(number, before.map(|slot| slot.version), &slot).await? {
                 let lease = Lease { number, actor, version: slot.version, after, bound: slot.bound, asked };
                 // This must come first. It says that the outcome of all writes of the previous holder is known.
@@ -268,8 +300,7 @@ impl Leases {
         // times may have been used, so the bound stays.
         let wall = self.clock.wall();
         let bound = if issued <= wall { wall.max(lease.after) } else { lease.bound };
-        let slot = Slot { holder: None, ..self.slot(lease.actor, lease.version + 1, bound) };
-        self.put(lease.number, Some(lease.version), &slot).await.map(|_| ())
+        self.change(lease, None, bound).await.map(drop)
     }
 
     /// The state of the lease, the nodes and the clock.
