@@ -519,3 +519,25 @@ async fn a_value_from_a_time_with_higher_limits_is_replicated() {
     assert!(get(&mut client, "k").await.unwrap().unwrap().0 == value);
     assert_eq!(put(&mut client, "k", &value, 0).await.unwrap_err().code(), Code::ResourceExhausted);
 }
+
+#[test]
+fn a_member_renews_its_lease_through_the_grpc_proxy_of_etcd() {
+    let mut cluster = Cluster::new(&[]);
+    cluster.start_etcd(&[]);
+    cluster.etcdctl(&["get", "k"]);
+    let address = cluster.address(24_000).to_string();
+    let mut command = Command::new("etcd");
+    command.args(["grpc-proxy", "start", "--endpoints", &cluster.etcd_address().to_string()]);
+    command.args(["--listen-addr", &address, "--advertise-client-url", &address]).current_dir(&cluster.dir);
+    let _proxy = Process::start(command, &cluster.dir.path().join("proxy.log"));
+    cluster.etcdctl(&["--endpoints", &address, "get", "k"]);
+    cluster.env.push(("OMBAK_GROUP_ETCD_ENDPOINTS".to_owned(), format!("http://{address}")));
+    cluster.form(1, |_, _| ());
+
+    // This lease outlasts the member's first one, so the member can only stay ready by renewing.
+    let granted = cluster.etcdctl(&["lease", "grant", "6"]);
+    let lease = granted.split(' ').nth(1).unwrap();
+    wait_until("the lease expires", || (!cluster.etcdctl(&["lease", "list"]).contains(lease)).then_some(()));
+    assert!(!cluster.log(0).contains("context canceled"), "{}", cluster.log(0));
+    at_primary(&cluster, "map put m k v");
+}

@@ -10,6 +10,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use self::connection::{Call, Connection};
@@ -131,10 +134,15 @@ impl Etcd {
                 let ttl_seconds = wanted.as_secs().try_into().unwrap_or(i64::MAX);
                 return Ok(client.lease_grant(LeaseGrantRequest { ttl_seconds }).await?.into_inner());
             };
-            let mut answers = client.lease_keep_alive(tokio_stream::once(LeaseRequest { id })).await?.into_inner();
+            // etcd's gRPC proxy cancels the stream when its input ends, so the input stays open until the answer arrives.
+            let (input, requests) = mpsc::channel(1);
+            let requests = tokio_stream::once(LeaseRequest { id }).chain(ReceiverStream::new(requests));
+            let mut answers = client.lease_keep_alive(requests).await?.into_inner();
             let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))?;
-            // etcd counts a stream that is dropped before its end as a failed request.
-            answers.trailers().await.map(|_| answer)
+            drop(input);
+            // etcd counts a stream that is dropped before its end as a failed request. The proxy ends it with an error.
+            drop(answers.trailers().await);
+            Ok(answer)
         };
         let kept = self.ask(&|to| Box::pin(keep(to))).await?;
         let ttl_seconds = u64::try_from(kept.ttl_seconds).ok().filter(|seconds| *seconds > 0);
