@@ -120,3 +120,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive of {{ $labels.instance }} has conflicting histories. See docs/operating/failover.md."
+
+      - alert: OmbakDatacenterUnreachable
+        expr: ombak_cassandra_datacenters_unreachable > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach another datacenter. See docs/operating/datacenters.md."
+
+      - alert: OmbakDatacenterBehind
+        expr: ombak_cassandra_datacenter_lag_seconds > 120 and ombak_cassandra_datacenters_unreachable == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} behind the other datacenters."
+
+      - alert: OmbakDatacenterConflict
+        expr: ombak_cassandra_datacenter_conflict == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Servers write in two datacenters, but {{ $labels.instance }} is configured for a single one."

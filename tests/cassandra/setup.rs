@@ -251,6 +251,8 @@ fn servers_must_agree_on_datacenters_and_keyspaces() {
     let mut apply = ombak();
     apply.envs(cluster_env()).envs(keyspace.env(&[each, more])).args(["cassandra", "schema", "--apply"]);
     assert!(apply.output().unwrap().status.success());
+    // Keys that the configuration omits keep their stored values.
+    assert!(apply.env_remove(each.0).env_remove(more.0).output().unwrap().status.success());
     Server::start_with(&keyspace.env(&[each, more])).create_type("one", r#"{"n_val":1}"#);
     assert!(keyspace.refused(&[]).contains("cassandra_datacenters"));
 }

@@ -80,7 +80,7 @@ pub struct SlotLine {
     pub datacenter: String,
     /// Its number there.
     pub slot: u32,
-    /// Whether it is held, free or retired.
+    /// Whether it is held, free or retired, or unknown because a datacenter is unreachable.
     pub state: &'static str,
     /// The server that has changed it last.
     pub server: String,
@@ -99,6 +99,7 @@ pub fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
         }
         "free" => format!("{datacenter} {slot}: free, last held by {server}\n"),
         "held" => format!("{datacenter} {slot}: held by {server} for {ahead_seconds} s\n"),
+        "unknown" => format!("{datacenter} {slot}: unknown, last seen held by {server}\n"),
         state => format!("{datacenter} {slot}: {state}\n"),
     };
     Outcome::done(slots.iter().map(line).collect::<String>())

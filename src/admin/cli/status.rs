@@ -41,7 +41,9 @@ pub(crate) async fn run(args: &StatusArgs, data_dir: &Path) -> Result<Outcome, C
     let uptime_s = uptime_ms / 1000;
     let is_replaced = metrics["ombak_archive_replaced"] == 1;
     let is_stale = metrics["ombak_archive_stale"] == 1;
-    let exit_code = if failure.is_some() || is_replaced || is_stale { STORE_FAILED } else { 0 };
+    let has_datacenter_problem = notices.iter().any(|it| it.name.starts_with("datacenter ") && it.problem.is_some());
+    let exit_code =
+        if failure.is_some() || is_replaced || is_stale || has_datacenter_problem { STORE_FAILED } else { 0 };
     let damaged = metrics["ombak_store_damaged"].as_array().into_iter().flatten();
     let damaged: Vec<&str> = damaged.filter_map(|measure| measure["file"].as_str()).collect();
     if args.json {

@@ -79,7 +79,7 @@ config_keys! {
     cassandra_datacenters: WritingDatacenters = WritingDatacenters::Single,
         "Write mode for multiple datacenters. With \"single\", only one datacenter accepts writes. With \"each\", all datacenters accept writes, and every write waits for all of them. With \"local\", all accept writes, and a write waits only for the local datacenter. Must be the same on all servers.";
     cassandra_quorum_floor: bool = true,
-        "Whether reads and writes of plain objects always use a majority of replicas, even if the request asks for fewer. If disabled, acknowledged writes can be lost.";
+        "Whether reads and writes of plain objects always use a majority of replicas, even if the request asks for fewer. If disabled, acknowledged writes can be lost. Always enabled if `cassandra_datacenters` is \"local\".";
     cassandra_conditional: ConditionScope = ConditionScope::Server,
         "Scope in which conditional puts are atomic: one \"server\" or the whole \"cluster\". With \"cluster\", each \
          conditional put costs two lightweight transactions. Must be the same on all servers. If this key is unset, \

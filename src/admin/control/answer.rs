@@ -217,7 +217,9 @@ async fn carry_out(served: &Served, uid: u32, request: Request, receipt: &mut Re
         Request::PromoteLossless => {
             served.archive.promote(PromotionMode::Lossless).await.map_or_else(Answer::failed, Answer::done)
         }
-        Request::Staleness => Answer::done(served.archive.staleness()),
+        Request::Staleness => {
+            Answer::done(served.archive.staleness().or_else(|| admin.engine.datacenters()?.status().staleness()))
+        }
 
         Request::MapBackup { standby } => Answer::Progress(Box::new(|on, to| Box::pin(standby::feed(standby, on, to)))),
         Request::Compact => Answer::Progress(Box::new(|on, to| Box::pin(compact::serve(on, to)))),

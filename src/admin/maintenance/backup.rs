@@ -10,15 +10,15 @@ use tokio::time::{Instant, sleep_until};
 
 use super::directory::{doubt, embedded_options, failed, not_opened};
 use super::output::{Output, interrupted};
-use super::staleness::{warn_if_server_is_stale, warn_if_stale};
+use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::{checkpoint, terminal};
 use crate::admin::cli::{CliError, Outcome};
 use crate::admin::config::{Config, StoreKind, parse_size};
 use crate::admin::control::{ControlError, RemoteBackup};
 use crate::admin::server::cassandra::connect_to_complete;
 use crate::backup::dump::{Backup, BlockWriter, Chunk, Progress, note_backup};
-use crate::store::Store;
 use crate::store::embedded::offline;
+use crate::store::{Store, StoreBase};
 use crate::support::budget::Allowance;
 use crate::support::spill::Spill;
 use crate::support::telemetry::task::spawn_blocking;
@@ -60,9 +60,9 @@ impl Source {
 
 impl BackupArgs {
     pub(crate) async fn run(&self, config: &Config) -> Result<Outcome, CliError> {
-        let was_stale = warn_if_stale(config, if self.to.is_some() { "backup" } else { "checkpoint" }).await?;
+        let mut was_stale = warn_if_stale(config, if self.to.is_some() { "backup" } else { "checkpoint" }).await?;
         let outcome = match (&self.to, &self.checkpoint) {
-            (Some(to), _) => self.dump(to, config).await?,
+            (Some(to), _) => self.dump(to, config, &mut was_stale).await?,
             (None, Some(dir)) => checkpoint::run(dir, config).await?,
             (None, None) => return Err(failed("give --to or --checkpoint")),
         };
@@ -79,7 +79,8 @@ impl BackupArgs {
         Ok(Outcome { warning: Some(warnings.join("; ")).filter(|text| !text.is_empty()), ..outcome })
     }
 
-    async fn dump(&self, to: &Path, config: &Config) -> Result<Outcome, CliError> {
+    /// Sets `was_stale` if it prints a warning that the data may be out of date.
+    async fn dump(&self, to: &Path, config: &Config, was_stale: &mut bool) -> Result<Outcome, CliError> {
         if to == "-" && io::stdout().is_terminal() {
             let reason = "cannot write a binary dump to a terminal: specify a file or redirect the output".to_owned();
             return Err(CliError::Argument { argument: "--to", reason });
@@ -96,8 +97,9 @@ impl BackupArgs {
             }
             (Err(ControlError::NoServer { .. }), StoreKind::Cassandra) => {
                 let store = connect_to_complete(config).await.map_err(failed)?;
-                let saved =
-                    async { self.save(of_store(store.snapshot().await.map_err(failed)?), to, config).await }.await;
+                let saving = async { self.save(of_store(store.snapshot().await.map_err(failed)?), to, config).await };
+                let (saved, was_behind) = warn_if_behind(store.abilities().datacenters, saving).await;
+                *was_stale |= was_behind;
                 // Otherwise the lease ends by itself.
                 let _ = store.leave().await;
                 saved

@@ -4,8 +4,9 @@ use std::error::Error;
 
 use crate::admin::cli::{CassandraCommand, DatabaseArg, Outcome, SlotLine, print_check, print_slots};
 use crate::admin::config::Settings;
-use crate::admin::server::cassandra::{Tables, apply_schema};
+use crate::admin::server::cassandra::{Tables, apply_schema, list_slots};
 use crate::admin::server::{self, Release};
+use crate::store::cassandra::slots::Usage;
 
 pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Result<Outcome, Box<dyn Error>> {
     let config = &settings.config;
@@ -36,14 +37,21 @@ pub(crate) async fn run(command: &CassandraCommand, settings: &Settings) -> Resu
             }
         }
         CassandraCommand::Slots(args) => {
-            let lines = server::slots(config).await?.into_iter().map(|slot| SlotLine {
+            let (slots, outdated) = list_slots(config).await?;
+            let lines = slots.into_iter().map(|slot| SlotLine {
+                state: match slot.usage {
+                    Usage::Free if outdated.contains(&slot.datacenter) => "unknown",
+                    usage => usage.name(),
+                },
                 datacenter: slot.datacenter,
                 slot: slot.number,
-                state: slot.usage.name(),
                 server: slot.server,
                 ahead_seconds: slot.ahead.as_secs(),
             });
-            print_slots(&lines.collect::<Vec<_>>(), args.json)
+            let warning = (!outdated.is_empty()).then(|| {
+                format!("a datacenter is unreachable, so the slots of {} may be out of date", outdated.join(", "))
+            });
+            Outcome { warning, ..print_slots(&lines.collect::<Vec<_>>(), args.json) }
         }
         CassandraCommand::Check(args) => print_check(&server::check_cluster(config).await?.counts(), args.json),
     })

@@ -10,7 +10,7 @@ use indicatif::ProgressBar;
 
 use super::directory::{check_stopped, failed};
 use super::output::{Output, interrupted, is_stdout};
-use super::staleness::{warn_if_server_is_stale, warn_if_stale};
+use super::staleness::{warn_if_behind, warn_if_server_is_stale, warn_if_stale};
 use super::terminal::{self, objects_text};
 use crate::admin::cli::{CliError, Outcome, parse_bucket};
 use crate::admin::config::Settings;
@@ -109,8 +109,9 @@ async fn write_all(
     let ended = match control::request_export(&config.data_dir, bucket.clone(), expiry_at, sink).await {
         Err(ControlError::NoServer { .. }) => {
             check_stopped(config)?;
-            let exported =
-                with_engine(settings, async |engine| export(engine, bucket, expiry_at, Spill::default(), sink).await);
+            let exported = with_engine(settings, async |engine| {
+                warn_if_behind(engine.datacenters(), export(engine, bucket, expiry_at, Spill::default(), sink)).await.0
+            });
             exported.await.map_err(failed)?.map_err(|error| error.to_string())
         }
         ended => ended?,

@@ -1,10 +1,11 @@
-//! Warns when a backup or export reads from a standby or former primary that is out of date.
+//! Warns when a backup or export reads from a standby, former primary or datacenter that is out of date.
 
 use super::directory::{embedded_options, failed};
 use crate::admin::cli::{CliError, warn};
 use crate::admin::config::Config;
 use crate::admin::control::{self, CallReply, ControlError, Notice, Request};
 use crate::backup::archive::{Following, LineageFile};
+use crate::store::OtherDatacenters;
 use crate::store::embedded::{Backlog, offline};
 
 /// Checks the server, or its directory if it is stopped. Returns whether a warning was printed.
@@ -25,6 +26,17 @@ pub(super) async fn warn_if_stale(config: &Config, operation: &str) -> Result<bo
 /// Checks only a running server, which may have become stale while the command was reading from it.
 pub(super) async fn warn_if_server_is_stale(config: &Config) -> bool {
     report(of_server(config).await.unwrap_or_default())
+}
+
+/// Reads from a store that the command has opened itself, and checks the other datacenters before and after that. Also
+/// returns whether a warning was printed.
+pub(super) async fn warn_if_behind<T>(
+    datacenters: Option<&dyn OtherDatacenters>,
+    read: impl Future<Output = T>,
+) -> (T, bool) {
+    let check = || report(datacenters.and_then(|it| it.status().staleness()));
+    let was_behind = check();
+    (read.await, was_behind || check())
 }
 
 fn report(reason: Option<String>) -> bool {

@@ -41,7 +41,7 @@ enum Command {
     /// Show the status of the server
     ///
     /// The exit code is 0 if a server is running on the data directory, 1 if none is running, and 3 if the server is
-    /// not accepting writes.
+    /// not accepting writes or reports a problem with another datacenter.
     Status(status::StatusArgs),
     /// Print `pong` if the server responds
     Ping(node::PingArgs),

@@ -32,6 +32,12 @@ pub(super) async fn open_cassandra(settings: &Settings, serves: bool) -> Result<
     if !config.cassandra_replication.is_empty() {
         create_missing(settings).await?;
     }
+    if config.cassandra_datacenters == WritingDatacenters::Local && !config.cassandra_quorum_floor {
+        tracing::warn!(
+            target: "ombak::server::cassandra",
+            "cassandra_quorum_floor = false has no effect with cassandra_datacenters = \"local\""
+        );
+    }
     let behaviour = Behaviour { serves, ..behaviour(settings) };
     let (session, claims) = setup::open_behaving(&cluster(config)?, &behaviour).await.map_err(refused)?;
     let store = open_store(session, CassandraOptions { claims, ..cassandra_options(config, random()?) }).await?;
@@ -97,12 +103,14 @@ pub async fn create_schema(config: &Config) -> Result<bool, ServerError> {
     setup::create_schema(&cluster(config)?, &tables.schema()).await.map_err(refused)
 }
 
-/// Does the same, and also stores the keys of the [behaviour] that are set. The sentences tell what has changed.
+/// Creates the tables, and stores only the shared keys that are set explicitly. The sentences tell what has changed.
 pub(crate) async fn apply_schema(settings: &Settings) -> Result<(bool, Vec<String>), ServerError> {
     let mut behaviour = behaviour(settings);
     behaviour.keys.retain(|(key, _)| settings.origin(key) != Origin::Default);
     let (cluster, tables) = (cluster(&settings.config)?, Tables::of(settings)?);
-    setup::apply(&cluster, &tables.schema(), Some(&behaviour)).await.map_err(refused)
+    let mut omitted = vec!["cassandra_datacenters", "cassandra_keyspaces_by_n_val"];
+    omitted.retain(|key| settings.origin(key) == Origin::Default);
+    setup::apply(&cluster, &tables.schema(), Some(&behaviour), &omitted).await.map_err(refused)
 }
 
 /// Creates the tables that are missing, and changes no setting of the cluster.
@@ -116,6 +124,11 @@ pub(crate) async fn create_missing(settings: &Settings) -> Result<bool, ServerEr
 /// When the configuration names no cluster, or the cluster does not answer.
 pub async fn slots(config: &Config) -> Result<Vec<SlotState>, ServerError> {
     slots::slots(&cluster(config)?).await.map_err(refused)
+}
+
+/// The slots, and the datacenters whose slots may be outdated because a datacenter is unreachable.
+pub(crate) async fn list_slots(config: &Config) -> Result<(Vec<SlotState>, Vec<String>), ServerError> {
+    slots::list(&cluster(config)?).await.map_err(refused)
 }
 
 /// Retires a slot of this datacenter. Returns `false` if there is no such slot, or a server has just changed it.

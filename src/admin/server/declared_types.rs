@@ -7,8 +7,9 @@ use tokio::sync::SetOnce;
 use super::error::{ServerError, StartError};
 use crate::admin::config::{Config, Declaration, Settings, declarations};
 use crate::admin::control::{creation_refusal, declared_type};
-use crate::engine::{Buckets, CreateError, DeclaredType};
+use crate::engine::{Buckets, CreateError, DeclaredType, EngineError};
 use crate::store::Fence;
+use crate::support::receipt::{Cause, StoreError};
 
 /// Declarations that are valid by themselves.
 pub(super) struct DeclaredTypes(Vec<(Declaration, DeclaredType)>);
@@ -35,11 +36,16 @@ impl DeclaredTypes {
         }
         if config.create_default_types {
             let declared: Vec<_> = self.0.iter().map(|(_, checked)| checked).collect();
-            let created = buckets.create_default_types(&declared).await;
-            created.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?;
+            match buckets.create_default_types(&declared).await {
+                Err(EngineError::Store(error)) if warn_if_partitioned(&error) => return Ok(()),
+                created => created.map_err(|cause| ServerError::Engine { data_dir: config.data_dir.clone(), cause })?,
+            }
         }
         for (given, checked) in &self.0 {
-            buckets.declare_type(checked).await.map_err(|error| refused(given, error))?;
+            match buckets.declare_type(checked).await {
+                Err(CreateError::Store(error)) if warn_if_partitioned(&error) => return Ok(()),
+                declared => declared.map_err(|error| refused(given, error))?,
+            }
         }
         Ok(())
     }
@@ -63,6 +69,19 @@ impl DeclaredTypes {
         drop(made.set(failure.map(|error| format!("{FAILED}: {error}"))));
         std::future::pending().await
     }
+}
+
+/// Returns whether a change failed because of a network partition, which must not keep a server from starting.
+fn warn_if_partitioned(error: &StoreError) -> bool {
+    let is_partitioned = Cause::of(error) == Some(Cause::DatacenterUnreachable);
+    if is_partitioned {
+        tracing::warn!(
+            target: "ombak::server::declared_types",
+            "the configured bucket types differ from the stored ones, which cannot be changed while a datacenter is \
+             unreachable. Using the stored types: restart a server later to apply the configuration"
+        );
+    }
+    is_partitioned
 }
 
 fn about(Declaration { name, source, .. }: &Declaration, text: &str) -> String {

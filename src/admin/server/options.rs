@@ -7,7 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::machine::memory_bytes;
-use crate::admin::config::{ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings};
+use crate::admin::config::{
+    ConditionScope, Config, DeleteMode, Durability, MapOpLayout, Replicas, Settings, WritingDatacenters,
+};
 use crate::api::grpc::GrpcOptions;
 use crate::api::http::HttpOptions;
 use crate::api::pbc::message::map_op::MapOpLayoutOption;
@@ -75,7 +77,8 @@ pub fn cassandra_options(config: &Config, holder: u128) -> CassandraOptions {
         clock_skew_max: ms(config.cassandra_clock_skew_ms_max),
         lease: ms(config.cassandra_lease_ms),
         slots_max: config.cassandra_servers_max,
-        quorum_floor: config.cassandra_quorum_floor,
+        // Other datacenters catch up by reading from a quorum, which could miss a write that only one replica has.
+        quorum_floor: config.cassandra_quorum_floor || config.cassandra_datacenters == WritingDatacenters::Local,
         claims: config.cassandra_conditional == ConditionScope::Cluster,
         ..CassandraOptions::new(holder)
     }

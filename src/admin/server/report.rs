@@ -13,7 +13,7 @@ use crate::group::Group;
 use crate::search::Search;
 use crate::support::door::{Budget, Door};
 use crate::support::receipt::Cause;
-use crate::support::telemetry::health::{Health, Look};
+use crate::support::telemetry::health::{Health, Look, Notice};
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 use crate::support::telemetry::report::Report;
@@ -49,8 +49,14 @@ impl Parts {
         }
         let (group, archive, search) = (self.group.clone(), self.archive.clone(), self.search.clone());
         let health = Health::noting(checks, Box::new(move || group.as_ref().map(|group| group.status().summary())));
+        let engine = self.engine.clone();
         health.notice_with(move || {
-            archive.notices().into_iter().chain(search.iter().flat_map(Search::notices)).collect()
+            archive
+                .notices()
+                .into_iter()
+                .chain(datacenter_notices(&engine))
+                .chain(search.iter().flat_map(Search::notices))
+                .collect()
         });
         let (group, archive) = (self.group.clone(), self.archive.clone());
         health.set_write_check(move || {
@@ -71,6 +77,9 @@ impl Parts {
     fn measures(&self) -> Vec<Measure> {
         let mut measures = self.engine.measures();
         measures.extend(self.maps.iter().flat_map(Maps::measures));
+        measures.extend(self.engine.datacenters().into_iter().flat_map(|it| it.status().measures()));
+        let has_conflict = self.engine.has_datacenter_conflict();
+        measures.extend(has_conflict.map(|it| Measure::new(&metrics::CASSANDRA_DATACENTER_CONFLICT, it)));
         measures.extend(self.budget.measures());
         measures.extend(self.feeds.measures());
         measures.extend(self.archive.measures());
@@ -80,6 +89,16 @@ impl Parts {
         measures.extend(expires_at.map(|at| Measure::new(&metrics::TLS_CERTIFICATE_EXPIRATION, at)));
         measures
     }
+}
+
+fn datacenter_notices(engine: &Engine) -> Vec<Notice> {
+    if engine.has_datacenter_conflict() == Some(true) {
+        let problem = "servers are also writing in another datacenter, so writes can be lost: find them with \
+                       `ombak cassandra slots`, and stop the servers of one datacenter";
+        let (name, text) = ("datacenter mode".to_owned(), "single".to_owned());
+        return vec![Notice { name, text, problem: Some(problem.to_owned()) }];
+    }
+    engine.datacenters().map(|it| it.status().notices()).unwrap_or_default()
 }
 
 /// The size and the free space of the data directory's file system.

@@ -344,6 +344,12 @@ pub trait Database: Send + Sync + 'static {
         None
     }
 
+    /// Whether servers write in another datacenter too, although the configuration allows only one.
+    #[doc(hidden)]
+    fn has_datacenter_conflict(&self) -> bool {
+        false
+    }
+
     /// A number that identifies the database.
     fn identity(&self) -> Answer<'_, u64>;
 

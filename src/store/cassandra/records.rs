@@ -1,21 +1,29 @@
 //! Records, such as bucket types, which all servers share. All records have one version. To change a shared record, a
 //! server must know the current version.
+//!
+//! If several datacenters write independently and one is unreachable, a server reads its own datacenter's copy. That copy
+//! may lack changes, even older ones than its version suggests. It is replaced as soon as all datacenters respond, and
+//! no change is based on it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::database::{Database, DatabaseError};
+use super::database::{Database, DatabaseError, Query};
 use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::record_checks::Checks;
 use super::requests::repeated;
+use super::rows;
+use super::sections::SERVERS;
+use super::topology::Replicas;
 use crate::store::{Records, SharedRecords, StoreFuture};
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Cause, StoreError};
 
 /// When a server has not reached the database for this time, its records may be out of date.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
@@ -24,6 +32,15 @@ const ATTEMPTS_MAX: usize = 20;
 
 /// How often a change of a shared record is sent, while its outcome is unknown.
 const SENDS_MAX: usize = 3;
+/// How long a server tries to give a bucket type its keyspace.
+const SETTLING_TIME: Duration = Duration::from_secs(10);
+
+/// How long a request waits for other datacenters.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the records are read from all datacenters. The local version does not reveal a change whose hint was lost.
+const REREAD_INTERVAL: Duration = Duration::from_secs(30);
+/// The pause after such a read has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 // Whether the name is before the value, because it is too long for the key.
 const VALUE: u8 = 0;
@@ -31,7 +48,10 @@ const NAME_AND_VALUE: u8 = 1;
 
 pub(super) struct RecordKeeper {
     database: Arc<dyn Database>,
+    /// The newest version that this server has noticed, plus [`Known::corrections`].
     version: watch::Sender<u64>,
+    /// Whether the last read from all datacenters failed. Requests then read locally without trying again.
+    is_partitioned: AtomicBool,
     pub(super) checks: Arc<Checks>,
     // No task holds this lock across an `await`.
     known: Mutex<Known>,
@@ -44,9 +64,29 @@ struct Known {
     held: Instant,
     /// `None` until the first read.
     records: Option<BTreeMap<Bytes, Bytes>>,
+    source: Source,
+    /// How often a local copy was replaced by different records with the same version. The versions that callers see
+    /// include this count, so that callers reload, and a change that they based on the old copy is rejected.
+    corrections: u64,
+}
+
+/// Where records were read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Cluster,
+    LocalCopy,
 }
 
 impl Known {
+    fn visible_version(&self) -> u64 {
+        self.version + self.corrections
+    }
+
+    fn to_records(&self) -> Records {
+        let records = self.records.iter().flatten().map(|(name, value)| (name.clone(), value.clone())).collect();
+        Records { version: self.visible_version(), records }
+    }
+
     /// Makes a change, which is in the database already.
     fn take_in(&mut self, name: &Bytes, value: Option<Bytes>) {
         let Some(records) = &mut self.records else { return };
@@ -59,8 +99,14 @@ impl Known {
 
 impl RecordKeeper {
     pub(super) fn new(database: Arc<dyn Database>) -> Self {
-        let known = Known { version: 0, held: Instant::now(), records: None };
-        Self { database, version: watch::Sender::default(), checks: Arc::new(Checks::new()), known: Mutex::new(known) }
+        let known = Known { version: 0, held: Instant::now(), records: None, source: Source::Cluster, corrections: 0 };
+        Self {
+            database,
+            version: watch::Sender::default(),
+            is_partitioned: false.into(),
+            checks: Arc::new(Checks::new()),
+            known: Mutex::new(known),
+        }
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -75,7 +121,9 @@ impl RecordKeeper {
 
     /// The last time at which the database had a version, unless this server has read a later one.
     pub(super) fn last_held(&self, version: u64) -> Option<Instant> {
-        Some(self.known()).filter(|known| known.version == version).map(|known| known.held)
+        Some(self.known())
+            .filter(|known| known.visible_version() == version && known.source == Source::Cluster)
+            .map(|known| known.held)
     }
 
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
@@ -83,6 +131,7 @@ impl RecordKeeper {
     }
 
     fn notice(&self, version: u64) {
+        let version = version + self.known().corrections;
         self.version.send_if_modified(|known| {
             let is_new = version > *known;
             if is_new {
@@ -102,40 +151,93 @@ impl RecordKeeper {
     }
 
     async fn reload(&self) -> Result<Records, StoreError> {
-        let asked = Instant::now();
-        let Records { version, records } = self.read_anew().await?;
-        let mut known = self.known();
-        // A later read may have ended first.
-        if asked >= known.held || version > known.version {
-            *known = Known { version, held: asked, records: Some(records.iter().cloned().collect()) };
+        let Some(topology) = self.database.topology() else { return self.reload_from_cluster().await };
+        if !self.is_partitioned.load(Ordering::Relaxed) {
+            if let Ok(Ok(records)) = timeout(REMOTE_TIMEOUT, self.reload_from_cluster()).await {
+                return Ok(records);
+            }
+            self.is_partitioned.store(true, Ordering::Relaxed);
         }
-        drop(known);
-        self.notice(version);
-        Ok(Records { version, records })
+        let asked = Instant::now();
+        let stored = repeated(KNOWN_FOR, || topology.local_records()).await.map_err(|error| error.told(true))?;
+        Ok(self.adopt(decode(stored)?, Source::LocalCopy, asked))
     }
 
-    /// All records, as the database has them now.
+    async fn reload_from_cluster(&self) -> Result<Records, StoreError> {
+        let asked = Instant::now();
+        Ok(self.adopt(self.read_cluster().await?, Source::Cluster, asked))
+    }
+
+    async fn read_cluster(&self) -> Result<Records, StoreError> {
+        decode(repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(true))?)
+    }
+
+    /// Keeps the result of a read that started at `asked`, unless the known records are newer or more reliable.
+    fn adopt(&self, Records { version, records }: Records, source: Source, asked: Instant) -> Records {
+        let mut known = self.known();
+        let is_current = self.database.topology().is_none() || (source == Source::Cluster && version == known.version);
+        let replaces_copy = known.source == Source::LocalCopy && version == known.version;
+        // A later read may have ended first.
+        let is_latest = asked >= known.held;
+        let is_better = if replaces_copy { is_current || is_latest } else { is_current && is_latest };
+        if is_better || version > known.version || known.records.is_none() {
+            let records = Some(records.iter().cloned().collect());
+            let corrections = known.corrections + u64::from(replaces_copy && records != known.records);
+            *known = Known { version, held: asked, records, source, corrections };
+        }
+        let adopted =
+            if is_current { Records { version: version + known.corrections, records } } else { known.to_records() };
+        drop(known);
+        self.notice(version);
+        adopted
+    }
+
+    /// All records, as the database has them now. During a network partition, they are those known in this datacenter.
     pub(super) async fn read_anew(&self) -> Result<Records, StoreError> {
-        let (version, stored) =
-            repeated(KNOWN_FOR, || self.database.records()).await.map_err(|error| error.told(true))?;
-        let records = stored.into_iter().map(|(name, value)| read(name, value)).collect::<Result<Vec<_>, _>>()?;
-        Ok(Records { version, records })
+        if self.database.topology().is_some() { self.reload().await } else { self.read_cluster().await }
     }
 
     fn read_known(&self) -> Option<Records> {
         let known = self.known();
-        let records = known.records.as_ref().filter(|_| known.version >= *self.version.borrow())?;
-        let records = records.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
-        Some(Records { version: known.version, records })
+        (known.records.is_some() && known.visible_version() >= *self.version.borrow()).then(|| known.to_records())
+    }
+
+    /// Fails unless every datacenter responds. A transaction would take longer to fail, and its outcome would be unknown.
+    async fn require_all_datacenters(&self) -> Result<(), StoreError> {
+        let Some(topology) = self.database.topology().filter(|it| !it.others().is_empty()) else { return Ok(()) };
+        let probe = Query {
+            partition: rows::own_partition(b"records"),
+            rows: rows::section(SERVERS),
+            among: Vec::new(),
+            page_rows_max: 1,
+            after: None,
+        };
+        let read = topology.read_from(probe, Replicas::EachQuorum, REMOTE_TIMEOUT).await;
+        read.map(drop).map_err(|_| Cause::DatacenterUnreachable.error())
+    }
+
+    /// Chooses the keyspace of a bucket type, unless it has one.
+    pub(super) async fn settle_type(&self, bucket_type: &Bytes, replicas: u32) -> Result<(), StoreError> {
+        if let Err(unreachable) = self.require_all_datacenters().await {
+            let is_settled = self.database.bucket_types().await.is_ok_and(|types| types.contains(bucket_type));
+            return if is_settled { Ok(()) } else { Err(unreachable) };
+        }
+        let settled = repeated(SETTLING_TIME, || self.database.settle_type(bucket_type, replicas)).await;
+        settled.map_err(|error| error.told(false))
     }
 
     /// Writes a record, or removes it.
     pub(super) async fn put(&self, name: &Bytes, value: Option<Bytes>, since: Option<u64>) -> Result<u64, StoreError> {
         let (key, stored) = (cut(name, NAME_BYTES_KEPT), value.as_ref().map(|value| spelled(name, value)));
-        if let Some(since) = since {
+        self.require_all_datacenters().await?;
+        if self.known().source == Source::LocalCopy {
+            self.reload_from_cluster().await?;
+        }
+        if let Some(visible) = since {
+            let since = visible.checked_sub(self.known().corrections).ok_or(StoreError::Overtaken)?;
             let (version, asked) = (since + 1, Instant::now());
             let before = match &*self.known() {
-                known if known.version > since => return Err(StoreError::Overtaken),
+                known if known.visible_version() > visible => return Err(StoreError::Overtaken),
                 Known { version, records: Some(records), .. } if *version == since => {
                     Some(records.get(name).map(|value| spelled(name, value)))
                 }
@@ -150,15 +252,20 @@ impl RecordKeeper {
             }
             drop(known);
             self.notice(version);
-            return if is_written { Ok(version) } else { Err(StoreError::Overtaken) };
+            return if is_written { Ok(visible + 1) } else { Err(StoreError::Overtaken) };
         }
         for _ in 0..ATTEMPTS_MAX {
             let version = self.database.records_version().await.map_err(|error| error.told(true))?;
             let written = self.database.put_record(version, version, &key, stored.as_ref()).await;
             // A transaction can run out of replicas after they have accepted it.
             if written.map_err(|error| error.told(false))? {
-                self.known().take_in(name, value);
-                return Ok(version);
+                let mut known = self.known();
+                known.take_in(name, value);
+                if known.version == version {
+                    // A read that started earlier must not undo this change.
+                    known.held = Instant::now();
+                }
+                return Ok(version + known.corrections);
             }
         }
         Err(StoreError::Overtaken)
@@ -220,6 +327,24 @@ impl SharedRecords for RecordKeeper {
 
 /// Follows the changes of other servers, until the records are dropped.
 pub(super) async fn follow(keeper: Weak<RecordKeeper>, checks: Arc<Checks>) {
+    join(follow_version(&keeper, &checks), follow_datacenters(&keeper)).await;
+}
+
+/// Rereads the records from all datacenters, if they write independently.
+async fn follow_datacenters(keeper: &Weak<RecordKeeper>) {
+    let mut last_read = Instant::now();
+    while let Some(keeper) = keeper.upgrade().filter(|keeper| keeper.database.topology().is_some()) {
+        let is_local = keeper.known().source == Source::LocalCopy;
+        if is_local || keeper.is_partitioned.load(Ordering::Relaxed) || last_read.elapsed() >= REREAD_INTERVAL {
+            keeper.is_partitioned.store(keeper.reload_from_cluster().await.is_err(), Ordering::Relaxed);
+            last_read = Instant::now();
+        }
+        drop(keeper);
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn follow_version(keeper: &Weak<RecordKeeper>, checks: &Checks) {
     let mut asked = Instant::now();
     loop {
         asked = checks.next(asked).await;
@@ -227,8 +352,9 @@ pub(super) async fn follow(keeper: Weak<RecordKeeper>, checks: Arc<Checks>) {
         match keeper.database.records_version().await {
             Ok(version) => {
                 let mut known = keeper.known();
-                if known.version == version {
-                    known.held = asked;
+                // The local datacenter may lack a change that this server has already read from the others.
+                if known.version == version || (known.version > version && keeper.database.topology().is_some()) {
+                    known.held = known.held.max(asked);
                 }
                 drop(known);
                 keeper.notice(version);
@@ -251,6 +377,11 @@ fn spelled(name: &Bytes, value: &Bytes) -> Bytes {
     }
     spelled.put_slice(value);
     spelled.freeze()
+}
+
+fn decode((version, stored): (u64, Vec<(Bytes, Bytes)>)) -> Result<Records, StoreError> {
+    let records = stored.into_iter().map(|(name, value)| read(name, value)).collect::<Result<_, _>>()?;
+    Ok(Records { version, records })
 }
 
 fn read(name: Bytes, mut value: Bytes) -> Result<(Bytes, Bytes), StoreError> {

@@ -27,13 +27,16 @@ use super::database::{
     Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
     Query, Row, Slot, Table,
 };
+use super::driver::admin_statements;
 use super::driver::connection::Connection;
 use super::driver::errors::{Witness, strange, told};
 use super::driver::slow_nodes::only;
 use super::driver::spurious_wakeups::without_yields;
-use super::driver::transactions::{self, Decisions, is_applied};
+use super::driver::transactions::{self, Decisions, at_level, is_applied};
 use super::long_names::{NAME_BYTES_KEPT, cut};
+use super::remote_writers::RemoteWriters;
 use super::statements::{Statement, Value};
+use super::topology::Topology;
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::support::telemetry::task;
@@ -56,15 +59,19 @@ const PARTITIONS_TOGETHER: i32 = 1_000;
 
 /// A session with the database.
 pub struct CassandraSession {
-    session: Arc<Session>,
-    datacenter: String,
+    pub(super) session: Arc<Session>,
+    pub(super) datacenter: String,
     datacenters: Datacenters,
     keyspaces_by_replicas: Vec<(u32, String)>,
     server_name: String,
     identity: u64,
     // Never held across an await.
     known: Arc<RwLock<Known>>,
-    decisions: Decisions,
+    pub(super) decisions: Decisions,
+    /// The level that reads from a quorum in every datacenter.
+    pub(super) each_quorum: Level,
+    /// Present only with `single`.
+    remote_writers: Option<RemoteWriters>,
     _connection: Connection,
 }
 
@@ -130,14 +137,28 @@ impl CassandraSession {
             identity,
             known: Arc::new(RwLock::new(known)),
             decisions,
+            each_quorum: admin_statements::each_quorum(&session).await?,
+            remote_writers: (options.datacenters == Datacenters::Single)
+                .then(|| RemoteWriters::watch(session.clone(), options.clone())),
             _connection: connection,
             session,
         })
     }
 
     async fn setting(&self, name: &str) -> Result<Option<String>, DatabaseError> {
-        let value =
-            self.ask(&self.decisions.read_setting, (name,)).await?.maybe_first_row::<(String,)>().map_err(strange)?;
+        let statement = &self.decisions.read_setting;
+        if self.datacenters != Datacenters::Local {
+            return self.read_setting(statement, name).await;
+        }
+        // A type's keyspace never changes, so a local value is final. A missing value may just not have arrived yet.
+        match self.read_setting(&at_level(statement, Level::LocalQuorum), name).await? {
+            None => self.read_setting(&at_level(statement, self.each_quorum), name).await,
+            found => Ok(found),
+        }
+    }
+
+    async fn read_setting(&self, statement: &PreparedStatement, name: &str) -> Result<Option<String>, DatabaseError> {
+        let value = self.ask(statement, (name,)).await?.maybe_first_row::<(String,)>().map_err(strange)?;
         Ok(value.map(|(value,)| value))
     }
 
@@ -148,6 +169,15 @@ impl CassandraSession {
     fn known_mut(&self) -> RwLockWriteGuard<'_, Known> {
         // Every change is a single step, so the value is never half changed.
         self.known.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn main_keyspace(&self) -> String {
+        self.known().keyspaces[MAIN].clone()
+    }
+
+    pub(super) async fn keyspace_name(&self, partition: &Partition) -> Result<String, DatabaseError> {
+        let keyspace = self.keyspace(partition).await?;
+        Ok(self.known().keyspaces[keyspace].clone())
     }
 
     /// The keyspace of a partition. It depends on the bucket type.
@@ -199,6 +229,78 @@ impl CassandraSession {
         statement.set_history_listener(witness.clone());
         let found = self.session.execute_unpaged(&statement, values).await.map_err(|error| witness.told(error))?;
         found.into_rows_result().map_err(strange)
+    }
+
+    pub(super) fn read_at(&self, query: Query, level: Level, timeout: Duration) -> Answer<'_, Page> {
+        Box::pin(async move {
+            let (statement, values) = Statement::of_query(&query);
+            let statement = self.statement(self.keyspace(&query.partition).await?, statement);
+            let page_rows = i32::try_from(query.page_rows_max).unwrap_or(i32::MAX).max(1);
+            let after = match &query.after {
+                Some(Bookmark(after)) => PagingState::new_from_raw_bytes(&after[..]),
+                None => PagingState::start(),
+            };
+            let witness = Witness::new();
+            let answer = match statement {
+                Sent::Prepared(mut prepared) => {
+                    prepared.set_page_size(page_rows);
+                    // Each statement names its columns, and their types never change.
+                    prepared.set_use_cached_result_metadata(true);
+                    set_options!(prepared, level, timeout, witness);
+                    without_yields(pin!(self.session.execute_single_page(&prepared, values, after))).await
+                }
+                Sent::Text(mut text) => {
+                    text.set_page_size(page_rows);
+                    set_options!(text, level, timeout, witness);
+                    // This is rare, so its future should not make that of every read larger.
+                    Box::pin(self.session.query_single_page(text, values, after)).await
+                }
+            };
+            let (result, next) = answer.map_err(|error| witness.told(error))?;
+            let found = result.into_rows_result().map_err(strange)?;
+            let mut rows = Vec::with_capacity(found.rows_num());
+            for columns in found.rows::<ColumnIterator<'_, '_>>().map_err(strange)? {
+                rows.push(row(query.partition.table, columns.map_err(strange)?)?);
+            }
+            let next = match next {
+                PagingStateResponse::HasMorePages { state } => {
+                    state.as_bytes_slice().map(|state| Bookmark(Bytes::copy_from_slice(state)))
+                }
+                PagingStateResponse::NoMorePages => None,
+            };
+            Ok(Page { rows, next })
+        })
+    }
+
+    pub(super) async fn read_slot(
+        &self,
+        statement: &PreparedStatement,
+        datacenter: &str,
+        number: u32,
+    ) -> Result<Option<Slot>, DatabaseError> {
+        let found = self.ask(statement, (datacenter, number.cast_signed())).await?;
+        let slot = found.maybe_first_row::<(i64, Option<Bytes>, i64, i64)>().map_err(strange)?;
+        Ok(slot.map(|(actor, holder, version, bound)| Slot {
+            actor: ActorId(actor.cast_unsigned()),
+            holder: holder.and_then(|holder| holder[..].try_into().ok()).map(u128::from_be_bytes),
+            version: version.cast_unsigned(),
+            bound: Time(bound.cast_unsigned()),
+        }))
+    }
+
+    pub(super) async fn read_records(
+        &self,
+        statement: &PreparedStatement,
+    ) -> Result<(u64, Vec<(Bytes, Bytes)>), DatabaseError> {
+        let found = self.ask(statement, ()).await?;
+        let (mut version, mut records) = (0, Vec::new());
+        for row in found.rows::<(Option<i64>, Option<Bytes>, Option<Bytes>)>().map_err(strange)? {
+            let (epoch, name, value) = row.map_err(strange)?;
+            version = epoch.unwrap_or_default().cast_unsigned();
+            // Without records, there is one row with only the version.
+            records.extend(name.zip(value));
+        }
+        Ok((version, records))
     }
 
     /// Runs a lightweight transaction. Returns whether its condition held.
@@ -276,44 +378,7 @@ fn row(table: Table, mut columns: ColumnIterator<'_, '_>) -> Result<Row, Databas
 
 impl Database for CassandraSession {
     fn read(&self, query: Query, consistency: Consistency, timeout: Duration) -> Answer<'_, Page> {
-        Box::pin(async move {
-            let (statement, values) = Statement::of_query(&query);
-            let statement = self.statement(self.keyspace(&query.partition).await?, statement);
-            let page_rows = i32::try_from(query.page_rows_max).unwrap_or(i32::MAX).max(1);
-            let after = match &query.after {
-                Some(Bookmark(after)) => PagingState::new_from_raw_bytes(&after[..]),
-                None => PagingState::start(),
-            };
-            let witness = Witness::new();
-            let answer = match statement {
-                Sent::Prepared(mut prepared) => {
-                    prepared.set_page_size(page_rows);
-                    // Each statement names its columns, and their types never change.
-                    prepared.set_use_cached_result_metadata(true);
-                    set_options!(prepared, level(consistency), timeout, witness);
-                    without_yields(pin!(self.session.execute_single_page(&prepared, values, after))).await
-                }
-                Sent::Text(mut text) => {
-                    text.set_page_size(page_rows);
-                    set_options!(text, level(consistency), timeout, witness);
-                    // This is rare, so its future should not make that of every read larger.
-                    Box::pin(self.session.query_single_page(text, values, after)).await
-                }
-            };
-            let (result, next) = answer.map_err(|error| witness.told(error))?;
-            let found = result.into_rows_result().map_err(strange)?;
-            let mut rows = Vec::with_capacity(found.rows_num());
-            for columns in found.rows::<ColumnIterator<'_, '_>>().map_err(strange)? {
-                rows.push(row(query.partition.table, columns.map_err(strange)?)?);
-            }
-            let next = match next {
-                PagingStateResponse::HasMorePages { state } => {
-                    state.as_bytes_slice().map(|state| Bookmark(Bytes::copy_from_slice(state)))
-                }
-                PagingStateResponse::NoMorePages => None,
-            };
-            Ok(Page { rows, next })
-        })
+        self.read_at(query, level(consistency), timeout)
     }
 
     fn write<'a>(&'a self, mutation: &'a Mutation, consistency: Consistency, timeout: Duration) -> Answer<'a, ()> {
@@ -356,7 +421,7 @@ impl Database for CassandraSession {
             let mut after = after.map(|Bookmark(after)| after).unwrap_or_default();
             let number = if after.is_empty() { 0 } else { usize::from(after.get_u8()) };
             let further = self.keyspaces_by_replicas.iter().map(|(_, keyspace)| keyspace.clone());
-            let keyspaces: Vec<String> = [self.known().keyspaces[MAIN].clone()].into_iter().chain(further).collect();
+            let keyspaces: Vec<String> = [self.main_keyspace()].into_iter().chain(further).collect();
             let Some(keyspace) = keyspaces.get(number) else { return Ok((Vec::new(), None)) };
             let described = table.columns();
             let columns = described.partition.join(",");
@@ -397,6 +462,14 @@ impl Database for CassandraSession {
         })
     }
 
+    fn topology(&self) -> Option<&dyn Topology> {
+        if self.datacenters == Datacenters::Local { Some(self) } else { None }
+    }
+
+    fn has_datacenter_conflict(&self) -> bool {
+        self.remote_writers.as_ref().is_some_and(RemoteWriters::exist)
+    }
+
     fn identity(&self) -> Answer<'_, u64> {
         Box::pin(async { Ok(self.identity) })
     }
@@ -406,17 +479,22 @@ impl Database for CassandraSession {
             let of_replicas = self.keyspaces_by_replicas.iter().find(|(count, _)| *count == replicas);
             let keyspace = match of_replicas {
                 Some((_, keyspace)) => keyspace.clone(),
-                None => self.known().keyspaces[MAIN].clone(),
+                None => self.main_keyspace(),
             };
             let setting = setting_of(&cut(bucket_type, NAME_BYTES_KEPT));
             // An earlier choice stays.
-            self.decide(&self.decisions.make_setting, (setting, keyspace)).await.map(drop)
+            self.decide(&self.decisions.make_setting, (&setting, keyspace)).await?;
+            if self.datacenters == Datacenters::Local {
+                // Read repair copies the choice to every datacenter before the type becomes active.
+                self.read_setting(&at_level(&self.decisions.read_setting, self.each_quorum), &setting).await?;
+            }
+            Ok(())
         })
     }
 
     fn bucket_types(&self) -> Answer<'_, Vec<Bytes>> {
         Box::pin(async move {
-            let main = self.known().keyspaces[MAIN].clone();
+            let main = self.main_keyspace();
             let settings = self.session.query_unpaged(format!("SELECT name FROM {main}.settings"), ()).await;
             let settings = settings.map_err(told)?.into_rows_result().map_err(strange)?;
             let mut types = vec![Bytes::from_static(DEFAULT_TYPE)];
@@ -469,17 +547,7 @@ impl Database for CassandraSession {
     }
 
     fn slot(&self, number: u32) -> Answer<'_, Option<Slot>> {
-        Box::pin(async move {
-            let place = (&self.datacenter, number.cast_signed());
-            let found = self.ask(&self.decisions.read_slot, place).await?;
-            let slot = found.maybe_first_row::<(i64, Option<Bytes>, i64, i64)>().map_err(strange)?;
-            Ok(slot.map(|(actor, holder, version, bound)| Slot {
-                actor: ActorId(actor.cast_unsigned()),
-                holder: holder.and_then(|holder| holder[..].try_into().ok()).map(u128::from_be_bytes),
-                version: version.cast_unsigned(),
-                bound: Time(bound.cast_unsigned()),
-            }))
-        })
+        Box::pin(self.read_slot(&self.decisions.read_slot, &self.datacenter, number))
     }
 
     fn put_slot<'a>(&'a self, number: u32, since: Option<u64>, slot: &'a Slot) -> Answer<'a, bool> {
@@ -511,15 +579,12 @@ impl Database for CassandraSession {
 
     fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
         Box::pin(async move {
-            let found = self.ask(&self.decisions.read_records, ()).await?;
-            let (mut version, mut records) = (0, Vec::new());
-            for row in found.rows::<(Option<i64>, Option<Bytes>, Option<Bytes>)>().map_err(strange)? {
-                let (epoch, name, value) = row.map_err(strange)?;
-                version = epoch.unwrap_or_default().cast_unsigned();
-                // Without records, there is one row with only the version.
-                records.extend(name.zip(value));
+            let records = self.read_records(&self.decisions.read_records).await?;
+            if self.datacenters == Datacenters::Local {
+                // Read repair completes the copy that each datacenter falls back to during a network partition.
+                self.ask(&at_level(&self.decisions.read_records, self.each_quorum), ()).await?;
             }
-            Ok((version, records))
+            Ok(records)
         })
     }
 

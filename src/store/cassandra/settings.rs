@@ -9,7 +9,7 @@ use scylla::statement::Statement;
 use super::database::DatabaseError;
 use super::driver::admin_statements::{ask, rows};
 use super::driver::connection::{ClusterOptions, Datacenters, SessionError};
-use super::driver::transactions::levels;
+use super::driver::transactions::metadata_levels;
 
 /// Whether a keyspace has the table.
 pub(super) async fn exist(session: &Session, keyspace: &str) -> Result<bool, SessionError> {
@@ -23,17 +23,22 @@ pub(super) async fn read(session: &Session, keyspace: &str, name: &str) -> Resul
     Ok(rows::<(String,)>(session, &question, (name,)).await?.pop().map(|(value,)| value))
 }
 
-/// The choices of a server, under the names of their keys in the configuration.
-fn choices(options: &ClusterOptions) -> [(&'static str, String); 2] {
-    let datacenters = match options.datacenters {
+const DATACENTERS: &str = "cassandra_datacenters";
+
+fn mode_name(datacenters: Datacenters) -> &'static str {
+    match datacenters {
         Datacenters::Single => "single",
         Datacenters::Each => "each",
         Datacenters::Local => "local",
-    };
+    }
+}
+
+/// The choices of a server, under the names of their keys in the configuration.
+fn choices(options: &ClusterOptions) -> [(&'static str, String); 2] {
     let further = options.keyspaces_by_replicas.iter().map(|(replicas, keyspace)| format!("{replicas}={keyspace}"));
     let mut keyspaces: Vec<String> = further.collect();
     keyspaces.sort();
-    [("cassandra_datacenters", datacenters.to_owned()), ("cassandra_keyspaces_by_n_val", keyspaces.join(","))]
+    [(DATACENTERS, mode_name(options.datacenters).to_owned()), ("cassandra_keyspaces_by_n_val", keyspaces.join(","))]
 }
 
 /// The choices of a server that a keyspace of 0.2.0 has only after `ombak cassandra schema --apply`.
@@ -146,15 +151,21 @@ pub(super) fn key_of(name: &'static str) -> &'static str {
 }
 
 /// Replaces the choices that the cluster has made with those of this configuration. Returns a sentence for each change, and for
-/// each setting that differs and cannot change.
+/// each setting that differs and cannot change. The `omitted` choices keep their stored values.
 pub(super) async fn change(
     session: &Session,
     options: &ClusterOptions,
     behaviour: Option<&Behaviour>,
+    omitted: &[&str],
 ) -> Result<Vec<String>, SessionError> {
+    // The mode also determines the consistency levels of the changes.
+    let stored = read(session, &options.keyspace, DATACENTERS).await?.filter(|_| omitted.contains(&DATACENTERS));
+    let kept = [Datacenters::Each, Datacenters::Local].into_iter().find(|it| stored.as_deref() == Some(mode_name(*it)));
+    let options = &ClusterOptions { datacenters: kept.unwrap_or(options.datacenters), ..options.clone() };
     let (mut wanted, mut told) = (choices(options).to_vec(), Vec::new());
     let changed =
         |name: &str, from: &str, to: &str| format!("{name} was {from:?}, and is {to:?} now: restart all servers");
+    wanted.retain(|(name, _)| !omitted.contains(name));
     wanted.extend(behaviour.iter().flat_map(|behaviour| behaviour.keys.iter().cloned()));
     for (name, here) in wanted {
         if let Some(found) = read(session, &options.keyspace, name).await?.filter(|found| *found != here) {
@@ -177,7 +188,7 @@ pub(super) async fn change(
 }
 
 fn transaction(text: String, options: &ClusterOptions) -> Statement {
-    let (level, serial) = levels(options.datacenters);
+    let (level, serial) = metadata_levels(options.datacenters);
     let mut statement = Statement::new(text);
     statement.set_consistency(level);
     statement.set_serial_consistency(Some(serial));

@@ -2,16 +2,15 @@
 //! changed them.
 
 use std::collections::HashMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use scylla::client::session::Session;
 use thiserror::Error;
 
 use super::database::DatabaseError;
-use super::driver::admin_statements::{self, LeaseRow, ask, idempotent, rows};
-use super::driver::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect};
+use super::driver::admin_statements::{self, LeaseRow, ask, idempotent, microseconds_since_1970, release, rows};
+use super::driver::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect, connect_locally};
 use super::driver::errors::{strange, told};
-use super::lease::RETIRED;
+use super::remote_writers::{self, is_held};
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
 use super::session::CassandraSession;
 use super::settings::{self, Behaviour};
@@ -104,23 +103,25 @@ impl From<DatabaseError> for SetupError {
 /// # Errors
 /// When the database cannot be reached, or refuses.
 pub async fn create_schema(options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
-    Ok(apply(options, schema, None).await?.0)
+    Ok(apply(options, schema, None, &[]).await?.0)
 }
 
 /// Does the same, and also changes the behaviour that servers need. The sentences tell what has changed.
+/// The `omitted` configuration keys keep their stored values.
 pub(crate) async fn apply(
     options: &ClusterOptions,
     schema: &Schema<'_>,
     behaviour: Option<&Behaviour>,
+    omitted: &[&str],
 ) -> Result<(bool, Vec<String>), SetupError> {
-    let session = connect(options).await?;
+    let session = connect_locally(options).await?;
     let creates = create(&session, options, schema).await?;
-    Ok((creates, settings::change(&session, options, behaviour).await?))
+    Ok((creates, settings::change(&session, options, behaviour, omitted).await?))
 }
 
 /// Like [`create_schema`], but it changes no setting. This is for a server that starts.
 pub(crate) async fn create_missing(options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
-    create(&connect(options).await?, options, schema).await
+    create(&connect_locally(options).await?, options, schema).await
 }
 
 async fn create(session: &Session, options: &ClusterOptions, schema: &Schema<'_>) -> Result<bool, SetupError> {
@@ -137,12 +138,17 @@ async fn create(session: &Session, options: &ClusterOptions, schema: &Schema<'_>
         check_nodes(session, &options.datacenter, schema).await?;
         statements.extend(schema.statements(release));
     }
-    let creates = !statements.is_empty();
+    if statements.is_empty() {
+        return Ok(false);
+    }
+    // The driver awaits schema agreement only among connected nodes, and the first rows need the tables everywhere.
+    let unfiltered = if options.datacenters == Datacenters::Local { Some(connect(options).await?) } else { None };
+    let session = unfiltered.as_ref().unwrap_or(session);
     for statement in statements {
         // Two nodes must not create a table at the same time, so this is sent once.
         session.query_unpaged(statement, ()).await.map_err(told)?;
     }
-    Ok(creates)
+    Ok(true)
 }
 
 /// Refuses to create tables that could never have a quorum.
@@ -190,6 +196,12 @@ pub(crate) async fn open_behaving(
     let session = &*connection.session;
     let identity = check(session, options).await?;
     let claims = settings::agree_on(session, options, behaviour, is_alone(session, options)).await?;
+    if options.datacenters == Datacenters::Local && behaviour.serves && !claims {
+        tracing::warn!(
+            "cassandra_conditional is \"server\": conditional writes do not exclude those of \
+             other servers or datacenters"
+        );
+    }
     Ok((CassandraSession::new(connection, options, identity).await?, claims))
 }
 
@@ -241,8 +253,10 @@ async fn check(session: &Session, options: &ClusterOptions) -> Result<u64, Setup
             warn_of_replicas(&replication, options);
         }
     }
-    if options.datacenters == Datacenters::Single {
-        check_alone(session, options).await?;
+    if options.datacenters == Datacenters::Single
+        && let Some(datacenter) = remote_writers::find(session, options).await?
+    {
+        return Err(SetupError::AnotherDatacenter { datacenter });
     }
     check_times(session, keyspace).await?;
     settings::agree(session, options).await?;
@@ -300,34 +314,20 @@ fn warn_of_replicas(replication: &HashMap<String, String>, options: &ClusterOpti
     }
 }
 
-/// Checks that no server writes in another datacenter.
-async fn check_alone(session: &Session, options: &ClusterOptions) -> Result<(), SetupError> {
-    for datacenter in admin_statements::datacenters(session).into_iter().filter(|other| *other != options.datacenter) {
-        if admin_statements::leases(session, &options.keyspace, &datacenter).await?.iter().any(is_held) {
-            return Err(SetupError::AnotherDatacenter { datacenter });
-        }
-    }
-    Ok(())
-}
-
 /// Whether no other server has a lease. One with the name and place of this server is from an earlier run.
 async fn is_alone(session: &Session, options: &ClusterOptions) -> Result<bool, SessionError> {
     let is_of_other = |lease: &LeaseRow| is_held(lease) && lease.2.as_ref() != Some(&options.server_name);
     for datacenter in admin_statements::datacenters(session) {
-        if admin_statements::leases(session, &options.keyspace, &datacenter).await?.iter().any(is_of_other) {
+        // During a network partition, the local copies of the other side's leases look expired.
+        let leases = match options.datacenters == Datacenters::Single || datacenter == options.datacenter {
+            true => Some(admin_statements::leases(session, &options.keyspace, &datacenter).await?),
+            false => admin_statements::current_leases(session, &options.keyspace, &datacenter).await?,
+        };
+        if leases.is_none_or(|leases| leases.iter().any(is_of_other)) {
             return Ok(false);
         }
     }
     Ok(true)
-}
-
-fn is_held((holder, bound, _): &LeaseRow) -> bool {
-    holder.as_ref().is_some_and(|holder| *holder != RETIRED.to_be_bytes()) && *bound > microseconds_since_1970()
-}
-
-pub(super) fn microseconds_since_1970() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(now.as_micros()).unwrap_or(i64::MAX)
 }
 
 async fn tables(session: &Session, keyspace: &str, release: Release) -> Result<Vec<FoundTable>, SessionError> {
@@ -386,16 +386,4 @@ fn random_bytes() -> Result<[u8; 8], SessionError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(strange)?;
     Ok(bytes)
-}
-
-async fn release(session: &Session) -> Result<Release, SessionError> {
-    // ScyllaDB has a table of its own versions.
-    let scylla =
-        "SELECT table_name FROM system_schema.tables WHERE keyspace_name = 'system' AND table_name = 'versions'";
-    if !rows::<(String,)>(session, scylla, ()).await?.is_empty() {
-        return Ok(Release::Scylla);
-    }
-    let version = rows::<(String,)>(session, "SELECT release_version FROM system.local", ()).await?;
-    let is_fourth = version.first().is_some_and(|(version,)| version.starts_with("4."));
-    Ok(if is_fourth { Release::Cassandra4 } else { Release::Cassandra5 })
 }

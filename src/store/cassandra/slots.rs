@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::database::{Database, Slot};
-use super::driver::admin_statements::{self, LeaseRow};
-use super::lease::RETIRED;
-use super::session::{ClusterOptions, connect};
-use super::setup::{self, SetupError, microseconds_since_1970};
+use super::driver::admin_statements::{self, LeaseRow, microseconds_since_1970};
+use super::driver::connection::{ClusterOptions, connect_locally};
+use super::lease::{RETIRED, next_version};
+use super::setup::{self, SetupError};
 use crate::domain::dot::Time;
 
 /// In the table `leases`, this stands between the name of a server and its place.
@@ -55,17 +55,28 @@ impl Usage {
 /// # Errors
 /// When the cluster does not answer.
 pub async fn slots(options: &ClusterOptions) -> Result<Vec<SlotState>, SetupError> {
-    let session = connect(options).await?;
-    let mut slots = Vec::new();
+    Ok(list(options).await?.0)
+}
+
+/// Like [`slots`], but also returns the datacenters for which only a possibly outdated local copy could be read.
+pub(crate) async fn list(options: &ClusterOptions) -> Result<(Vec<SlotState>, Vec<String>), SetupError> {
+    let session = connect_locally(options).await?;
+    let (mut slots, mut outdated) = (Vec::new(), Vec::new());
     for datacenter in admin_statements::datacenters(&session) {
-        let leases = admin_statements::leases(&session, &options.keyspace, &datacenter).await?;
+        let mut leases = admin_statements::leases(&session, &options.keyspace, &datacenter).await?;
+        if datacenter != options.datacenter {
+            match admin_statements::current_leases(&session, &options.keyspace, &datacenter).await? {
+                Some(current) => leases = current,
+                None => outdated.push(datacenter.clone()),
+            }
+        }
         slots.extend((0..).zip(leases).map(|(number, lease)| state(&datacenter, number, lease)));
     }
     let servers: Vec<String> = slots.iter().map(|slot| slot.server.clone()).collect();
     for slot in &mut slots {
         slot.server = short_name(&slot.server, &servers).to_owned();
     }
-    Ok(slots)
+    Ok((slots, outdated))
 }
 
 fn state(datacenter: &str, number: u32, (holder, bound, server): LeaseRow) -> SlotState {
@@ -94,7 +105,7 @@ fn short_name<'a>(server: &'a str, all: &[String]) -> &'a str {
 pub async fn retire(options: &ClusterOptions, number: u32) -> Result<bool, SetupError> {
     let session = setup::open(options).await?;
     let Some(slot) = session.slot(number).await? else { return Ok(false) };
-    let (version, bound) = (slot.version + 1, Time(i64::MAX.cast_unsigned()));
+    let (version, bound) = (next_version(&session, slot.version), Time(i64::MAX.cast_unsigned()));
     let retired = Slot { holder: Some(RETIRED), version, bound, ..slot };
     Ok(session.put_slot(number, Some(slot.version), &retired).await?)
 }

@@ -203,6 +203,9 @@ pub(crate) static {
     ARCHIVE_STALE: Gauge, "ombak_archive_stale", [], "1 while a standby has not caught up, or the server is a former primary";
     ARCHIVE_STRANDED_WRITES: Gauge, "ombak_archive_stranded_writes", [], "writes in superseded histories that this primary lacks";
     ARCHIVE_CONFLICT: Gauge, "ombak_archive_conflict", [], "1 if the database has forked, or this server writes a side branch or started empty although the archive has data";
+    CASSANDRA_DATACENTERS_UNREACHABLE: Gauge, "ombak_cassandra_datacenters_unreachable", [], "other datacenters that are unreachable";
+    CASSANDRA_DATACENTER_LAG: Gauge, "ombak_cassandra_datacenter_lag_seconds", [], "seconds of the other datacenters' writes that this datacenter may still lack";
+    CASSANDRA_DATACENTER_CONFLICT: Gauge, "ombak_cassandra_datacenter_conflict", [], "1 if servers write in another datacenter although `cassandra_datacenters` is `single`";
 }}
 
 #[cfg(test)]

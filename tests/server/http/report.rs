@@ -31,8 +31,11 @@ fn health_and_metrics_have_a_listener_of_their_own() {
 }
 
 /// The metrics that need a standby, a group, a certificate, a cluster or damage.
-const ABSENT: [&str; 19] = [
+const ABSENT: [&str; 22] = [
     "ombak_cassandra_clock_offset_seconds",
+    "ombak_cassandra_datacenter_conflict",
+    "ombak_cassandra_datacenter_lag_seconds",
+    "ombak_cassandra_datacenters_unreachable",
     "ombak_cassandra_lease_remaining_seconds",
     "ombak_cassandra_nodes",
     "ombak_cassandra_reads_repeated_total",

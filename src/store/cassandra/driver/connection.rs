@@ -11,6 +11,7 @@ use scylla::client::session_builder::SessionBuilder;
 use scylla::errors::{
     ConnectionError, ConnectionPoolError, ConnectionSetupRequestErrorKind, MetadataError, NewSessionError, PrepareError,
 };
+use scylla::policies::host_filter::{DcHostFilter, HostFilter};
 use scylla::policies::load_balancing::{DefaultPolicy, LoadBalancingPolicy};
 use scylla::policies::retry::FallthroughRetryPolicy;
 use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
@@ -69,7 +70,7 @@ pub enum Datacenters {
     Single,
     /// All. A write waits for more than half of the replicas in each. If a datacenter cannot be reached, writes fail.
     Each,
-    /// All, and a write waits only for this one. A removal may then also remove what another datacenter has just added.
+    /// All, and a write waits only for this one. Each datacenter accepts writes during a network partition.
     Local,
 }
 
@@ -121,7 +122,7 @@ pub(in crate::store::cassandra) struct Connection {
 impl Connection {
     pub(in crate::store::cassandra) async fn open(options: &ClusterOptions) -> Result<Self, SessionError> {
         let nodes = SlowNodesLast::new(nodes_of(options));
-        let session = Arc::new(connect_to(nodes.clone(), options).await?);
+        let session = Arc::new(connect_to(nodes.clone(), host_filter(options), options).await?);
         let tasks = [
             task::spawn("the slow node detector", nodes.watch(session.clone(), options.datacenter.clone())),
             task::spawn("the driver's timer task", keep_earlier_timer()),
@@ -140,10 +141,25 @@ fn nodes_of(options: &ClusterOptions) -> Arc<dyn LoadBalancingPolicy> {
 /// # Errors
 /// When no node answers for some time, or the cluster refuses the connection.
 pub async fn connect(options: &ClusterOptions) -> Result<Session, SessionError> {
-    connect_to(nodes_of(options), options).await
+    connect_to(nodes_of(options), None, options).await
 }
 
-async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOptions) -> Result<Session, SessionError> {
+/// Like [`connect`], but with `local` the session never waits for a node of another datacenter.
+pub(in crate::store::cassandra) async fn connect_locally(options: &ClusterOptions) -> Result<Session, SessionError> {
+    connect_to(nodes_of(options), host_filter(options), options).await
+}
+
+/// Without a filter, the driver waits for remote nodes when it starts and when it prepares a statement, and may read
+/// its metadata from one of them.
+fn host_filter(options: &ClusterOptions) -> Option<Arc<dyn HostFilter>> {
+    (options.datacenters == Datacenters::Local).then(|| Arc::new(DcHostFilter::new(options.datacenter.clone())) as _)
+}
+
+async fn connect_to(
+    nodes: Arc<dyn LoadBalancingPolicy>,
+    filter: Option<Arc<dyn HostFilter>>,
+    options: &ClusterOptions,
+) -> Result<Session, SessionError> {
     // The driver must not retry, because `requests` does it with a deadline.
     let profile = ExecutionProfile::builder()
         .load_balancing_policy(nodes)
@@ -159,6 +175,9 @@ async fn connect_to(nodes: Arc<dyn LoadBalancingPolicy>, options: &ClusterOption
         .tls_context(options.tls.clone())
         .keepalive_interval(KEEPALIVE_INTERVAL)
         .keepalive_timeout(KEEPALIVE_TIMEOUT);
+    if let Some(filter) = filter {
+        builder = builder.host_filter(filter);
+    }
     if let Some((user, password)) = &options.login {
         builder = builder.user(user, password);
     }

@@ -20,16 +20,30 @@ const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The levels of a transaction among the servers of these datacenters: for its write, and for its condition.
-pub(in crate::store::cassandra) fn levels(datacenters: Datacenters) -> (Level, SerialConsistency) {
+fn levels(datacenters: Datacenters) -> (Level, SerialConsistency) {
     match datacenters {
         Datacenters::Single => (Level::LocalQuorum, SerialConsistency::LocalSerial),
         Datacenters::Each | Datacenters::Local => (Level::Quorum, SerialConsistency::Serial),
     }
 }
 
+/// The levels of a transaction that changes records or settings. With `local`, every datacenter must have an acknowledged
+/// change, because its servers use their local copy during a network partition.
+pub(in crate::store::cassandra) fn metadata_levels(datacenters: Datacenters) -> (Level, SerialConsistency) {
+    let (level, serial) = levels(datacenters);
+    (if datacenters == Datacenters::Local { Level::EachQuorum } else { level }, serial)
+}
+
+/// A copy of a statement with another consistency level.
+pub(in crate::store::cassandra) fn at_level(statement: &PreparedStatement, level: Level) -> PreparedStatement {
+    let mut statement = statement.clone();
+    statement.set_consistency(level);
+    statement
+}
+
 /// An empty batch for a transaction. The levels of the statements in a batch have no effect.
 pub(in crate::store::cassandra) fn batch(datacenters: Datacenters) -> Batch {
-    let (level, serial) = levels(datacenters);
+    let (level, serial) = metadata_levels(datacenters);
     let mut batch = Batch::new(BatchType::Unlogged);
     batch.set_consistency(level);
     batch.set_serial_consistency(Some(serial));
@@ -126,7 +140,6 @@ pub(in crate::store::cassandra) fn is_applied(result: QueryResult) -> Result<boo
 fn changes_of_records_are_decided_among_all_datacenters_that_write() {
     let of = |datacenters| (batch(datacenters).get_consistency(), batch(datacenters).get_serial_consistency());
     assert_eq!(of(Datacenters::Single), (Some(Level::LocalQuorum), Some(SerialConsistency::LocalSerial)));
-    for datacenters in [Datacenters::Each, Datacenters::Local] {
-        assert_eq!(of(datacenters), (Some(Level::Quorum), Some(SerialConsistency::Serial)));
-    }
+    assert_eq!(of(Datacenters::Each), (Some(Level::Quorum), Some(SerialConsistency::Serial)));
+    assert_eq!(of(Datacenters::Local), (Some(Level::EachQuorum), Some(SerialConsistency::Serial)));
 }
