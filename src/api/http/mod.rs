@@ -126,6 +126,12 @@ impl HttpService {
         }
     }
 
+    /// Enables `/v1` without watches. This is public only for the tests that run servers in virtual time.
+    #[doc(hidden)]
+    pub fn with_json_api(self) -> Self {
+        self.with_v1(WatchOptions::new(std::time::Duration::MAX, 0))
+    }
+
     /// The same service, which serves only health and metrics.
     pub fn for_report_only(mut self) -> Self {
         Arc::make_mut(&mut self.riak).is_for_report = true;

@@ -8,11 +8,14 @@ mod check;
 pub mod cluster;
 mod costs;
 mod data;
+mod datacenters;
 mod front;
 mod histories;
 mod hopping;
 mod idempotency;
+mod leases;
 mod limits;
+mod local_records;
 mod overwrites;
 mod races;
 mod records;
@@ -29,6 +32,13 @@ const SEEDS: std::ops::Range<u64> = 0..150;
 /// The rules of the database and of the engine, each with the seed of a history that fails without it. The rules of the
 /// store have schedules instead.
 const NEEDED: [(&str, u64); 4] = [("draws_in_turn", 69), ("repairs", 36), ("read_quorum", 1), ("write_quorum", 8)];
+
+/// The seeds in `OMBAK_SEEDS`, if it is set.
+fn seeds_or(default: std::ops::Range<u64>) -> std::ops::Range<u64> {
+    let given = std::env::var("OMBAK_SEEDS").ok();
+    let given = given.as_deref().and_then(|seeds| seeds.split_once(".."));
+    given.map_or(default, |(from, to)| from.parse().unwrap()..to.parse().unwrap())
+}
 
 /// All rules but one.
 fn without(rule: &str) -> Rules {
@@ -49,9 +59,7 @@ fn without(rule: &str) -> Rules {
 
 #[test]
 fn nothing_acknowledged_is_lost_and_nobody_is_told_of_what_was_not_shown() {
-    let given = std::env::var("OMBAK_SEEDS").ok();
-    let given = given.as_deref().and_then(|seeds| seeds.split_once(".."));
-    let seeds = given.map_or(SEEDS, |(from, to)| from.parse().unwrap()..to.parse().unwrap());
+    let seeds = seeds_or(SEEDS);
     let rules = std::env::var("OMBAK_WITHOUT").map_or_else(|_| Rules::default(), |rule| without(&rule));
     let Outcome { seeds, writes, acknowledged, reads, broken } = play_all(seeds, rules);
     println!("{seeds} histories with {writes} writes, {acknowledged} of them acknowledged, and {reads} reads");

@@ -72,7 +72,7 @@ impl Message {
     }
 }
 
-fn is_progress(partition: &Partition) -> bool {
+pub fn is_progress(partition: &Partition) -> bool {
     partition.table == Table::Objects && partition.key[1] == Part::Blob(Bytes::from_static(&[0]))
 }
 
@@ -509,7 +509,7 @@ fn timed_out(wanted: usize, had: usize) -> DatabaseError {
     DatabaseError::TimedOut { wanted: wanted as u32, had: had as u32 }
 }
 
-fn key_parts(table: Table) -> usize {
+pub fn key_parts(table: Table) -> usize {
     match table {
         Table::Objects | Table::Terms => 3,
         Table::Names | Table::Buckets => 2,
