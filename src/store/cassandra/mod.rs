@@ -360,14 +360,10 @@ impl CassandraStore {
         }
         let claiming = self.claims.claim(name, self.time_to_write(demand));
         let Some(datacenters) = &self.reader.datacenters else { return claiming.await.map(Some) };
-        tokio::select! {
-            biased;
-            () = datacenters.until_unreachable() => Err(Cause::DatacenterUnreachable.error()),
-            claimed = claiming => claimed.map(Some).map_err(|error| match error {
-                StoreError::Unanswered { .. } => Cause::NotClaimed.error(),
-                error => error,
-            }),
-        }
+        datacenters.while_reachable(claiming).await.map(Some).map_err(|error| match error {
+            StoreError::Unanswered { .. } => Cause::NotClaimed.error(),
+            error => error,
+        })
     }
 
     /// Does the work of [`Store::update`]. A write takes the reservation of its idempotency key, if there is one.

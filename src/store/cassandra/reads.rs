@@ -31,6 +31,9 @@ use crate::support::receipt::StoreError;
 
 /// The greatest number of reads until an object is at rest.
 const LOOKS_MAX: usize = 3;
+/// How often a read copies its object from other datacenters. The first copy can bring further writes that were
+/// acknowledged before the read, and the context can cover those only after a second copy.
+const COPIES_MAX: usize = 2;
 /// The greatest number of rows in a page of content. With spacers, so many rows have less than 16 MiB.
 const PAGE_ROWS: usize = 1_000;
 /// How many cells are looked up by one request.
@@ -123,10 +126,20 @@ impl Reader {
         self.datacenters.as_ref().map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, READ_TIME))
     }
 
-    /// Extends reads to all replicas, or to all local replicas while another datacenter is unreachable.
-    pub(super) fn all_replicas(&self, effort: Effort) -> Effort {
-        let is_cut_off = self.datacenters.as_ref().is_some_and(|datacenters| !datacenters.are_reachable());
-        Effort { consistency: Consistency::All, read_from: is_cut_off.then_some(Replicas::AllLocal), ..effort }
+    /// Runs `read` with all replicas, or with all local replicas if another datacenter turns out to be unreachable.
+    pub(super) async fn with_all_replicas<T, F: Future<Output = Result<T, StoreError>>>(
+        &self,
+        effort: Effort,
+        read: impl Fn(Effort) -> F,
+    ) -> Result<T, StoreError> {
+        let effort = Effort { consistency: Consistency::All, ..effort };
+        let Some(datacenters) = &self.datacenters else { return read(effort).await };
+        match Box::pin(datacenters.while_reachable(read(effort))).await {
+            Err(_) if !datacenters.are_reachable() => {
+                read(Effort { read_from: Some(Replicas::AllLocal), ..effort }).await
+            }
+            result => result,
+        }
     }
 
     /// Reads an object, again if necessary, and computes the context for the client. Without `memory` for
@@ -137,11 +150,11 @@ impl Reader {
         mut memory: Option<&mut Allowance>,
         effort: Effort,
     ) -> Result<Look, StoreError> {
-        let (mut attempts, mut may_hasten) = (ChunkReads::default(), true);
+        let (mut attempts, mut copies) = (ChunkReads::default(), 0);
         loop {
-            match self.look_once(name, memory.as_deref_mut(), &mut attempts, may_hasten, effort).await {
+            match self.look_once(name, memory.as_deref_mut(), &mut attempts, copies < COPIES_MAX, effort).await {
                 Ok(Some(look)) => return Ok(look),
-                Ok(None) => may_hasten = false,
+                Ok(None) => copies += 1,
                 Err(error) => self.check_retry(error, &attempts, effort)?,
             }
         }
@@ -300,16 +313,53 @@ impl Reader {
         let dots: Vec<Dot> =
             siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot).collect();
         *attempts = ChunkReads { count: if dots == attempts.dots { attempts.count + 1 } else { 1 }, dots };
-        // If the same values are still incomplete, they may have overtaken their chunks on the way to this datacenter.
-        let effort = if attempts.count > 1 && !attempts.dots.is_empty() { self.everywhere(effort)? } else { effort };
-        let whole = siblings.into_iter().map(async |mut sibling| {
-            if sibling.is_chunked() {
-                let chunks = Stream::new(partition.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
-                sibling.join_chunks(self.requests.rows(chunks, effort).await?)?;
+        let join =
+            |effort| join_all(siblings.into_iter().map(move |sibling| self.with_value(partition, sibling, effort)));
+        let Some(datacenters) = self.datacenters.as_ref().filter(|_| attempts.count > 1 && !attempts.dots.is_empty())
+        else {
+            return join(effort).await.into_iter().collect();
+        };
+        // The same values are still incomplete, so they may have overtaken their chunks on the way to this datacenter.
+        let joining = join(self.everywhere(effort)?);
+        Box::pin(datacenters.while_reachable(async { joining.await.into_iter().collect() })).await
+    }
+
+    async fn with_value(
+        &self,
+        partition: &Partition,
+        mut sibling: StoredSibling,
+        effort: Effort,
+    ) -> Result<StoredSibling, StoreError> {
+        if sibling.is_chunked() {
+            let chunks = Stream::new(partition.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
+            sibling.join_chunks(self.requests.rows(chunks, effort).await?)?;
+        }
+        Ok(sibling)
+    }
+
+    /// Reads an object for a backup during a partition, omitting the large values that this datacenter has only in
+    /// part. The result has an empty context.
+    pub(super) async fn look_at_whole_values(
+        &self,
+        name: &ObjectName,
+        memory: &mut Allowance,
+        effort: Effort,
+    ) -> Result<Look, StoreError> {
+        let mut look = self.look(name, None, effort).await?;
+        look.values.retain(|cell| cell.key.is_root_presence());
+        let siblings = self.stored_siblings(name, effort).await?;
+        memory.take(siblings.iter().map(|sibling| content_bytes(&sibling.content)).sum()).await?;
+        for sibling in siblings {
+            match self.with_value(&rows::partition(name), sibling, effort).await {
+                Err(error) if error == rows::INCOMPLETE_VALUE => tracing::warn!(
+                    bucket = ?name.bucket,
+                    key = ?name.key,
+                    "omitting a large value, because part of it is in an unreachable datacenter"
+                ),
+                whole => look.values.push(whole?.cell()),
             }
-            Ok(sibling)
-        });
-        join_all(whole).await.into_iter().collect()
+        }
+        Ok(Look { context: CausalContext::new(), ..look })
     }
 
     /// Reads the selected cells, without a context. Without `with_values`, it leaves out large values. Writes need only

@@ -17,7 +17,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::{OpenObject, Snapshot, StoreFuture};
 use crate::support::budget::Allowance;
-use crate::support::receipt::StoreError;
+use crate::support::receipt::{Cause, StoreError};
 
 /// How many keys or buckets are read at a time.
 const TOGETHER: usize = 1_000;
@@ -79,9 +79,16 @@ impl AllObjects {
         }
         let Some((name, look)) = self.read_ahead.pop_front() else { return Ok(None) };
         let is_unread = |cell: &Cell| matches!(&cell.payload, Payload::Content(content) if content.unread_bytes > 0);
+        let effort = || self.reader.requests.quorum_within(READ_TIME);
         let look = match look {
             Ok(look) if !look.values.iter().any(is_unread) => look,
-            _ => self.reader.look(&name, Some(memory), self.reader.requests.quorum_within(READ_TIME)).await?,
+            _ => match self.reader.look(&name, Some(memory), effort()).await {
+                // The backup reports that it may lack writes of the unreachable datacenter.
+                Err(error) if Cause::of(&error) == Some(Cause::DatacenterUnreachable) => {
+                    self.reader.look_at_whole_values(&name, memory, effort()).await?
+                }
+                look => look?,
+            },
         };
         Ok(Some((name, look)))
     }

@@ -247,12 +247,12 @@ impl CatchUp<'_> {
     }
 
     async fn reconcile_unlisted(&self, name: &ObjectName) -> Result<(), StoreError> {
-        if self.writer.names.has(name, self.local()).await? {
-            return Ok(());
-        }
         match self.writer.reader.exists(name, self.local()).await {
+            Ok(true) if self.writer.names.has(name, self.local()).await? => Ok(()),
             Ok(true) => self.reconcile(name).await,
-            Ok(false) | Err(StoreError::Damaged { .. }) => Ok(()),
+            // The listing has copied the deletion of the object's heads, but not the deletion of its content.
+            Ok(false) => self.datacenters.copy(name, Effort::LISTING).await,
+            Err(StoreError::Damaged { .. }) => Ok(()),
             Err(error) => Err(error),
         }
     }

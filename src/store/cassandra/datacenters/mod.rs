@@ -126,9 +126,20 @@ impl Datacenters {
         last_probe.is_some_and(|probe| self.requests.clock.passed() <= probe.finished + UNREACHABLE_AFTER)
     }
 
-    pub(super) async fn until_unreachable(&self) {
-        while self.are_reachable() {
-            sleep(PERIOD / 4).await;
+    /// Runs a request that needs every datacenter, and abandons it as soon as one is known to be unreachable.
+    pub(super) async fn while_reachable<T>(
+        &self,
+        request: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        let until_unreachable = async {
+            while self.are_reachable() {
+                sleep(PERIOD / 4).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = until_unreachable => Err(Cause::DatacenterUnreachable.error()),
+            result = request => result,
         }
     }
 

@@ -66,10 +66,14 @@ pub(in crate::store::cassandra) async fn repair(
     reader: &Reader,
     effort: Effort,
 ) -> Result<(), StoreError> {
-    let mut stream = Stream::new(object, rows::sections_to(CONTENT), PAGE_ROWS);
-    while !stream.is_ended {
-        stream.go_on(&reader.requests, reader.all_replicas(effort)).await?;
-        stream.rows.clear();
-    }
-    Ok(())
+    let object = &object;
+    let read = |effort| async move {
+        let mut stream = Stream::new(object.clone(), rows::sections_to(CONTENT), PAGE_ROWS);
+        while !stream.is_ended {
+            stream.go_on(&reader.requests, effort).await?;
+            stream.rows.clear();
+        }
+        Ok(())
+    };
+    reader.with_all_replicas(effort, read).await
 }

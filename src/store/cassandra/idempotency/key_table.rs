@@ -166,7 +166,7 @@ impl KeyTable {
     /// Finds out what an attempt has left unknown. If its server has noted the key as used meanwhile, that wins.
     async fn settle(&self, row: KeyRow, effort: Effort) -> Result<(), StoreError> {
         let State::Begun(proof) = &row.state else { return Ok(()) };
-        if !self.is_proven(&row, proof, self.reader.all_replicas(effort)).await? {
+        if !self.reader.with_all_replicas(effort, |effort| self.is_proven(&row, proof, effort)).await? {
             return self.requests().write(&KeyRow { state: State::Withdrawn, ..row }.mutation(), effort).await;
         }
         doubts::repair(proof.object.clone(), &self.reader, effort).await?;
