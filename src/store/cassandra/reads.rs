@@ -338,7 +338,7 @@ impl Reader {
     }
 
     /// Reads an object for a backup during a partition, omitting the large values that this datacenter has only in
-    /// part. The result has an empty context.
+    /// part. No client may receive the context of this read.
     pub(super) async fn look_at_whole_values(
         &self,
         name: &ObjectName,
@@ -359,7 +359,7 @@ impl Reader {
                 whole => look.values.push(whole?.cell()),
             }
         }
-        Ok(Look { context: CausalContext::new(), ..look })
+        Ok(look)
     }
 
     /// Reads the selected cells, without a context. Without `with_values`, it leaves out large values. Writes need only

@@ -112,7 +112,21 @@ impl Datacenters {
         self.requests.clock.wall()
     }
 
-    fn others(&self) -> Vec<String> {
+    pub(super) fn local(&self) -> &str {
+        self.requests.database.topology().map_or("", Topology::local)
+    }
+
+    /// Whether this actor's server does the work that only one server per datacenter should do.
+    pub(super) fn is_first_server(&self, actor: ActorId) -> bool {
+        self.observed().state.servers(self.id, self.now()).first() == Some(&actor)
+    }
+
+    /// Whether all acknowledged writes of other datacenters up to this time have arrived.
+    pub(super) fn has_caught_up_to(&self, time: Time) -> bool {
+        self.status().complete_until >= Some(time)
+    }
+
+    pub(super) fn others(&self) -> Vec<String> {
         self.requests.database.topology().map(Topology::others).unwrap_or_default()
     }
 
@@ -169,7 +183,7 @@ impl Datacenters {
 
     /// Reads the lease slots of this datacenter, and remembers their actors.
     async fn local_slots(&self) -> Result<Vec<Slot>, StoreError> {
-        let slots = self.slots(self.requests.database.topology().map_or("", Topology::local), None).await?;
+        let slots = self.slots(self.local(), None).await?;
         let actors = &mut self.observed().local_actors;
         if slots.iter().any(|slot| !actors.contains(&slot.actor)) {
             Arc::make_mut(actors).extend(slots.iter().map(|slot| slot.actor));

@@ -6,6 +6,9 @@
 //!
 //! A failed write may have renewed an index entry of the value that it was to replace. That entry *outlasts* the value,
 //! since its removal has the time of the value. While there are such entries, a third row asks for a sweep each day.
+//!
+//! A sweep finds only the rows that have reached its own datacenter. If several datacenters accept writes independently,
+//! the sweeping server therefore *forwards* the request to each of the others, in a fourth kind of row.
 
 pub(super) mod sweep;
 pub(super) mod unfinished;
@@ -21,8 +24,8 @@ use tokio::time::sleep;
 use self::unfinished::{NEVER, Unfinished};
 use super::check::whole_name;
 use super::clock::later;
-use super::database::{Change, Mutation, Part, Row, RowKey, Slice, Table};
-use super::datacenters::catch_up;
+use super::database::{Change, Column, Mutation, Part, Row, RowKey, Slice, Table};
+use super::datacenters::{Datacenters, catch_up};
 use super::requests::{Effort, READ_TIME, Requests, Stream};
 use super::rows;
 use super::sections::SERVERS;
@@ -36,6 +39,7 @@ use crate::support::receipt::StoreError;
 const HEARTBEAT: i64 = 0;
 const ABANDONED: i64 = 1;
 const OUTLASTING: i64 = 2;
+const FORWARDED: i64 = 3;
 
 const PAGE_ROWS: usize = 256;
 /// The pause after a sweep that has failed.
@@ -86,8 +90,12 @@ impl Heartbeat {
     }
 
     async fn put(&self, kind: i64, since: u64) -> Result<(), StoreError> {
+        self.change(vec![self.request(self.key(kind), since)]).await
+    }
+
+    fn request(&self, row: RowKey, since: u64) -> Change {
         let columns = [Some(Bytes::copy_from_slice(&since.to_be_bytes())), None];
-        self.change(vec![Change::Put { row: self.key(kind), columns, time: self.requests().clock.wall() }]).await
+        Change::Put { row, columns, time: self.requests().clock.wall() }
     }
 
     async fn rows(&self, effort: Effort) -> Result<Vec<Row>, StoreError> {
@@ -124,18 +132,47 @@ impl Heartbeat {
             true => DAY,
             false => self.period * 2 + self.writer.settling_time(),
         };
-        let old = rows.iter().filter(|row| is_older(row, age(row)));
-        let old: Vec<_> = old.filter_map(|row| Some((&row.key, row.columns[0].as_ref()?))).collect();
-        let since = old.iter().map(|(_, column)| column.value.clone().try_get_u64().unwrap_or_default()).min();
+        let old = rows.iter().filter(|row| row.key.get(1) != Some(&Part::Number(FORWARDED)) && is_older(row, age(row)));
+        let old = old.filter_map(|row| Some((&row.key, row.columns[0].as_ref()?)));
+        let old: Vec<_> = old.filter(|(_, column)| self.has_writes_of(column)).collect();
+        let since = old.iter().map(|(_, column)| since_of(column)).min();
         let Some(since) = since.filter(|_| first_living.is_some_and(|row| row.key == self.key(HEARTBEAT))) else {
             return Ok(());
         };
+        self.sweep(since, resolve).await?;
+        let delete =
+            old.iter().map(|&(key, column)| Change::Delete { rows: Slice::of(key.clone()), time: column.time });
+        let forward = self.writer.reader.datacenters.iter().flat_map(Datacenters::others).map(|other| {
+            let row = forwarded_to(&other);
+            let since = column_at(rows, &row).map_or(since, since_of).min(since);
+            self.request(row, since)
+        });
+        self.change(delete.chain(forward).collect()).await
+    }
+
+    /// Sweeps if another datacenter has asked for it, and this is the first server of this datacenter.
+    async fn recover_forwarded(&self, rows: &[Row], resolve: &ResolveRace) -> Result<(), StoreError> {
+        let reader = &self.writer.reader;
+        let Some((datacenters, actor)) = reader.datacenters.as_ref().zip(reader.leases.actor()) else { return Ok(()) };
+        let key = forwarded_to(datacenters.local());
+        let due =
+            column_at(rows, &key).filter(|column| datacenters.is_first_server(actor) && self.has_writes_of(column));
+        let Some(column) = due else { return Ok(()) };
+        self.sweep(since_of(column), resolve).await?;
+        self.change(vec![Change::Delete { rows: Slice::of(key), time: column.time }]).await
+    }
+
+    /// Whether the writes that a row stands for have arrived. Until then, the values that they replace appear to exist.
+    fn has_writes_of(&self, column: &Column) -> bool {
+        let last_write = later(column.time, self.period * 2);
+        self.writer.reader.datacenters.as_ref().is_none_or(|datacenters| datacenters.has_caught_up_to(last_write))
+    }
+
+    async fn sweep(&self, since: u64, resolve: &ResolveRace) -> Result<(), StoreError> {
         tracing::info!("sweeping key lists and indexes to clean up after unfinished writes");
         let removed = self.writer.sweep(Time(since), resolve).await?;
         tracing::info!(removed, "the recovery sweep has ended");
-        let delete =
-            old.iter().map(|&(key, column)| Change::Delete { rows: Slice::of(key.clone()), time: column.time });
-        self.change(delete.collect()).await
+        Ok(())
     }
 
     /// Waits for a period. Returns whether the store is still open.
@@ -166,6 +203,18 @@ impl Heartbeat {
     }
 }
 
+fn forwarded_to(datacenter: &str) -> RowKey {
+    vec![Part::Number(SERVERS), Part::Number(FORWARDED), Part::Blob(Bytes::copy_from_slice(datacenter.as_bytes()))]
+}
+
+fn column_at<'a>(rows: &'a [Row], key: &RowKey) -> Option<&'a Column> {
+    rows.iter().find(|row| row.key == *key)?.columns[0].as_ref()
+}
+
+fn since_of(column: &Column) -> u64 {
+    column.value.clone().try_get_u64().unwrap_or_default()
+}
+
 impl Recovery for Heartbeat {
     fn announce(&self) -> StoreFuture<'_, ()> {
         self.has_begun.store(true, Ordering::Release);
@@ -188,7 +237,8 @@ impl Recovery for Heartbeat {
                 // Servers in an unreachable datacenter only appear to have crashed.
                 let Ok(effort) = self.writer.reader.everywhere(self.effort()) else { continue };
                 let Ok(rows) = self.rows(effort).await else { continue };
-                if let Err(error) = self.recover(&rows, resolve).await {
+                let recovered = self.recover(&rows, resolve).await;
+                if let Err(error) = recovered.and(self.recover_forwarded(&rows, resolve).await) {
                     tracing::warn!(%error, again_in = ?RETRY_PAUSE, "the recovery sweep has failed");
                     sleep(RETRY_PAUSE).await;
                 }

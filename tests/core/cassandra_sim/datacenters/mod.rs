@@ -1,6 +1,7 @@
 //! Tests two datacenters that both accept writes, with whole servers in virtual time.
 //!
-//! `OMBAK_SEEDS=from..to` plays other histories. With a single seed, a failure prints every request.
+//! `OMBAK_SEEDS=from..to` plays other histories. With a single seed, a failure prints every request. The seed does
+//! not control the order of hash maps or `select!` branches in the servers, so a failure may need several runs.
 
 mod buckets;
 mod clients;

@@ -272,3 +272,21 @@ async fn a_large_value_that_has_partly_arrived_does_not_fail_a_backup_during_a_p
     sleep(NOTICED_AFTER).await;
     assert_eq!(items(&west, Siblings, "k").await, [1, 2].into());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_was_replaced_from_the_other_side_of_a_partition_loses_its_index_entries() {
+    let (network, east, west) = two(&[Siblings], true, false).await;
+    network.partition();
+    for (key, first, second) in [("e", &east, &west), ("w", &west, &east)] {
+        add(first, Siblings, key, 1).await;
+        let context = first.get(&Siblings.key(key)).await.body["context"].take();
+        let unindexed = json!({"value": "2", "context": context});
+        assert_eq!(second.request("PUT", &Siblings.key(key), None, &unindexed).await.status, 204);
+    }
+    sleep(MINUTE / 2).await;
+    network.heal(Hints::LOST);
+    sleep(MINUTE).await;
+    for server in [east, west] {
+        assert_eq!(Siblings.index(&server).await.unwrap(), Contents::new());
+    }
+}
