@@ -101,6 +101,8 @@ pub(crate) struct DatacenterStatus {
 pub(crate) enum Scan {
     /// A server that does not record its writes for other datacenters still has a lease.
     WaitsForUpgrade,
+    /// The clocks of the datacenters differ too much.
+    WaitsForClocks,
     Running,
 }
 

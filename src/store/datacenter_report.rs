@@ -39,6 +39,7 @@ impl DatacenterStatus {
         let reachability = if self.unreachable.contains(other) { "unreachable" } else { "reachable" };
         let scan = match self.scan {
             Some(Scan::WaitsForUpgrade) => ", waiting for all servers to be upgraded and to use \"local\"",
+            Some(Scan::WaitsForClocks) => ", waiting for the clocks of the datacenters to be synchronized",
             Some(Scan::Running) => ", comparing all objects",
             None => "",
         };

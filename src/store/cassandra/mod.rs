@@ -68,8 +68,6 @@ pub mod setup;
 pub mod slots;
 mod snapshot;
 pub mod statements;
-#[doc(hidden)]
-pub mod topology;
 mod write_order;
 mod writes;
 
@@ -254,7 +252,7 @@ impl CassandraStore {
         }
         if let Some(datacenters) = &reader.datacenters {
             datacenters.start_journal().await?;
-            task::spawn("the datacenter monitor", datacenters::monitor(Arc::downgrade(&reader)));
+            task::spawn("the datacenter monitor", datacenters::monitor::run(Arc::downgrade(&reader)));
         }
         let names = Names::new(
             reader.clone(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::complete_writes::Known;
-use super::database::{Consistency, Part, Partition, Slice};
+use super::database::{Consistency, Part, Partition, Replicas, Slice};
 use super::datacenters::{Arrived, Datacenters};
 use super::lease::Leases;
 use super::page_size::FIRST_ROWS;
@@ -17,7 +17,6 @@ use super::read_context::{Beginning, Bounds, Incomplete, Shown};
 use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
-use super::topology::Replicas;
 use super::write_order::Flights;
 use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::context::CausalContext;

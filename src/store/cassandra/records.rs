@@ -15,13 +15,12 @@ use futures_util::future::{BoxFuture, join};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::database::{Database, DatabaseError, Query};
+use super::database::{Database, DatabaseError, Query, Replicas};
 use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::record_checks::Checks;
 use super::requests::repeated;
 use super::rows;
 use super::sections::SERVERS;
-use super::topology::Replicas;
 use crate::store::{Records, SharedRecords, StoreFuture};
 use crate::support::receipt::{Cause, StoreError};
 

@@ -10,10 +10,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::{Clock, later, until};
 use super::counters::Counters;
-use super::database::{Consistency, Database, DatabaseError, Mutation, Page, Part, Partition, Query, Row, Slice};
+use super::database::{
+    Consistency, Database, DatabaseError, Mutation, Page, Part, Partition, Query, Replicas, Row, Slice,
+};
 use super::milestones;
 use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
-use super::topology::Replicas;
 use crate::domain::dot::Time;
 use crate::support::receipt::{Cause, QuorumName, StoreError};
 use crate::support::telemetry::work;

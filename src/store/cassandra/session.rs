@@ -25,7 +25,7 @@ use scylla::value::CqlTimestamp;
 
 use super::database::{
     Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
-    Query, Row, Slot, Table,
+    Query, Row, Slot, Table, Topology,
 };
 use super::driver::admin_statements;
 use super::driver::connection::Connection;
@@ -36,7 +36,6 @@ use super::driver::transactions::{self, Decisions, at_level, is_applied};
 use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::remote_writers::RemoteWriters;
 use super::statements::{Statement, Value};
-use super::topology::Topology;
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::DEFAULT_TYPE;
 use crate::support::telemetry::task;

@@ -9,13 +9,12 @@ use scylla::cluster::ClusterState;
 use scylla::cluster::metadata::Strategy;
 use scylla::statement::Consistency as Level;
 
-use super::database::{Answer, DatabaseError, Page, Partition, Query, Slot};
+use super::database::{Answer, DatabaseError, Page, Partition, Query, Replicas, Slot, Topology};
 use super::driver::admin_statements;
 use super::driver::errors::strange;
 use super::driver::transactions::at_level;
 use super::session::CassandraSession;
 use super::statements::Value;
-use super::topology::{Replicas, Topology};
 
 /// The number of replicas in each datacenter. The driver refreshes this after each schema change, and once a minute.
 fn replication<'a>(state: &'a ClusterState, keyspace: &str) -> Option<&'a HashMap<String, usize>> {

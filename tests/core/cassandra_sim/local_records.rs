@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ombak::receipt::{Receipt, StoreError};
 use ombak::store::cassandra::database::{
-    Answer, Bookmark, ClockReading, Consistency, Database, DatabaseError, Mutation, Page, Partition, Query, Slot, Table,
+    Answer, Bookmark, ClockReading, Consistency, Database, DatabaseError, Mutation, Page, Partition, Query, Replicas,
+    Slot, Table, Topology,
 };
-use ombak::store::cassandra::topology::{Replicas, Topology};
 use ombak::store::cassandra::{CassandraOptions, CassandraStore};
 use ombak::store::{Store, StoreBase};
 use tokio::time::{Instant, sleep};

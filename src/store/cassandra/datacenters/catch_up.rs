@@ -12,8 +12,8 @@ use futures_util::future::{join_all, try_join_all};
 use quick_cache::sync::Cache;
 use tokio::time::sleep;
 
-use super::journal::{self, Journal, Shard};
-use super::state::{DatacenterId, Entry};
+use super::journal::{self, DatacenterId, Journal, Shard};
+use super::state::Entry;
 use super::{Datacenters, PERIOD};
 use crate::domain::dot::Time;
 use crate::domain::key::{BucketName, ObjectName};
@@ -21,7 +21,7 @@ use crate::domain::selection::Selection;
 use crate::store::ResolveRace;
 use crate::store::cassandra::change_rows::{minute_of, start_of};
 use crate::store::cassandra::check::whole_name;
-use crate::store::cassandra::clock::earlier;
+use crate::store::cassandra::clock::{earlier, later};
 use crate::store::cassandra::database::Table;
 use crate::store::cassandra::entries;
 use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
@@ -37,6 +37,8 @@ const SCANNED_TOGETHER: usize = 128;
 const RELAYED_OBJECTS_MAX: usize = 100_000;
 /// Entries are kept for this long after every datacenter has read them, in case a datacenter was just added.
 const TRIM_DELAY: Duration = Duration::from_secs(600);
+/// How long one observation of differing clocks stops the catch-up.
+const CLOCK_WARNING_TIME: Duration = Duration::from_secs(10);
 /// After so many failures in a row, a step logs a warning.
 const FAILURES_PER_WARNING: usize = 30;
 
@@ -100,7 +102,15 @@ impl CatchUp<'_> {
 
     async fn announce(&self) -> Result<(), StoreError> {
         let Some(grant) = self.writer.reader.leases.grant() else { return Ok(()) };
-        self.datacenters.record(&[(Entry::Server(self.datacenters.id, grant.actor), self.datacenters.now())]).await
+        let datacenters = self.datacenters;
+        let latest = datacenters.observed().state.latest_clock();
+        let now = datacenters.now();
+        let mut entries = vec![(Entry::Server(datacenters.id, grant.actor), now)];
+        // Each server compares its clock only with local nodes. The datacenter that is behind notices the difference.
+        if latest > later(now, datacenters.bounds.clock_skew_max + PERIOD) {
+            entries.push((Entry::ClocksDiffer, later(latest, CLOCK_WARNING_TIME)));
+        }
+        datacenters.record(&entries).await
     }
 
     /// Whether a shard is assigned to this server. A server with a wrong clock has no grant, and so no shard.

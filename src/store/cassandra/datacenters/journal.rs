@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quick_cache::sync::Cache;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::state::DatacenterId;
 use crate::domain::dot::Time;
 use crate::domain::feed::{encode_bucket, take_bucket};
 use crate::domain::key::ObjectName;
@@ -28,6 +27,16 @@ pub(super) const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Shard(pub(super) u64);
+
+/// A hash of a datacenter's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DatacenterId(pub(super) u64);
+
+impl DatacenterId {
+    pub(super) fn of(name: &str) -> Self {
+        Self(xxh3_64(name.as_bytes()))
+    }
+}
 
 pub(super) fn shards() -> impl Iterator<Item = Shard> {
     (0..SHARDS).map(Shard)

@@ -8,33 +8,32 @@
 //! - `state`: the rows that record how far each datacenter has caught up
 //! - `arrived`: limits causal contexts to the writes that have certainly arrived
 
+mod ability;
 mod arrived;
 pub(super) mod catch_up;
 mod journal;
+pub(super) mod monitor;
 mod state;
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::arrived::Arrived;
-use self::journal::Journal;
-use self::state::{DatacenterId, Entry, State};
-use super::CassandraStore;
+use self::journal::{DatacenterId, Journal};
+use self::state::{Entry, State};
 use super::clock::{earlier, later, until};
 use super::complete_writes::Known;
-use super::database::Slot;
+use super::database::{Replicas, Slot, Topology};
 use super::lease::{JOURNALING_STEP, RETIRED};
 use super::read_context::Bounds;
-use super::reads::Reader;
 use super::requests::{Effort, Requests};
-use super::topology::{Replicas, Topology};
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::ObjectName;
-use crate::store::{DatacenterStatus, OtherDatacenters, Scan, StoreFuture};
+use crate::store::{DatacenterStatus, Scan};
 use crate::support::receipt::{Cause, StoreError};
 
 /// The pause between two probes, and between two rounds of the catch-up.
@@ -237,6 +236,7 @@ impl Datacenters {
         let (others, unreachable, now) = (self.others(), self.unreachable(), self.now());
         let state = &self.observed().state;
         let scan = state.needs_scan(self.id, now).then(|| match state.gap_end() > now {
+            true if state.get(Entry::ClocksDiffer) > Some(now) => Scan::WaitsForClocks,
             true => Scan::WaitsForUpgrade,
             false => Scan::Running,
         });
@@ -258,52 +258,5 @@ pub(super) fn unreachable(error: StoreError) -> StoreError {
     match error {
         StoreError::Unavailable { .. } | StoreError::Unanswered { .. } => Cause::DatacenterUnreachable.error(),
         error => error,
-    }
-}
-
-/// Probes the other datacenters until the store is dropped.
-pub(super) async fn monitor(reader: Weak<Reader>) {
-    let mut were_reachable = true;
-    loop {
-        sleep(PERIOD).await;
-        let reader = reader.upgrade();
-        let Some(datacenters) = reader.as_ref().and_then(|reader| reader.datacenters.as_ref()) else { return };
-        if !datacenters.probe().await
-            && let Err(error) = datacenters.refresh(None).await
-        {
-            tracing::debug!(%error, "cannot read the replication state from the local datacenter");
-            continue;
-        }
-        let are_reachable = datacenters.are_reachable();
-        match (were_reachable, are_reachable) {
-            (true, false) => tracing::warn!(datacenters = ?datacenters.unreachable(), "a datacenter is unreachable"),
-            (false, true) => tracing::info!("all datacenters are reachable again"),
-            _ => {}
-        }
-        were_reachable = are_reachable;
-    }
-}
-
-impl OtherDatacenters for CassandraStore {
-    fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()> {
-        Box::pin(async {
-            self.check_open()?;
-            let effort = self.reader.everywhere(self.reader.requests.quorum_within(REQUIRED_READ_TIME))?;
-            self.reader.exists(name, effort).await.map(drop).map_err(unreachable)
-        })
-    }
-
-    fn complete_until(&self, name: &ObjectName) -> Time {
-        self.reader.datacenters.as_ref().map(|datacenters| datacenters.position(name)).unwrap_or_default()
-    }
-
-    fn feed_history(&self) -> u64 {
-        self.reader.datacenters.as_ref().map_or(0, |datacenters| {
-            datacenters.id.0 ^ datacenters.observed().state.get(Entry::Scanned(datacenters.id)).unwrap_or_default().0
-        })
-    }
-
-    fn status(&self) -> DatacenterStatus {
-        self.reader.datacenters.as_ref().map(Datacenters::status).unwrap_or_default()
     }
 }

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::journal::{self, Shard};
+use super::journal::{self, DatacenterId, Shard};
 use crate::domain::dot::{ActorId, Time};
 use crate::store::cassandra::clock::earlier;
 use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, RowKey};
@@ -21,16 +20,6 @@ const PAGE_ROWS: usize = 1_000;
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Entries this close to the end of their retention are not read, because they could be deleted during the read.
 const RETENTION_MARGIN: Duration = Duration::from_secs(3_600);
-
-/// A hash of a datacenter's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct DatacenterId(pub(super) u64);
-
-impl DatacenterId {
-    pub(super) fn of(name: &str) -> Self {
-        Self(xxh3_64(name.as_bytes()))
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Entry {
@@ -46,6 +35,8 @@ pub(super) enum Entry {
     Scanned(DatacenterId),
     /// When a server last offered to take part in the catch-up.
     Server(DatacenterId, ActorId),
+    /// Until when the clocks of the datacenters differed so much that a reader could pass entries too early.
+    ClocksDiffer,
 }
 
 impl Entry {
@@ -57,6 +48,7 @@ impl Entry {
             Self::Position(datacenter, shard) => (3, [datacenter.0, shard.0]),
             Self::Scanned(datacenter) => (4, [datacenter.0, 0]),
             Self::Server(datacenter, actor) => (5, [datacenter.0, actor.0]),
+            Self::ClocksDiffer => (6, [0, 0]),
         };
         vec![Part::Number(DATACENTERS), Part::Number(kind), Part::Blob(parts.map(u64::to_be_bytes).concat().into())]
     }
@@ -73,6 +65,7 @@ impl Entry {
             3 => Self::Position(DatacenterId(first), Shard(second)),
             4 => Self::Scanned(DatacenterId(first)),
             5 => Self::Server(DatacenterId(first), ActorId(second)),
+            6 => Self::ClocksDiffer,
             _ => return None,
         };
         Some((entry, row.columns[0].as_ref()?.time))
@@ -119,7 +112,11 @@ impl State {
 
     /// The journal has an entry for every write after this time.
     pub(super) fn gap_end(&self) -> Time {
-        self.get(Entry::GapEnd).max(self.get(Entry::Trimmed)).unwrap_or_default()
+        [Entry::GapEnd, Entry::Trimmed, Entry::ClocksDiffer]
+            .into_iter()
+            .filter_map(|entry| self.get(entry))
+            .max()
+            .unwrap_or_default()
     }
 
     /// The time after which a datacenter continues to read a shard.
@@ -136,6 +133,12 @@ impl State {
         let position = |shard| self.get(Entry::Position(datacenter, shard)).unwrap_or_default();
         journal::shards().any(|shard| position(shard) < self.gap_end())
             || self.slowest_cursor(datacenter) < earlier(now, journal::RETENTION.saturating_sub(RETENTION_MARGIN))
+    }
+
+    /// The latest time that the clock of any server has shown.
+    pub(super) fn latest_clock(&self) -> Time {
+        let heartbeats = self.0.iter().filter(|(entry, _)| matches!(entry, Entry::Server(..)));
+        heartbeats.map(|(_, time)| *time).max().unwrap_or_default()
     }
 
     /// The servers that take part in a datacenter's catch-up, in the order of their actors.

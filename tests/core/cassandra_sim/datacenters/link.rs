@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ombak::store::cassandra::database::{
-    Answer, Bookmark, ClockReading, Consistency, Database, Mutation, Page, Partition, Query, Slot, Table,
+    Answer, Bookmark, ClockReading, Consistency, Database, Mutation, Page, Partition, Query, Replicas, Slot, Table,
+    Topology,
 };
-use ombak::store::cassandra::topology::{Replicas, Topology};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

@@ -79,6 +79,8 @@ pub struct State {
     pub is_west_retired: bool,
     /// Whether local requests take time, and some writes reach the other datacenter late even without a partition.
     pub has_jitter: bool,
+    /// How far the clocks of each datacenter are ahead. This applies to servers that start later.
+    pub clocks_ahead: [Duration; 2],
     partitioned_since: Option<Instant>,
     hints: Vec<(Side, Update)>,
     bookmarks: Vec<Place>,

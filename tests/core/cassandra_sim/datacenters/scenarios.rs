@@ -290,3 +290,22 @@ async fn a_value_that_was_replaced_from_the_other_side_of_a_partition_loses_its_
         assert_eq!(Siblings.index(&server).await.unwrap(), Contents::new());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_datacenter_whose_clocks_were_ahead_invalidates_its_feed_tokens() {
+    let (network, east, west) = two(&[Maps], true, true).await;
+    stop(west).await;
+    network.state().clocks_ahead[WEST] = MINUTE;
+    let (west, mut mirror) = (start(&network, WEST).await, Mirror::default());
+    sleep(CAUGHT_UP_AFTER).await;
+    mirror.catch_up(Maps, &west).await.unwrap();
+    // By West's clock, this write is older than the mirror's token.
+    add(&east, Maps, "cart", 1).await;
+    stop(west).await;
+    network.state().clocks_ahead[WEST] = Duration::ZERO;
+    sleep(MINUTE * 2).await;
+    let west = start(&network, WEST).await;
+    sleep(CAUGHT_UP_AFTER).await;
+    mirror.catch_up(Maps, &west).await.unwrap();
+    assert_eq!((mirror.restarts, &mirror.contents), (1, &contents(&[("cart", &[1])])));
+}

@@ -59,7 +59,7 @@ impl Server {
     pub async fn start(network: &Arc<Network>, side: Side, has_topology: bool) -> Result<Arc<Self>, String> {
         let (clock_ahead, (ended, controls)) = (network.millis(0..80), Default::default());
         let link = Arc::new(Link { network: network.clone(), side, has_topology, clock_ahead, ended, controls });
-        let clock = TestClock::new(network.start, EPOCH + clock_ahead);
+        let clock = TestClock::new(network.start, EPOCH + clock_ahead + network.state().clocks_ahead[side]);
         let options = store_options(network.below(usize::MAX) as u128);
         let store = CassandraStore::open(link.clone(), clock.clone(), options).await;
         let store = Arc::new(store.map_err(|error| error.to_string())?);
