@@ -78,6 +78,11 @@ whole() { # seconds [filter]
         tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 "${@:2}"
 }
 
+# Runs tests of tests/whole/datacenters with a new pair of Cassandra nodes.
+in_datacenters() {
+    TEST_RUNNER=tests/cassandra/wan/with.sh tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 "$@"
+}
+
 case $1 in
     tools | workflow) "$1" ;;
     format) cargo fmt --all --check ;;
@@ -115,11 +120,12 @@ case $1 in
     # The step `cargo-test` plays the first 150 and 200 of them, and tests/long.sh plays many more.
     histories)
         OMBAK_SEEDS=150..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
+        OMBAK_SEEDS=4..120 cargo_test --test core cassandra_sim::datacenters::random_histories
         OMBAK_SEEDS=0..10000 cargo_test --lib archive::simulation::one_promotion_wins
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.
-    whole-long) whole 180 --skip failover:: ;;
-    whole) whole 60 --skip failover:: ;;
+    whole-long) whole 180 --skip failover:: --skip datacenters:: ;;
+    whole) whole 60 --skip failover:: --skip datacenters:: ;;
     # The last episode runs to its end, so this takes about 40 s. tests/long.sh has the upgrade from earlier releases.
     failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback} ;;
     failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole failover::random_schedules ;;
@@ -127,6 +133,15 @@ case $1 in
         install_minio
         OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-3} tests/support/with_minio.sh \
             tests/support/cargo_test.sh --test whole -- failover::{random_schedules,failover_and_failback} ;;
+    datacenters) in_datacenters datacenters::partitions_lose_nothing ;;
+    datacenters-operations)
+        in_datacenters datacenters::{cut_off,operations}:: --skip an_earlier_release --skip a_lost_datacenter
+        in_datacenters --ignored datacenters::operations::a_lost_datacenter ;;
+    # tests/long.sh builds the earlier releases.
+    datacenters-upgrade) tests/long.sh datacenters_upgrade ;;
+    datacenters-scripts)
+        examples/two-datacenters.sh
+        ROUNDS=1 LOAD_RATE=20 LOAD_SECONDS=1 WARM_UP_SECONDS=1 benches/datacenters.sh ;;
     group) cargo_test --test group -- check:: operations:: releases:: security:: shards:: faults::{the_primary_is_killed,etcd_is_away} ;;
     # All tests of groups, except the upgrade: tests/long.sh builds the earlier releases.
     group-faults) cargo_test --test group -- --skip members_of_an_earlier_release ;;

@@ -23,9 +23,10 @@
 #              (OMBAK_EARLIER_RELEASES) and runs a rolling upgrade from each, unless OMBAK_EARLIER_PROGRAM names a program.
 #              tests/cassandra/faults.sh says what it needs
 #   datacenters  users and grants over two datacenters of Cassandra
+#   datacenters_upgrade  a rolling upgrade as in `faults`, from 0.3.0 on, with two datacenters that both accept writes
 #   group      each fault of a group with real servers, 10 rounds (OMBAK_GROUP_ROUNDS), and 100,000 seeds of its simulation (OMBAK_SEEDS).
 #              The faults also run beside a second group, and an upgrade as in `faults`. It needs etcd and Go
-#   etcd       all tests of groups with the etcd of conda-forge. It needs micromamba
+#   etcd       all tests of groups with etcd 3.5 and 3.6, built from source. It needs micromamba
 #   dump       a dump into Cassandra and back, with a set of a million members (OMBAK_TEST_MEMBERS)
 #   s3         the tests of archives that fit any S3 server, against the Garage of conda-forge, with writes lost for at most three
 #              intervals of a second. It needs micromamba
@@ -43,8 +44,8 @@
 # Power failures need a C compiler and strace, and Cassandra needs Java 17 and Maven. Each part says what it came to; exit 0 only if all passed.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters dump s3
-    import fuzz openapi releases install release package image static)
+parts=(readme power mixed starts set grpc group etcd whole failovers shared hopping consistent retries cassandra histories limits nodes faults datacenters
+    datacenters_upgrade dump s3 import fuzz openapi releases install release package image static)
 declare -A release_commits=([0.2.0]=2921598 [0.3.0]=d6016788)
 
 export OMBAK_POWER_POINTS=${OMBAK_POWER_POINTS:-2000}
@@ -73,9 +74,21 @@ group() {
     OMBAK_SEEDS=${OMBAK_SEEDS:-0..100000} tests/support/cargo_test.sh --release --lib -- --nocapture group::simulation::nothing
 }
 etcd() {
-    micromamba create -qy -p "$PWD/target/etcd" -c conda-forge etcd
-    target/etcd/bin/etcd --version
-    PATH=$PWD/target/etcd/bin:$PATH tests/support/cargo_test.sh --test group -- --test-threads 6 --skip upgraded
+    local version
+    # conda-forge has only etcd 3.4, and Debian's Go is too old to build the later versions.
+    micromamba create -qy -p "$PWD/target/go" -c conda-forge go-nocgo
+    for version in 3.5.21 3.6.14; do
+        mkdir -p "target/etcd-$version"
+        (
+            go=$PWD/target/go/bin/go
+            cd "target/etcd-$version"
+            [ -f go.mod ] || "$go" mod init etcd
+            "$go" get "go.etcd.io/etcd/server/v3@v$version"
+            CGO_ENABLED=0 "$go" build -o bin/etcd go.etcd.io/etcd/server/v3
+            bin/etcd --version
+        )
+        PATH=$PWD/target/etcd-$version/bin:$PATH tests/support/cargo_test.sh --test group -- --test-threads 6 --skip upgraded
+    done
 }
 whole() {
     # shellcheck source=tests/suites/clients/python_env.sh
@@ -83,7 +96,7 @@ whole() {
     local memory
     for memory in ${OMBAK_WHOLE_MEMORY_BYTES:-0 $((256 << 20))}; do
         OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-3600} OMBAK_WHOLE_MEMORY_BYTES=$memory OMBAK_WHOLE_PYTHON=$CLIENT_PYTHON \
-            OMBAK_WHOLE_CAP_BYTES=${OMBAK_WHOLE_CAP_BYTES:-$(((memory == 0 ? 4 : 1) << 30))} run whole --skip failover::
+            OMBAK_WHOLE_CAP_BYTES=${OMBAK_WHOLE_CAP_BYTES:-$(((memory == 0 ? 4 : 1) << 30))} run whole --skip failover:: --skip datacenters::
     done
 }
 failovers() {
@@ -154,6 +167,12 @@ datacenters() (
     cargo build --locked --release
     tests/cassandra/datacenters.sh
 )
+datacenters_upgrade() {
+    # Release 0.2.0 has no change feeds.
+    local releases=${OMBAK_EARLIER_RELEASES:-${!release_commits[*]}}
+    OMBAK_EARLIER_RELEASES=" ${releases/0.2.0/}" TEST_RUNNER=tests/cassandra/wan/with.sh with_each_release \
+        tests/support/cargo_test.sh --test whole -- --nocapture --test-threads 1 datacenters::operations::an_earlier_release
+}
 dump() {
     OMBAK_TEST_MEMBERS=${OMBAK_TEST_MEMBERS:-1000000} tests/cassandra/with.sh \
         tests/support/cargo_test.sh --release --test cassandra -- --nocapture backup::

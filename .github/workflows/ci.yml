@@ -38,7 +38,7 @@ jobs:
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 165
     container:
       image: rust:1.95-bookworm
       options: --privileged --init

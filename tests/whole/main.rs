@@ -7,7 +7,8 @@
 //! - Writes wait for memory only behind other writes, and `/readyz` and `status` are true ([`jobs::health`]).
 //! - Neither the server nor a command exceeds the cap ([`program`]).
 //!
-//! [`failover`] tests a second topology: a primary with two standbys.
+//! [`failover`] tests a second topology: a primary with two standbys. [`datacenters`] tests a third: two Cassandra
+//! datacenters that both accept writes.
 //!
 //! Run it with `cargo test --test whole -- --nocapture`. [`settings`] lists the variables. It needs Linux.
 #![cfg(target_os = "linux")]
@@ -16,6 +17,7 @@ mod activities;
 mod clients;
 mod conductor;
 mod coverage;
+mod datacenters;
 mod disk;
 mod failover;
 #[path = "../support/grpc_client.rs"]

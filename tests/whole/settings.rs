@@ -13,6 +13,8 @@ pub struct Settings {
     pub duration: Option<Duration>,
     /// `FAILOVERS`: the failover test continues until it has made this many failovers.
     pub failovers: u64,
+    /// `SHORT`: 1 selects the short schedule of partitions between two datacenters.
+    pub is_short: bool,
     /// `SEED`: that of the first round. It decides the activities, phases and values, but not the order of threads.
     pub seed: u64,
     /// `ACTIVITIES`: names with commas, or `all`, in place of the seed's choice.
@@ -35,6 +37,7 @@ pub static SETTINGS: LazyLock<Settings> = LazyLock::new(|| {
     Settings {
         duration: number("SECONDS").map(Duration::from_secs),
         failovers: number("FAILOVERS").unwrap_or(0),
+        is_short: number("SHORT").is_some_and(|number| number != 0),
         seed: number("SEED").unwrap_or_else(|| fastrand::u32(..).into()),
         activities: text("ACTIVITIES"),
         cap_bytes: number("CAP_BYTES").unwrap_or(1 << 30),

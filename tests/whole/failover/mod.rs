@@ -19,7 +19,8 @@ use std::time::Instant;
 
 use fastrand::Rng;
 
-use self::cluster::{Cluster, Failover, trace};
+pub use self::cluster::trace;
+use self::cluster::{Cluster, Failover};
 use self::node::Program;
 use crate::conductor::End;
 use crate::disk;

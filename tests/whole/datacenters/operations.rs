@@ -1,0 +1,121 @@
+//! The procedures in `docs/operating/datacenters.md`, and a mistaken failover with `single`.
+
+use std::time::{Duration, Instant};
+
+use super::checks::{eventually, status_shows};
+use super::cluster::Cluster;
+use super::model::Family;
+use super::partitions::{Hints, Partition};
+use super::servers::{SIDE_OF, Servers};
+use super::wan::{self, Side};
+use super::{all_families, with_datacenters};
+use crate::conductor::End;
+use crate::jobs::health::Metrics;
+use crate::support::{ombak, skip};
+
+const PARTITION: Partition = Partition { seconds: 25, hints: Hints::Late, restarts: &[] };
+
+#[test]
+fn an_earlier_release_is_upgraded_one_server_at_a_time() {
+    let Some(earlier) = std::env::var_os("OMBAK_EARLIER_PROGRAM") else {
+        return skip("OMBAK_EARLIER_PROGRAM is not set");
+    };
+    with_datacenters(|| {
+        let mut servers = Servers::new("upgrade");
+        servers.programs.fill(std::path::absolute(earlier).unwrap().into());
+        // Release 0.3.0 does not enforce conditions across datacenters.
+        let mut cluster = Cluster::start(servers, &Family::UNCONDITIONAL);
+        let mut order = Vec::from_iter(0..SIDE_OF.len());
+        cluster.random.shuffle(&mut order);
+        for server in order {
+            cluster.run_for(Duration::from_secs(15));
+            cluster.servers.programs[server] = ombak().get_program().into();
+            cluster.restart(server, End::Stop);
+        }
+        cluster.compare();
+        PARTITION.begin(&mut cluster);
+        PARTITION.heal(&mut cluster);
+        cluster.finish();
+    });
+}
+
+#[test]
+fn single_reports_writers_in_both_datacenters() {
+    let expect_conflict = |servers: &Servers, has_conflict: bool| {
+        for (server, place) in servers.addresses.running() {
+            let (code, words) = if has_conflict { (3, "datacenter mode: PROBLEM") } else { (0, "") };
+            eventually(Instant::now(), || status_shows(servers, server, code, words)).unwrap();
+            let metric = Metrics::of(&place).unwrap().find("ombak_cassandra_datacenter_conflict");
+            assert_eq!(metric == Some(1.0), has_conflict, "{metric:?}");
+        }
+    };
+    with_datacenters(|| {
+        let mut servers = Servers::new("single");
+        servers.set("cassandra_datacenters", "single");
+        servers.start(0).unwrap();
+        let refusal = servers.start(1).unwrap_err().text;
+        assert!(refusal.contains("east"), "{refusal}");
+        expect_conflict(&servers, false);
+
+        wan::partition();
+        // The west's copy of the east's lease expires.
+        eventually(Instant::now(), || servers.start(1)).unwrap();
+        wan::heal();
+        expect_conflict(&servers, true);
+
+        servers.end(0, End::Stop).unwrap();
+        expect_conflict(&servers, false);
+    });
+}
+
+fn replicate(servers: &mut Servers, factors: &str) {
+    let replication = format!("{{'class': 'NetworkTopologyStrategy', {factors}}}");
+    Side::East.control("cql", &[&format!("ALTER KEYSPACE {} WITH replication = {replication}", servers.keyspace)]);
+    servers.set("cassandra_replication", factors);
+}
+
+#[test]
+fn a_datacenter_is_added() {
+    with_datacenters(|| {
+        let mut servers = Servers::new("addition");
+        servers.set("cassandra_datacenters", "single");
+        servers.set("cassandra_replication", "'east': 1");
+        let mut cluster = Cluster::start_in_the_east(servers, &all_families());
+        cluster.servers.set("cassandra_datacenters", "local");
+        cluster.servers.run(0, &["cassandra", "schema", "--apply"]).unwrap();
+        for server in [0, 2] {
+            cluster.run_for(Duration::from_secs(5));
+            cluster.restart(server, End::Stop);
+        }
+        replicate(&mut cluster.servers, "'east': 1, 'west': 1");
+        cluster.run_for(Duration::from_secs(5));
+        Side::West.nodetool(&["rebuild", "--keyspace", &cluster.servers.keyspace, "--", "east"]);
+        cluster.servers.start(1).unwrap();
+        cluster.finish();
+    });
+}
+
+#[test]
+#[ignore = "it destroys a node, so it must run alone"]
+fn a_lost_datacenter_is_retired() {
+    with_datacenters(|| {
+        let mut cluster = Cluster::start(Servers::new("retirement"), &all_families());
+        cluster.run_for(Duration::from_secs(10));
+        cluster.compare();
+        Partition { hints: Hints::Prompt, ..PARTITION }.begin(&mut cluster);
+        cluster.servers.end(1, End::Kill).unwrap();
+        Side::West.control("node", &["kill"]);
+        cluster.load.model().lose(Side::West);
+
+        let host_id = eventually(Instant::now(), || Side::East.unreachable_host_id()).unwrap();
+        Side::East.nodetool(&["removenode", &host_id]);
+        replicate(&mut cluster.servers, "'east': 1");
+        Side::East.nodetool(&["repair", "--full", &cluster.servers.keyspace]);
+        cluster.servers.run(0, &["cassandra", "check"]).unwrap();
+        cluster.compare();
+
+        cluster.servers.run(0, &["security", "add-user", "alice"]).unwrap();
+        cluster.restart(0, End::Stop);
+        cluster.finish();
+    });
+}
