@@ -7,13 +7,14 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::complete_writes::Known;
-use super::database::{Part, Partition, Slice};
+use super::database::{Consistency, Part, Partition, Replicas, Slice};
+use super::datacenters::{Arrived, Datacenters};
 use super::lease::Leases;
 use super::page_size::FIRST_ROWS;
 use super::precautions::Precaution;
 use super::progress::{self, Progress};
 use super::read_context::{Beginning, Bounds, Incomplete, Shown};
-use super::requests::{Effort, Merged, Requests, Stream};
+use super::requests::{Effort, Merged, READ_TIME, Requests, Stream};
 use super::rows::{self, ObjectRow, StoredSibling};
 use super::sections::{CONTENT, HEADS, SIBLINGS};
 use super::write_order::Flights;
@@ -29,16 +30,21 @@ use crate::support::receipt::StoreError;
 
 /// The greatest number of reads until an object is at rest.
 const LOOKS_MAX: usize = 3;
+/// How often a read copies its object from other datacenters. The first copy can bring further writes that were
+/// acknowledged before the read, and the context can cover those only after a second copy.
+const COPIES_MAX: usize = 2;
 /// The greatest number of rows in a page of content. With spacers, so many rows have less than 16 MiB.
 const PAGE_ROWS: usize = 1_000;
 /// How many cells are looked up by one request.
 const PLACES_TOGETHER: usize = 100;
 /// The number of chunks in a page.
-const PAGE_CHUNKS: usize = 16;
+pub(super) const PAGE_CHUNKS: usize = 16;
 
 /// Reads objects.
 pub(super) struct Reader {
-    pub(super) requests: Requests,
+    pub(super) requests: Arc<Requests>,
+    /// Set if several datacenters accept writes independently.
+    pub(super) datacenters: Option<Datacenters>,
     pub(super) leases: Leases,
     pub(super) flights: Flights,
     pub(super) known: Known,
@@ -51,6 +57,7 @@ pub(super) struct Look {
     /// The state of this server when the last read began, and the writes that it has found complete.
     at: Beginning,
     shown: Shown,
+    arrived: Option<Arrived>,
     /// The presence of the root, and the plain values.
     pub(super) values: Vec<Cell>,
     /// The content of the data type, or `None` if it is larger than a page.
@@ -71,6 +78,8 @@ pub(super) struct Found {
     pub(super) cells: Vec<Cell>,
     /// `None` if they were not selected.
     pub(super) siblings: Option<Vec<StoredSibling>>,
+    /// The writes of other datacenters that had arrived before the read.
+    pub(super) arrived: Option<Arrived>,
 }
 
 /// What selections take of the content of an object.
@@ -108,6 +117,30 @@ struct ChunkReads {
 }
 
 impl Reader {
+    /// Extends reads to every datacenter that may have other writes. A removal must be based on such a read.
+    ///
+    /// # Errors
+    /// When a datacenter is known to be unreachable.
+    pub(super) fn everywhere(&self, effort: Effort) -> Result<Effort, StoreError> {
+        self.datacenters.as_ref().map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, READ_TIME))
+    }
+
+    /// Runs `read` with all replicas, or with all local replicas if another datacenter turns out to be unreachable.
+    pub(super) async fn with_all_replicas<T, F: Future<Output = Result<T, StoreError>>>(
+        &self,
+        effort: Effort,
+        read: impl Fn(Effort) -> F,
+    ) -> Result<T, StoreError> {
+        let effort = Effort { consistency: Consistency::All, ..effort };
+        let Some(datacenters) = &self.datacenters else { return read(effort).await };
+        match Box::pin(datacenters.while_reachable(read(effort))).await {
+            Err(_) if !datacenters.are_reachable() => {
+                read(Effort { read_from: Some(Replicas::AllLocal), ..effort }).await
+            }
+            result => result,
+        }
+    }
+
     /// Reads an object, again if necessary, and computes the context for the client. Without `memory` for
     /// large values, it leaves them out.
     pub(super) async fn look(
@@ -116,11 +149,12 @@ impl Reader {
         mut memory: Option<&mut Allowance>,
         effort: Effort,
     ) -> Result<Look, StoreError> {
-        let mut attempts = ChunkReads::default();
+        let (mut attempts, mut copies) = (ChunkReads::default(), 0);
         loop {
-            match self.look_once(name, memory.as_deref_mut(), &mut attempts, effort).await {
+            match self.look_once(name, memory.as_deref_mut(), &mut attempts, copies < COPIES_MAX, effort).await {
+                Ok(Some(look)) => return Ok(look),
+                Ok(None) => copies += 1,
                 Err(error) => self.check_retry(error, &attempts, effort)?,
-                looked => return looked,
             }
         }
     }
@@ -136,14 +170,17 @@ impl Reader {
         }
     }
 
+    /// Returns `None` if the read should be repeated, because more writes of other datacenters have just arrived.
     async fn look_once(
         &self,
         name: &ObjectName,
         memory: Option<&mut Allowance>,
         attempts: &mut ChunkReads,
+        may_hasten: bool,
         effort: Effort,
-    ) -> Result<Look, StoreError> {
+    ) -> Result<Option<Look>, StoreError> {
         let partition = rows::partition(name);
+        let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
         let mut before = None;
         let mut looks = 0;
         // The writes that earlier looks have found complete, or have waited for.
@@ -166,7 +203,7 @@ impl Reader {
                 }
             }
             let is_enough = judged.is_at_rest() || (!is_whole && judged.has_all_siblings(&shown));
-            let context = match &before {
+            let mut context = match &before {
                 _ if is_enough || !self.bounds.precautions.include(Precaution::SecondLook) => shown.context(&judged),
                 Some((shown_before, judged_before)) if looks == LOOKS_MAX => {
                     shown_before.context_by_later(judged_before, &shown, &judged)
@@ -178,6 +215,16 @@ impl Reader {
                     continue;
                 }
             };
+            if let Some((datacenters, arrived)) = self.datacenters.as_ref().zip(arrived.as_ref()) {
+                let limited = arrived.limit(&context, &shown);
+                if may_hasten
+                    && limited != context
+                    && Box::pin(datacenters.hasten(name, &context, arrived, effort)).await
+                {
+                    return Ok(None);
+                }
+                context = limited;
+            }
             self.known.learn(name, &context);
             // Later pages may lack rows that were counted here.
             at.known.join(&context);
@@ -194,7 +241,7 @@ impl Reader {
             }
             let content = rows.iter().filter(|row| row.section == CONTENT).map(rows::cell);
             let content = if is_whole { Some(content.collect::<Result<_, _>>()?) } else { None };
-            return Ok(Look { at, shown, values, content, context });
+            return Ok(Some(Look { at, shown, arrived, values, content, context }));
         }
     }
 
@@ -265,14 +312,53 @@ impl Reader {
         let dots: Vec<Dot> =
             siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot).collect();
         *attempts = ChunkReads { count: if dots == attempts.dots { attempts.count + 1 } else { 1 }, dots };
-        let whole = siblings.into_iter().map(async |mut sibling| {
-            if sibling.is_chunked() {
-                let chunks = Stream::new(partition.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
-                sibling.join_chunks(self.requests.rows(chunks, effort).await?)?;
+        let join =
+            |effort| join_all(siblings.into_iter().map(move |sibling| self.with_value(partition, sibling, effort)));
+        let Some(datacenters) = self.datacenters.as_ref().filter(|_| attempts.count > 1 && !attempts.dots.is_empty())
+        else {
+            return join(effort).await.into_iter().collect();
+        };
+        // The same values are still incomplete, so they may have overtaken their chunks on the way to this datacenter.
+        let joining = join(self.everywhere(effort)?);
+        Box::pin(datacenters.while_reachable(async { joining.await.into_iter().collect() })).await
+    }
+
+    async fn with_value(
+        &self,
+        partition: &Partition,
+        mut sibling: StoredSibling,
+        effort: Effort,
+    ) -> Result<StoredSibling, StoreError> {
+        if sibling.is_chunked() {
+            let chunks = Stream::new(partition.clone(), rows::chunk_rows(sibling.dot), PAGE_CHUNKS);
+            sibling.join_chunks(self.requests.rows(chunks, effort).await?)?;
+        }
+        Ok(sibling)
+    }
+
+    /// Reads an object for a backup during a partition, omitting the large values that this datacenter has only in
+    /// part. No client may receive the context of this read.
+    pub(super) async fn look_at_whole_values(
+        &self,
+        name: &ObjectName,
+        memory: &mut Allowance,
+        effort: Effort,
+    ) -> Result<Look, StoreError> {
+        let mut look = self.look(name, None, effort).await?;
+        look.values.retain(|cell| cell.key.is_root_presence());
+        let siblings = self.stored_siblings(name, effort).await?;
+        memory.take(siblings.iter().map(|sibling| content_bytes(&sibling.content)).sum()).await?;
+        for sibling in siblings {
+            match self.with_value(&rows::partition(name), sibling, effort).await {
+                Err(error) if error == rows::INCOMPLETE_VALUE => tracing::warn!(
+                    bucket = ?name.bucket,
+                    key = ?name.key,
+                    "omitting a large value, because part of it is in an unreachable datacenter"
+                ),
+                whole => look.values.push(whole?.cell()),
             }
-            Ok(sibling)
-        });
-        join_all(whole).await.into_iter().collect()
+        }
+        Ok(look)
     }
 
     /// Reads the selected cells, without a context. Without `with_values`, it leaves out large values. Writes need only
@@ -303,6 +389,7 @@ impl Reader {
     ) -> Result<Found, StoreError> {
         let Some(last_section) = selections.iter().map(section).max() else { return Ok(Found::default()) };
         let partition = rows::partition(name);
+        let arrived = self.datacenters.as_ref().map(|datacenters| datacenters.arrived(name));
         let (rows, is_whole) = if last_section == CONTENT {
             let first = self.first_rows(&partition, effort).await?;
             (first.rows, first.is_whole)
@@ -325,7 +412,7 @@ impl Reader {
             cells.extend(self.find_content(&partition, &content, &writers, effort).await?);
         }
         cells.retain(|cell| selections.iter().any(|selection| selection.takes(&cell.key)));
-        Ok(Found { cells, siblings })
+        Ok(Found { cells, siblings, arrived })
     }
 
     /// Reads the selected cells of a large content.
@@ -400,7 +487,7 @@ impl Look {
         from: Option<CellKey>,
         patience: Duration,
     ) -> (LiveCells, Box<dyn CellPages>) {
-        let Self { at, shown, values, content, context } = self;
+        let Self { at, shown, arrived, values, content, context } = self;
         let is_asked_for =
             |cell: &Cell| cell.key.path.is_within(path) && from.as_ref().is_none_or(|from| cell.key >= *from);
         let pages: Box<dyn CellPages> = match content {
@@ -416,7 +503,7 @@ impl Look {
                 let streams = shown.writers_of_content().map(of_writer).collect();
                 let rows = Merged::new(streams, rows::place_of);
                 let (name, shown) = (name.clone(), shown.without_counts());
-                Box::new(ContentPages { reader, name, rows, from, at, shown, patience })
+                Box::new(ContentPages { reader, name, rows, from, at, shown, arrived, patience })
             }
         };
         (LiveCells::new(values), pages)
@@ -449,6 +536,7 @@ struct ContentPages {
     /// The state of this server when the heads were read, and their writes.
     at: Beginning,
     shown: Shown,
+    arrived: Option<Arrived>,
     patience: Duration,
 }
 
@@ -478,7 +566,10 @@ impl CellPages for ContentPages {
     fn seen(&self) -> CausalContext {
         // The content was read after the heads, so no head is fresh.
         let judged = self.shown.judge(&self.at, Some(&self.shown), self.reader.bounds);
-        let context = self.shown.context(&judged);
+        let mut context = self.shown.context(&judged);
+        if let Some(arrived) = &self.arrived {
+            context = arrived.limit(&context, &self.shown);
+        }
         self.reader.known.learn(&self.name, &context);
         context
     }
