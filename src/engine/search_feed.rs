@@ -57,12 +57,20 @@ impl SearchFeed<'_> {
 
     /// Returns a position that covers every write that any server acknowledged before this call. Waits until the feed
     /// can be read up to that position.
-    pub(crate) async fn acknowledged_position(self) -> Result<Position, StoreError> {
+    ///
+    /// # Errors
+    /// When another datacenter is unreachable or far ahead of this one, or the feed cannot be read.
+    pub(crate) async fn acknowledged_position(self) -> Result<Position, String> {
+        if let Some(datacenters) = self.engine.datacenters()
+            && !datacenters.wait_for_writes().await
+        {
+            return Err("another datacenter is unreachable, or this one is still catching up".to_owned());
+        }
         let delay = self.log.delay() + self.log.clock_skew_max();
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        self.latest()
+        self.latest().map_err(|error| error.to_string())
     }
 
     /// How long entries are kept.

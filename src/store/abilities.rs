@@ -74,6 +74,10 @@ pub(crate) trait OtherDatacenters: Sync {
     /// When a datacenter is unreachable.
     fn consult<'a>(&'a self, name: &'a ObjectName) -> StoreFuture<'a, ()>;
 
+    /// Waits until every write that another datacenter acknowledged before this call has arrived and has its feed
+    /// entries. Returns false as soon as this datacenter [is behind](DatacenterStatus::is_behind).
+    fn wait_for_writes(&self) -> BoxFuture<'_, bool>;
+
     /// The time up to which reads of an object include the acknowledged writes of all datacenters.
     fn complete_until(&self, name: &ObjectName) -> Time;
 

@@ -379,30 +379,40 @@ impl CassandraStore {
         self.check_open()?;
         let effort = self.effort(name, demand).await?;
         let claim = self.claim(name, demand).await?;
-        if claim.is_some() {
-            Box::pin(self.settle_pending(name, effort)).await?;
-        }
         let flight = self.begin(name).await;
         self.writer.doubts.settle(name, &self.reader, effort).await?;
         // A conditional write is acknowledged locally, so the next one must read every datacenter to find it.
         let consulted = self.reader.datacenters.as_ref().filter(|_| claim.is_some());
         let reading = consulted.map_or(Ok(effort), |datacenters| datacenters.everywhere(effort, REQUIRED_READ_TIME))?;
         let found = in_remote_store(self.reader.find(name, &selections, false, reading)).await;
-        let found = if consulted.is_some() { found.map_err(datacenters::unreachable)? } else { found? };
-        if claim.as_ref().is_some_and(|claim| !claim.lasts(self.write_deadline(true))) {
-            return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+        let read_error = |error| if consulted.is_some() { datacenters::unreachable(error) } else { error };
+        let found = found.map_err(read_error)?;
+        let delta = resolve(LiveCells::new(found.cells.clone()));
+        if let Some(claim) = &claim {
+            if delta.as_ref().is_some_and(Marker::is_needed_for) {
+                let markers = Box::pin(Marker::find(name, &self.reader.requests, reading)).await.map_err(read_error)?;
+                if !markers.is_empty() {
+                    drop(flight);
+                    Box::pin(self.settle_pending(markers, effort)).await?;
+                    // The read may have missed the pending updates.
+                    return Err(Cause::NotClaimed.error());
+                }
+            }
+            if !claim.lasts(self.write_deadline(true)) {
+                return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+            }
         }
-        match resolve(LiveCells::new(found.cells.clone())) {
+        match delta {
             Some(delta) => self.write((flight, claim, key.take()), name, delta, found, (demand, effort)).await,
             None => Ok(()),
         }
     }
 
     /// Resolves earlier conditional updates whose outcome is unknown. The caller holds the object's claim.
-    async fn settle_pending(&self, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
-        let (requests, sending_time) = (&self.reader.requests, self.write_deadline(true) + self.options.clock_skew_max);
-        for marker in Marker::find(name, requests, effort).await? {
-            marker.settle(requests, sending_time, effort).await?;
+    async fn settle_pending(&self, markers: Vec<Marker>, effort: Effort) -> Result<(), StoreError> {
+        let sending_time = self.write_deadline(true) + self.options.clock_skew_max;
+        for marker in markers {
+            marker.settle(&self.reader.requests, sending_time, effort).await?;
         }
         Ok(())
     }
@@ -421,7 +431,7 @@ impl CassandraStore {
         let limits = (effort.consistency, self.write_deadline(claim.is_some()));
         let (writer, name) = (self.writer.clone(), name.clone());
         let writing = Box::pin(async move {
-            let is_marked = claim.is_some() && delta.puts.iter().any(|cell| cell.key.is_root_presence());
+            let is_marked = claim.is_some() && Marker::is_needed_for(&delta);
             let marker = is_marked.then(|| (Marker::new(&name, delta.dot), writer.reader.clone()));
             let write = pin!(writer.write(flight, name, delta, proof, found, limits));
             let written = match marker {

@@ -2,7 +2,8 @@
 //!
 //! A failed update may have reached only one replica. The next conditional write could miss it, and both would later be
 //! merged, so that two buyers get the last item. A marker therefore reaches a quorum before the update is sent, and is
-//! deleted once the outcome is known. If the next holder of the claim finds a marker, it first reads all replicas.
+//! deleted once the outcome is known. If the next holder of the claim finds a marker, it reads all replicas, and
+//! asks its client to retry.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use super::database::{Change, Consistency, Mutation, Part, Partition, RowKey, Sl
 use super::requests::{Effort, Requests, Stream};
 use super::rows;
 use super::sections::{CONTENT, PROOFS};
+use crate::domain::delta::Delta;
 use crate::domain::dot::{Dot, Time};
 use crate::domain::key::ObjectName;
 use crate::support::receipt::StoreError;
@@ -33,6 +35,11 @@ impl Marker {
     pub(super) fn new(name: &ObjectName, dot: Dot) -> Self {
         let actor = Part::Blob(Bytes::copy_from_slice(&dot.actor.0.to_be_bytes()));
         Self { object: rows::partition(name), row: SLOT.into_iter().chain([actor]).collect(), time: dot.time }
+    }
+
+    /// A later plain value replaces an earlier one, so only updates of data types need a marker.
+    pub(super) fn is_needed_for(delta: &Delta) -> bool {
+        delta.puts.iter().any(|cell| cell.key.is_root_presence())
     }
 
     /// Reads the markers of an object. The caller holds its claim.

@@ -26,7 +26,7 @@ pub(crate) enum Cause {
     TooManyKeys,
     /// The request needs a quorum of every datacenter.
     DatacenterUnreachable,
-    /// A conditional write could not claim its object across the datacenters in time.
+    /// A conditional write could not claim its object in time, or used its claim to resolve an earlier write.
     NotClaimed,
 }
 

@@ -52,6 +52,7 @@ async fn a_sale_that_reached_one_replica_is_not_repeated() {
     second.link.fail(move |call| matches!(call, Call::Read(Consistency::All)).then(|| away.clone()));
     assert!(!buy(&second).await.unwrap_err().starts_with("precondition failed"));
     second.link.fail(|_| None);
+    assert!(buy(&second).await.unwrap_err().contains("nothing was written"));
     assert!(buy(&second).await.unwrap_err().starts_with("precondition failed"));
 }
 

@@ -72,6 +72,9 @@ pub fn during_partition(cluster: &mut Cluster, began: Instant) {
         violations.add_failure("a listing failed", views::listing(&place, Family::Siblings));
         violations.add_failure("an index query failed", views::index(&place, Family::Siblings));
         violations.add_failure("a search failed", views::search(&place, Family::Maps));
+        let consistent = views::consistent_count(&place, "*:*");
+        let is_refused = consistent.as_ref().is_err_and(|failure| failure.text.contains("datacenter is unreachable"));
+        violations.add_failure("a consistent search hides a partition", require(is_refused, format!("{consistent:?}")));
     }
     for (server, _) in chosen {
         let read = cluster.load.model().begin_read(SIDE_OF[server]);

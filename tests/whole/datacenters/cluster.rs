@@ -33,7 +33,7 @@ pub struct Cluster {
 
 fn create_type(servers: &Servers, family: Family) {
     let mut props = match family {
-        Family::Maps | Family::DeletedMaps => json!({ "datatype": "map" }),
+        Family::Maps | Family::DeletedMaps | Family::ConditionalMaps => json!({ "datatype": "map" }),
         Family::ExpiringMaps => json!({ "datatype": "map", "expire_after_ms": EXPIRE_AFTER.as_millis() }),
         Family::Siblings | Family::CreatedOnce => json!({ "allow_mult": true }),
         Family::LastWriteWins => json!({ "allow_mult": false }),

@@ -8,6 +8,7 @@ use std::{fs, thread};
 use super::checks::{eventually, require, status_shows};
 use super::logins::Logins;
 use super::servers::Servers;
+use super::views::{SEARCH_INDEX, consistent_count};
 use super::violations::Violations;
 use super::wan::{self, Side};
 use super::with_datacenters;
@@ -61,6 +62,25 @@ fn commands_work_before_and_after_cassandra_notices_a_partition() {
         let types = logins.0.run(1, &["bucket-type", "list"]).unwrap();
         assert!(types.contains("carts") && types.contains("accepted") && !types.contains("refused"), "{types}");
         violations.expect_none();
+    });
+}
+
+#[test]
+fn a_consistent_search_finds_a_write_that_was_made_during_a_partition() {
+    with_datacenters(|| {
+        let mut servers = Servers::new("search");
+        let [east, west] = [0, 1].map(|server| {
+            servers.start(server).unwrap();
+            servers.addresses.of(server).unwrap()
+        });
+        servers.run(0, &["search", "create", SEARCH_INDEX, "counters/b"]).unwrap();
+        assert_eq!(eventually(Instant::now(), || consistent_count(&west, "counter:1")).unwrap(), 0);
+        wan::partition();
+        let path = "/v1/types/counters/buckets/b/keys/k";
+        Http::open(&east).unwrap().call("POST", path, JSON, b"1").unwrap().ok().unwrap();
+        assert!(consistent_count(&west, "counter:1").is_err());
+        wan::heal();
+        assert_eq!(eventually(Instant::now(), || consistent_count(&west, "counter:1")).unwrap(), 1);
     });
 }
 

@@ -115,10 +115,12 @@ impl Load {
         let (operation, shown, context) = match *random.choice(family.operations()).unwrap() {
             Remove | Delete if content.marks.is_empty() => (Add, Content::default(), None),
             operation @ (Add | Create | Increment) => (operation, Content::default(), None),
+            Swap => (Swap, content, None),
             operation => (operation, content, found["context"].as_str()),
         };
+        let shown_marks = shown.marks.iter().map(usize::to_string).collect();
         let (mark, sent) = (self.model().begin_write(object, operation, read, shown), Instant::now());
-        let request = Request { family, path: &path, operation, mark, context };
+        let request = Request { family, path: &path, operation, mark, shown_marks, context };
         let outcome = request.send(&place);
         let status = match &outcome {
             Ok(status) => *status,
@@ -141,6 +143,7 @@ struct Request<'a> {
     path: &'a str,
     operation: Operation,
     mark: usize,
+    shown_marks: Vec<String>,
     context: Option<&'a str>,
 }
 
@@ -149,6 +152,8 @@ impl Request<'_> {
         let mark = self.mark.to_string();
         let (method, mut body) = match self.operation {
             Add if self.family.is_map() => ("POST", json!({ "update": { "marks_set": { "add": mark } } })),
+            Replace if self.family.is_map() => ("PUT", json!({ "value": { "marks_set": [mark] } })),
+            Swap => ("POST", json!({ "update": { "marks_set": { "remove": self.shown_marks, "add": mark } } })),
             Add | Create | Replace => ("PUT", json!({ "json": { "mark_s": mark }, "indexes": [["mark_int", mark]] })),
             Increment => ("POST", json!({ "update": { "n_counter": 1 } })),
             Remove => ("POST", json!({ "remove": "marks_set" })),
@@ -156,6 +161,9 @@ impl Request<'_> {
         };
         if let Some(context) = self.context {
             body["context"] = Json::from(context);
+        } else if self.family == Family::ConditionalMaps {
+            let contains = self.shown_marks.iter().map(|mark| json!({ "field": "marks_set", "contains": mark }));
+            body["require"] = contains.chain([json!({ "exists": !self.shown_marks.is_empty() })]).collect();
         }
         let headers = match self.operation {
             Create => format!("{JSON}If-None-Match: *\r\n"),

@@ -23,6 +23,8 @@ pub enum Operation {
     Increment,
     /// Stores a mark with the context of a read.
     Replace,
+    /// Replaces the mark in a map with an update that requires the mark that was read.
+    Swap,
     /// Removes the set of marks from a map, with the context of a read.
     Remove,
     /// Deletes the object with the context of a read.
@@ -39,12 +41,13 @@ pub enum Family {
     LastWriteWins,
     CreatedOnce,
     Consistent,
+    ConditionalMaps,
 }
 
 impl Family {
     pub const UNCONDITIONAL: [Self; 5] =
         [Self::Maps, Self::DeletedMaps, Self::ExpiringMaps, Self::Siblings, Self::LastWriteWins];
-    pub const CONDITIONAL: [Self; 2] = [Self::CreatedOnce, Self::Consistent];
+    pub const CONDITIONAL: [Self; 3] = [Self::CreatedOnce, Self::Consistent, Self::ConditionalMaps];
 
     pub fn operations(self) -> &'static [Operation] {
         match self {
@@ -54,11 +57,12 @@ impl Family {
             Self::Siblings | Self::LastWriteWins => &[Add, Add, Add, Replace, Delete],
             Self::CreatedOnce => &[Create],
             Self::Consistent => &[Replace],
+            Self::ConditionalMaps => &[Replace, Swap],
         }
     }
 
     pub fn is_map(self) -> bool {
-        matches!(self, Self::Maps | Self::DeletedMaps | Self::ExpiringMaps)
+        matches!(self, Self::Maps | Self::DeletedMaps | Self::ExpiringMaps | Self::ConditionalMaps)
     }
 
     pub fn is_conditional(self) -> bool {
@@ -119,7 +123,7 @@ impl Write {
     }
 
     fn has_mark(&self) -> bool {
-        matches!(self.operation, Add | Create | Replace)
+        matches!(self.operation, Add | Create | Replace | Swap)
     }
 
     /// A context may omit the other side's recent writes, and a map that has changed since the read is not deleted.

@@ -93,6 +93,10 @@ pub fn search(place: &Place, family: Family) -> Outcome<View> {
     Ok(view)
 }
 
+pub fn consistent_count(place: &Place, query: &str) -> Outcome<Json> {
+    Ok(only_page(place, &format!("/v1/search/{SEARCH_INDEX}?consistent=true&limit=0&q={query}"))?["total"].take())
+}
+
 /// A copy of a bucket that is built only from its change feed.
 #[derive(Default)]
 pub struct Mirror {

@@ -1,10 +1,14 @@
 //! Offers the state of the other datacenters to the engine.
 
+use futures_util::future::BoxFuture;
+use tokio::time::sleep;
+
 use super::state::Entry;
-use super::{Datacenters, REQUIRED_READ_TIME, unreachable};
+use super::{Datacenters, PERIOD, REQUIRED_READ_TIME, unreachable};
 use crate::domain::dot::Time;
 use crate::domain::key::ObjectName;
 use crate::store::cassandra::CassandraStore;
+use crate::store::cassandra::clock::later;
 use crate::store::{DatacenterStatus, OtherDatacenters, StoreFuture};
 
 impl OtherDatacenters for CassandraStore {
@@ -13,6 +17,20 @@ impl OtherDatacenters for CassandraStore {
             self.check_open()?;
             let effort = self.reader.everywhere(self.reader.requests.quorum_within(REQUIRED_READ_TIME))?;
             self.reader.exists(name, effort).await.map(drop).map_err(unreachable)
+        })
+    }
+
+    fn wait_for_writes(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async {
+            let Some(datacenters) = &self.reader.datacenters else { return true };
+            let due = later(datacenters.now(), datacenters.bounds.clock_skew_max);
+            loop {
+                let status = datacenters.status();
+                if status.is_behind || status.others.is_empty() || status.complete_until >= Some(due) {
+                    return !status.is_behind;
+                }
+                sleep(PERIOD / 4).await;
+            }
         })
     }
 

@@ -309,3 +309,31 @@ async fn a_datacenter_whose_clocks_were_ahead_invalidates_its_feed_tokens() {
     mirror.catch_up(Maps, &west).await.unwrap();
     assert_eq!((mirror.restarts, &mirror.contents), (1, &contents(&[("cart", &[1])])));
 }
+
+#[tokio::test(start_paused = true)]
+async fn conditions_on_fields_hold_across_datacenters() {
+    let ((network, east, west), path) = (two(&[Maps], true, false).await, Maps.key("tea"));
+    let sale = json!({"require": [{"field": "left_counter", "at_least": 1}], "update": {"left_counter": -1}});
+    let stock = json!({"value": {"left_counter": 20}});
+    assert_eq!(east.request("PUT", &path, None, &stock).await.status, 204);
+    network.partition();
+    for (method, body) in [("POST", &sale), ("PUT", &stock)] {
+        let refusal = west.request(method, &path, None, body).await;
+        assert!(refusal.body["detail"].as_str().unwrap().contains("nothing was written"), "{refusal:?}");
+    }
+    network.heal(Hints::LOST);
+    let buy_all = async |server: &Server| {
+        let mut bought = 0;
+        for _ in 0..200 {
+            let key = format!("Idempotency-Key: {}-{bought}", server.link.side);
+            match server.request("POST", &path, Some(&key), &sale).await.status {
+                204 => bought += 1,
+                412 => return bought,
+                _ => sleep(Duration::from_secs(1)).await,
+            }
+        }
+        panic!("the stock never ran out")
+    };
+    let (in_east, in_west) = tokio::join!(buy_all(&east), buy_all(&west));
+    assert!(in_east + in_west == 20 && in_east > 0 && in_west > 0, "{in_east} + {in_west}");
+}
