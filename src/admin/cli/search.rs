@@ -10,12 +10,14 @@ use hyper::{Method, StatusCode};
 use serde_json::{Value as Json, json};
 
 use super::http_client::{Break, HttpClient, lost, refused};
+use super::output::warn;
 use super::search_query::{HttpArgs, ProblemsArgs, QueryArgs, encoded, shown};
 use super::target::parse_bucket;
 use super::{CliError, Outcome};
 use crate::admin::config::Effective;
 use crate::domain::key::BucketName;
 use crate::domain::search::{attached_text, bucket_term};
+use crate::search::solr::Schema;
 use crate::support::text_file;
 
 /// No answer of Ombak is so large.
@@ -210,6 +212,9 @@ impl Api<'_> {
             let unreadable =
                 |error| CliError::Argument { argument: "--schema", reason: format!("{}: {error}", file.display()) };
             let xml = text_file::read(file).map_err(|error| Break::Output(unreadable(error)))?;
+            if let Some(fields) = Schema::parse(xml.as_bytes()).ok().and_then(|schema| schema.unsupported_fields()) {
+                warn(format_args!("some fields use unsupported classes and cannot be searched: {fields}"));
+            }
             self.ask(Method::PUT, &format!("/search/schema/{}", encoded(index)), Some(("application/xml", xml)))
                 .await?;
         }

@@ -13,10 +13,14 @@ enum Unit {
 
 /// Reads `NOW` or a date, followed by steps such as `+1DAY` and `/YEAR`.
 pub(super) fn parse(text: &str, now: Duration) -> Option<i64> {
-    let (mut date, mut steps) = match text.strip_prefix("NOW") {
+    let (date, steps) = match text.strip_prefix("NOW") {
         Some(steps) => (i64::try_from(now.as_millis()).ok()?, steps),
         None => text.split_once('Z').and_then(|(date, steps)| Some((literal(date)?, steps)))?,
     };
+    apply_steps(date, steps)
+}
+
+pub(super) fn apply_steps(mut date: i64, mut steps: &str) -> Option<i64> {
     while !steps.is_empty() {
         let (operator, rest) = steps.split_at_checked(1)?;
         let (step, rest) = rest.split_at(rest.find(['+', '-', '/']).unwrap_or(rest.len()));

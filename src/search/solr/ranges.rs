@@ -3,6 +3,7 @@
 use std::ops::Bound;
 use std::time::Duration;
 
+use super::date;
 use super::error::{QueryError, excerpt};
 use super::parameters::{Parameters, invalid};
 use super::value::{Scalar, float_of, integer_of, print_float};
@@ -109,15 +110,17 @@ impl RangeFacet {
     fn add_gap(&self, scalar: Scalar, low: &str) -> Result<String, QueryError> {
         let gap = || self.term(scalar, &self.gap);
         let high = match scalar {
-            Scalar::Date => format!("{}{}", scalar.text(low), self.gap),
+            Scalar::Date => {
+                let high = date::apply_steps(integer_of(low), &self.gap)
+                    .ok_or_else(|| self.error("the gap must be date math such as +1DAY, which is %2B1DAY in a URL"))?;
+                // A date has the same term as its number of milliseconds.
+                return self.term(Scalar::Long, &high.to_string());
+            }
             Scalar::Float => print_float(float_of(low) as f32 + float_of(&gap()?) as f32),
             Scalar::Double => print_float(float_of(low) + float_of(&gap()?)),
             _ => (i128::from(integer_of(low)) + i128::from(integer_of(&gap()?))).to_string(),
         };
-        self.term(scalar, &high).map_err(|_| match scalar {
-            Scalar::Date => self.error("the gap must be date math such as +1DAY, which is %2B1DAY in a URL"),
-            _ => self.error("the last step overflows the field's type"),
-        })
+        self.term(scalar, &high).map_err(|_| self.error("the last step overflows the field's type"))
     }
 
     fn term(&self, scalar: Scalar, text: &str) -> Result<String, QueryError> {

@@ -215,6 +215,10 @@ fn range_and_date_facets_count_each_step() {
     let dates = json!({ january: 2, february: 1, "gap": "+1MONTH", "start": january, "end": march });
     let ranges = json!({ "counts": [january, 1, february, 1], "gap": "+1MONTH", "start": january, "end": march });
     assert_eq!([&counts["facet_dates"]["d_dt"], &counts["facet_ranges"]["d_dt"]], [&dates, &ranges]);
+    let before_year_1 = "facet.range.start=NOW-3000YEARS&facet.range.end=NOW&facet.range.gap=%2B1000YEARS";
+    let found = search(&mut client, &format!("facet=on&NOW=1424000000000&facet.range=d_dt&{before_year_1}"));
+    let steps = found["facet_counts"]["facet_ranges"]["d_dt"]["counts"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(steps.iter().filter_map(|it| Some(&it.as_str()?[..4]))), ["0986", "0015", "1015"]);
 }
 
 #[test]

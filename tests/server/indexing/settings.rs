@@ -160,6 +160,17 @@ fn commands_warn_about_a_missing_index_and_a_type_given_as_a_bucket() {
 }
 
 #[test]
+fn creating_an_index_warns_about_fields_that_cannot_be_searched() {
+    let (server, file) = (&Server::start(), tempfile::NamedTempFile::new().unwrap());
+    let (_, default) = Client::of(server).text("GET", "/search/schema/_yz_default", "");
+    let schema = default
+        .replace("<fields>", r#"<fields><field name="area" type="shape"/>"#)
+        .replace("<types>", r#"<types><fieldType name="shape" class="solr.BBoxField"/>"#);
+    std::fs::write(&file, schema).unwrap();
+    expect_in(warning(server, &format!("search create i --schema {}", file.path().display())), "area needs");
+}
+
+#[test]
 fn a_search_grant_without_effect_produces_a_warning() {
     let server = &Server::start();
     let grant = |words: &str| warning(server, &format!("security grant {words} to all"));
