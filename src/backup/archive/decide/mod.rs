@@ -13,4 +13,4 @@ pub(super) const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The time for one round of requests between two servers.
 const ROUND_TRIP_TIME: Duration = Duration::from_secs(2);
 /// A primary that does not respond within this time is taken to be down.
-const SILENCE_TIME: Duration = POLL_INTERVAL_MAX.saturating_mul(2).saturating_add(ROUND_TRIP_TIME);
+pub(super) const SILENCE_TIME: Duration = POLL_INTERVAL_MAX.saturating_mul(2).saturating_add(ROUND_TRIP_TIME);

@@ -13,6 +13,7 @@ use super::register::register;
 use super::server::{Local, Order, Promoted, Server};
 use super::standby::rejoining_route;
 use super::watch::{Watch, replace_rivals};
+use crate::backup::archive::decide::SILENCE_TIME;
 use crate::backup::archive::decide::promotion::PromotionMode;
 use crate::backup::archive::decide::standing::{replaceable, replacement};
 use crate::backup::archive::error::{ArchiveError, Job};
@@ -372,6 +373,9 @@ impl<L: Local> Primary<'_, L> {
                 None => Promoted::needless(self.former.is_some()),
             };
         }
+        // A server that has just started may not have its place in the tree yet.
+        let placed = self.wait_for(|state| (state.start.is_some() || state.promotion.is_some()).then_some(()));
+        let is_placed = timeout(SILENCE_TIME * 3, placed).await.is_ok();
         let tree = TreeReader::new(self.history.storage()).read_all().await;
         if self.state().is_rejoining {
             return refused("this former primary is becoming a standby: run `ombak promote` again");
@@ -379,6 +383,9 @@ impl<L: Local> Primary<'_, L> {
         let is_replaced = self.state().promotion.is_some();
         let tree = if is_replaced { tree.unwrap_or_default() } else { tree? };
         let own = tree.node(self.history.id).map(Node::place);
+        if own.is_none() && !is_placed {
+            return refused("this server's history is not in the archive yet: check `ombak status`, and try again");
+        }
         // The replaced primary of a side branch stays in that branch.
         let top = own.and_then(|own| tree.top(own.line)).filter(|top| top.id == self.history.id);
         let main_line = top.and_then(|own| own.place().side_of.or(replaceable(&tree, own).map(|it| it.place().line)));
