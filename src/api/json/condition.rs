@@ -1,16 +1,31 @@
 //! Parses `require`, the list of conditions in an update.
 
+use bytes::Bytes;
+
 use super::error::{Fault, OperationError};
-use super::operation::take_member;
+use super::operation::{Parser, take_member};
 use super::shape::{self, Mismatch};
 use super::{Dialect, field, literal};
 use crate::domain::cell::{FieldKind, FieldName, Path};
-use crate::domain::datatype::DataType;
 use crate::domain::datatype::condition::{Condition, Conditions, Predicate};
+use crate::domain::datatype::{DataType, Operation};
 use crate::support::erlang::Term;
 use crate::support::erlang::json::Object;
 
 const PREDICATES: &str = "exactly one of equals, at_least, at_most, contains, lacks and exists";
+
+impl Parser {
+    /// Like [`parse`](Self::parse), but also accepts conditions.
+    pub(crate) fn parse_conditional(
+        &self,
+        data_type: DataType,
+        text: &str,
+    ) -> Result<(Operation, Option<Bytes>, Conditions), OperationError> {
+        let (mut term, context) = self.body(text)?;
+        let conditions = take(&mut term, data_type)?;
+        Ok((self.operation(data_type, &term)?, context, conditions))
+    }
+}
 
 /// Removes `require` from a request body, and parses it.
 pub(crate) fn take(body: &mut Term, data_type: DataType) -> Result<Conditions, OperationError> {

@@ -8,9 +8,8 @@ use bytes::Bytes;
 
 use super::error::{Fault, OperationError};
 use super::raw::Raw;
-use super::{Dialect, condition, field};
+use super::{Dialect, field};
 use crate::domain::cell::{FieldKind, FieldName};
-use crate::domain::datatype::condition::Conditions;
 use crate::domain::datatype::limits::LimitError;
 use crate::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperation, Operation, SetOperation};
 use crate::support::erlang::Term;
@@ -49,17 +48,6 @@ impl Parser {
         Ok((self.operation(data_type, &term)?, context))
     }
 
-    /// Like [`parse`](Self::parse), but also accepts conditions.
-    pub(crate) fn parse_conditional(
-        &self,
-        data_type: DataType,
-        text: &str,
-    ) -> Result<(Operation, Option<Bytes>, Conditions)> {
-        let (mut term, context) = self.body(text)?;
-        let conditions = condition::take(&mut term, data_type)?;
-        Ok((self.operation(data_type, &term)?, context, conditions))
-    }
-
     /// Parses the body of a write to a data type, and removes its context.
     pub(crate) fn body(&self, text: &str) -> Result<(Term, Option<Bytes>)> {
         if self.is_extended() {
@@ -69,7 +57,7 @@ impl Parser {
         self.term_and_context(text, self.is_extended())
     }
 
-    fn operation(&self, data_type: DataType, term: &Term) -> Result<Operation> {
+    pub(super) fn operation(&self, data_type: DataType, term: &Term) -> Result<Operation> {
         Ok(match data_type {
             DataType::Counter => Operation::Counter(counter(term, self.dialect)?),
             DataType::Set => Operation::Set(self.set(data_type, term)?),

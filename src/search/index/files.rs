@@ -10,7 +10,7 @@ use super::directory::{Folder, Writes};
 use super::error::IndexError;
 use super::integrity::{self, Stamps};
 use super::layout;
-use super::problems::Markers;
+use super::markers::Markers;
 use crate::search::solr::Schema;
 
 /// Clones share the index. It has no threads, unless it has a writer.
@@ -49,7 +49,10 @@ impl View {
                     Some(known) => (Arc::clone(&known.columns), known.size_bytes),
                     None => (Arc::new(Columns::open(reader)?), reader.space_usage()?.total().get_bytes()),
                 };
-            let markers = Markers::open(reader, before)?;
+            // The markers of a segment change only when documents are deleted.
+            let state = |reader: &SegmentReader| (reader.segment_id(), reader.num_docs());
+            let unchanged = before.iter().find(|segment| state(&segment.reader) == state(reader));
+            let markers = unchanged.map_or_else(|| Markers::open(reader), |segment| Ok(segment.markers.clone()))?;
             segments.push(Segment { reader: reader.clone(), columns, markers, size_bytes });
         }
         Ok(Arc::new(Self { searcher, segments, stamps }))

@@ -17,6 +17,7 @@ mod integrity;
 mod layout;
 mod leaf;
 mod lengths;
+mod markers;
 mod matches;
 mod merge;
 mod meter;

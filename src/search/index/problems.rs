@@ -4,16 +4,16 @@
 //! It has no searchable terms. Only a query for all documents can reach a marker, and must skip it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use tantivy::schema::{IndexRecordOption, Value as _};
-use tantivy::{BitSet, DocAddress, DocId, DocSet, SegmentReader, TERMINATED, TantivyDocument, Term};
+use tantivy::{DocAddress, TantivyDocument};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::error::IndexError;
 use super::files::{Index, Segment, View};
 use super::layout::{self, BUCKET, VALUES};
+use super::markers::live_docs;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::search::solr::document::Document;
 use crate::search::solr::problem::{ObjectProblem, ProblemCounts, ProblemKind, ProblemPage};
@@ -57,46 +57,6 @@ fn decode(marker: &TantivyDocument) -> Option<ObjectProblem> {
         kind: [ProblemKind::Missing, ProblemKind::Incomplete].into_iter().find(|it| it.name().as_bytes() == *kind)?,
         reasons: reasons.iter().map(|reason| String::from_utf8_lossy(reason).into_owned()).collect(),
     })
-}
-
-/// The live markers of a segment.
-#[derive(Clone)]
-pub(super) struct Markers {
-    docs: Option<Arc<BitSet>>,
-    counts: ProblemCounts,
-}
-
-impl Markers {
-    /// Reuses the result from the previous view, unless the segment has new deletions.
-    pub(super) fn open(reader: &SegmentReader, previous: &[Segment]) -> Result<Self, IndexError> {
-        let state = |reader: &SegmentReader| (reader.segment_id(), reader.num_docs());
-        if let Some(unchanged) = previous.iter().find(|segment| state(&segment.reader) == state(reader)) {
-            return Ok(unchanged.markers.clone());
-        }
-        let (index, mut docs) = (reader.inverted_index(BUCKET)?, None);
-        let mut collect = |kind: ProblemKind| {
-            let term = Term::from_field_bytes(BUCKET, kind.name().as_bytes());
-            let mut count = 0;
-            if let Some(postings) = index.read_postings(&term, IndexRecordOption::Basic)? {
-                for doc in live_docs(reader, postings) {
-                    docs.get_or_insert_with(|| BitSet::with_max_value(reader.max_doc())).insert(doc);
-                    count += 1;
-                }
-            }
-            Ok::<u64, IndexError>(count)
-        };
-        let (missing, incomplete) = (collect(ProblemKind::Missing)?, collect(ProblemKind::Incomplete)?);
-        Ok(Self { docs: docs.map(Arc::new), counts: ProblemCounts { missing, incomplete } })
-    }
-
-    pub(super) fn contains(&self, doc: DocId) -> bool {
-        self.docs.as_ref().is_some_and(|docs| docs.contains(doc))
-    }
-}
-
-fn live_docs(reader: &SegmentReader, mut docs: impl DocSet) -> impl Iterator<Item = DocId> {
-    let all = std::iter::once(docs.doc()).chain(std::iter::repeat_with(move || docs.advance()));
-    all.take_while(|doc| *doc != TERMINATED).filter(|doc| !reader.is_deleted(*doc))
 }
 
 impl View {

@@ -95,7 +95,8 @@ fn the_present_keys_hand_over_to_changes_through_a_kill_but_not_a_restore() {
 fn a_long_poll_and_a_stream_wait_for_their_prefix_and_tell_of_expiry() {
     let server = &Server::start();
     retain(server, "maps/b", HOUR);
-    let path = format!("{FEED}?prefix=a&since={}", now(server));
+    let start = Client::patient(server).get(&format!("{FEED}?prefix=a&since=now"));
+    let path = format!("{FEED}?prefix=a&since={}", start["next"].as_str().unwrap());
     let stream = |id: &str| Client::patient(server).events(&path, id).take(400);
     let mut lines = stream("");
     std::thread::scope(|scope| {

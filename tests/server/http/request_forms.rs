@@ -86,7 +86,7 @@ fn errors_have_a_type_and_a_final_newline() {
         (ask(&server, "GET /buckets/b/index/a_bin/x?timeout=-1", &[], ""), " -1. Must be a non-negative integer\n"),
         (ask(&server, "PUT /riak/b/k", &[TEXT, "If-None-Match: *"], ""), "\n"),
         (ask(&server, "PUT /riak/b/k", &[TEXT, "X-Riak-If-Not-Modified: g2o="], ""), "modified\n"),
-        (exchange(&server, b"GET / HTTP/1.1\r\nno header\r\n\r\n"), "in time.\n"),
+        (exchange(&server, b"GET / HTTP/1.1\r\nno header\r\n\r\n"), "write a space as %20.\n"),
     ] {
         assert_eq!(exact_header(&answer, "Content-Type"), "text/plain");
         assert!(answer.starts_with("HTTP/1.1 4") && answer.ends_with(end), "{answer}");

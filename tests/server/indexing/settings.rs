@@ -139,7 +139,9 @@ fn configuration_changes_reach_buckets_or_produce_a_warning() {
     let server = &mut Server::start_on(data, &[types, ("OMBAK_N_VAL_DEFAULT", "5")]);
     assert_eq!(props(server, "t/indexed")["w"], 1);
     assert_eq!(props(server, "default/fed")["n_val"], 5);
-    server.expect_warning(": t/own. ");
+    let [missing_index, unreached] = server.warnings().try_into().unwrap();
+    expect_in(missing_index, "`ombak search create i`");
+    expect_in(unreached, ": t/own. ");
 }
 
 #[test]
@@ -161,13 +163,14 @@ fn commands_warn_about_a_missing_index_and_a_type_given_as_a_bucket() {
 
 #[test]
 fn creating_an_index_warns_about_fields_that_cannot_be_searched() {
-    let (server, file) = (&Server::start(), tempfile::NamedTempFile::new().unwrap());
+    let (server, file) = (&mut Server::start(), tempfile::NamedTempFile::new().unwrap());
     let (_, default) = Client::of(server).text("GET", "/search/schema/_yz_default", "");
     let schema = default
         .replace("<fields>", r#"<fields><field name="area" type="shape"/>"#)
         .replace("<types>", r#"<types><fieldType name="shape" class="solr.BBoxField"/>"#);
     std::fs::write(&file, schema).unwrap();
     expect_in(warning(server, &format!("search create i --schema {}", file.path().display())), "area needs");
+    server.expect_warning("area needs");
 }
 
 #[test]
