@@ -4,7 +4,7 @@
 #   OMBAK   the program (default: target/release/ombak)      SECONDS_EACH   as in instructions.sh
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-# shellcheck source=../tests/support/server.sh
+# shellcheck source=tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
 need_tools curl valgrind
@@ -37,6 +37,7 @@ done
 stop_server
 [ "${rows[0]}" -eq "${rows[1]}" ] || { echo "the number of rows depends on the size of the set" >&2; exit 1; }
 
-OMBAK=$OMBAK CASES="map-plain map-conditional" "$root/benches/instructions.sh" "$OMBAK" | awk '
+export OMBAK
+CASES="map-plain map-conditional" "$root/benches/instructions.sh" "$OMBAK" | awk '
     { print; count[NR] = $(NF - 5) }
     END { ratio = count[2] / count[1]; printf "conditional / plain: %.3f (limit: 1.3)\n", ratio; exit (ratio > 1.3) }'
