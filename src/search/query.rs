@@ -101,6 +101,9 @@ impl Search {
         self.index(index).ok_or(SearchError::NoIndex)?;
         let mut request = Request::parse(parameters, UNIX_EPOCH.elapsed().unwrap_or_default())?;
         request.dialect = dialect;
+        if request.is_consistent {
+            self.wait_for_writes(index).await?;
+        }
         let job = Arc::new((request, work));
         let (mut limits, mut reserved_bytes) = (Limits { memory_bytes: FIRST_BYTES, time: TIME_MAX }, 0);
         loop {

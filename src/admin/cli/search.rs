@@ -94,6 +94,9 @@ pub(crate) async fn run(command: &SearchCommand, effective: &Effective) -> Resul
         match command {
             SearchCommand::Create(args) => {
                 api.create(args, &buckets).await?;
+                for name in &args.types {
+                    api.warn_of_excluded_buckets(name).await;
+                }
                 outcome.warning = api.mistaken_type(&buckets).await;
             }
             SearchCommand::Delete(args) => api.delete(&args.index, &buckets).await?,
@@ -133,6 +136,16 @@ impl Bucket {
         let id = BucketName { bucket_type: name.to_owned().into(), bucket: "".into() };
         Self { id, name: format!("the bucket type {name}"), props_path: format!("/types/{}/props", encoded(name)) }
     }
+
+    fn how_to_move(&self) -> String {
+        let command = if self.id.bucket.is_empty() {
+            format!("bucket-type update {}", String::from_utf8_lossy(&self.id.bucket_type))
+        } else {
+            format!("props set {}", self.name)
+        };
+        let props = json!({ "props": { "search_index": DETACHED } });
+        format!("to remove it from that index, run `ombak {command} '{props}'`, and then repeat this command")
+    }
 }
 
 struct Api<'a>(HttpClient<'a>);
@@ -166,16 +179,20 @@ impl Api<'_> {
         serde_json::from_value(self.ask(Method::GET, "/search/index", None).await?).map_err(lost)
     }
 
-    /// The properties of buckets. None of them may be in another of the `indexes`, since it would leave that.
-    async fn props(&mut self, buckets: &[Bucket], index: &str, indexes: &[Json]) -> Result<Vec<Json>, Break> {
+    /// The properties of buckets. Fails with the message from `conflict` if a bucket is in another of the `indexes`.
+    async fn props(
+        &mut self,
+        buckets: &[Bucket],
+        index: &str,
+        indexes: &[Json],
+        conflict: fn(&Bucket, &Json) -> String,
+    ) -> Result<Vec<Json>, Break> {
         let mut all = Vec::new();
-        for Bucket { name, props_path, .. } in buckets {
-            let props = self.ask(Method::GET, props_path, None).await?["props"].clone();
+        for bucket in buckets {
+            let props = self.ask(Method::GET, &bucket.props_path, None).await?["props"].clone();
             let present = &props["search_index"];
             if present != index && indexes.iter().any(|other| other["name"] == *present) {
-                return Err(Break::Refused(format!(
-                    "{name} is already attached to the index {present} (see the bucket property search_index)"
-                )));
+                return Err(Break::Refused(conflict(bucket, present)));
             }
             all.push(props);
         }
@@ -188,7 +205,10 @@ impl Api<'_> {
 
     async fn create(&mut self, args: &CreateArgs, buckets: &[Bucket]) -> Result<(), Break> {
         let (index, indexes) = (args.target.index.as_str(), self.indexes().await?);
-        let props = self.props(buckets, index, &indexes).await?;
+        let conflict = |bucket: &Bucket, other: &Json| {
+            format!("{} is already attached to the index {other}: {}", bucket.name, bucket.how_to_move())
+        };
+        let props = self.props(buckets, index, &indexes, conflict).await?;
         let known = indexes.iter().find(|known| known["name"] == index);
         let n_val = known.or(props.first()).map(|it| &it["n_val"]);
         if let Some((bucket, _)) = buckets.iter().zip(&props).find(|(_, props)| Some(&props["n_val"]) != n_val) {
@@ -205,7 +225,8 @@ impl Api<'_> {
             }
             if let Some(known) = known.filter(|known| known["schema"] != index) {
                 return Err(Break::Refused(format!(
-                    "the index exists with the schema {}: to change the schema, delete the index first",
+                    "the index exists with the schema {}: to change the schema, run `ombak search delete {index}` \
+                     with the attached buckets, and then repeat this command",
                     known["schema"]
                 )));
             }
@@ -235,13 +256,35 @@ impl Api<'_> {
         Ok(())
     }
 
+    /// Unlike reading the properties of a type, this request is never denied. It omits types that the user cannot list.
+    async fn listed_type(&mut self, name: &str) -> Option<Json> {
+        let listed = self.ask(Method::GET, &format!("/v1/types?limit=1&prefix={}", encoded(name)), None).await.ok()?;
+        listed["types"].get(0).filter(|entry| entry["name"] == name).cloned()
+    }
+
+    async fn warn_of_excluded_buckets(&mut self, bucket_type: &str) {
+        let name = bucket_type.escape_debug();
+        let Some(listed) = self.listed_type(bucket_type).await else {
+            warn(format_args!(
+                "cannot list the buckets of {name}: any that set their own search_index were not attached"
+            ));
+            return;
+        };
+        let excluded = &listed["search_excluded"];
+        let Some(buckets) = excluded["buckets"].as_array() else { return };
+        let names: Vec<_> = buckets.iter().map(|bucket| format!("{name}/{}", shown(bucket))).collect();
+        warn(format_args!(
+            "buckets that set their own search_index were not attached ({} in total): {}. To attach them, pass them \
+             as TYPE/BUCKET arguments",
+            excluded["total"],
+            names.join(", ")
+        ));
+    }
+
     /// Warns about the first argument without a slash that is also the name of a bucket type.
     async fn mistaken_type(&mut self, buckets: &[Bucket]) -> Option<String> {
         for Bucket { name, .. } in buckets.iter().filter(|it| it.id.is_default_type() && !it.name.contains('/')) {
-            // Unlike reading the properties of a type, this request is never denied.
-            let listed =
-                self.ask(Method::GET, &format!("/v1/types?limit=1&prefix={}", encoded(name)), None).await.ok()?;
-            if listed["types"][0]["name"] == *name {
+            if self.listed_type(name).await.is_some() {
                 let name = name.escape_debug();
                 return Some(format!(
                     "attached the bucket default/{name}, not the bucket type {name}: to attach a type, use `--type {name}`"
@@ -256,7 +299,10 @@ impl Api<'_> {
         if indexes.iter().all(|known| known["name"] != index) {
             return Err(Break::Refused("there is no such search index".into()));
         }
-        let props = self.props(buckets, index, &indexes).await?;
+        let conflict = |bucket: &Bucket, other: &Json| {
+            format!("{} belongs to a different index, {other}: omit it from this command", bucket.name)
+        };
+        let props = self.props(buckets, index, &indexes, conflict).await?;
         // An index that is attached again must be built again. So nothing is detached unless that is all it takes.
         let path = format!("/search/index/{}", encoded(index));
         let refusal = match self.ask(Method::DELETE, &path, None).await {

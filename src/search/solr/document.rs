@@ -182,6 +182,10 @@ impl Builder {
         let Err(rejection) = added else {
             values.has_value = true;
             values.memory_bytes += value_bytes;
+            if field.is_indexed && field.scalar().misreads_as_false(value) {
+                let reason = "words such as 'yes' and 'on' are indexed as false: store true instead";
+                self.record_omission(Rejection::of_field(name, reason).0);
+            }
             return Ok(());
         };
         roll_back(&mut values.terms, terms_length);
@@ -242,8 +246,7 @@ impl Values {
         memory: &mut Memory,
     ) -> Result<(), Rejection> {
         let scalar = field.scalar();
-        // The reason goes to the log, so it leaves out the value.
-        let invalid = || Rejection::of_field(name, format_args!("the value is not of the type {}", scalar.name()));
+        let invalid = || Rejection::of_field(name, scalar.mismatch_reason(value));
         let value = &*field.canonical_value(value);
         let term = scalar.term(value, now).ok_or_else(invalid)?;
         if field.is_stored {

@@ -26,6 +26,8 @@ pub(crate) enum Dialect {
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) dialect: Dialect,
+    /// Whether the query must wait until the index contains all acknowledged writes.
+    pub(crate) is_consistent: bool,
     pub(super) query: String,
     pub(super) filters: Vec<String>,
     pub(super) default_field: Option<String>,
@@ -75,6 +77,7 @@ impl Request {
         let now = given.number("NOW")?.map_or(now, Duration::from_millis);
         let request = Self {
             dialect: Dialect::Solr,
+            is_consistent: given.flag("consistent")?,
             query: strip_hints(given.get("q").unwrap_or_default()).into(),
             filters: given
                 .all("fq")

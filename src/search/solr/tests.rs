@@ -113,7 +113,10 @@ fn values_are_flattened_marked_as_malformed_or_rejected() {
         ("<a_s>x</a_s><b/>", "a_s:x@0"),
         (&"[".repeat(1000), "_yz_err:1@0"),
         (r#"{"c_x": "éab"}"#, "x_s:éa@0"),
-        (r#"{"\n_i": 2147483648}"#, r"field '\n_i': the value is not of the type int"),
+        (
+            r#"{"\n_i": 2147483648}"#,
+            r"field '\n_i': the value is not of the type int: it exceeds 32 bits, so use the type long in the schema",
+        ),
         (r#"{"a_p": "91,0"}"#, "field 'a_p': the value is not 'lat,lon'"),
         (
             r#"{"_yz_rk": "other"}"#,

@@ -9,6 +9,8 @@ use super::date;
 use super::error::{QueryError, excerpt};
 
 const SIGN: u64 = 1 << 63;
+const TRUE_WORDS: [&str; 8] = ["true", "on", "yes", "enable", "enabled", "1", "t", "y"];
+const FALSE_WORDS: [&str; 8] = ["false", "off", "no", "disable", "disabled", "0", "f", "n"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scalar {
@@ -28,7 +30,7 @@ impl Scalar {
         let of_float = |float: f64| if float.is_sign_negative() { !float.to_bits() } else { float.to_bits() ^ SIGN };
         let bits = match self {
             Self::Str => return Some(text.into()),
-            Self::Bool => return Some(if text.starts_with(['t', 'T', '1']) { "T" } else { "F" }.into()),
+            Self::Bool => return Some(if is_true_in_solr(text) { "T" } else { "F" }.into()),
             Self::Int => of_integer(text.parse::<i32>().ok()?.into()),
             Self::Long => of_integer(text.parse().ok()?),
             Self::Float => of_float(parse_float::<f32>(text)?.into()),
@@ -68,6 +70,21 @@ impl Scalar {
         })
     }
 
+    /// Explains why a value in an object has no term. The reason is logged, so it does not include the value.
+    pub(super) fn mismatch_reason(self, text: &str) -> String {
+        let advice = match self {
+            Self::Int if text.parse::<i64>().is_ok() => ": it exceeds 32 bits, so use the type long in the schema",
+            Self::Date => ": use the form 2014-06-15T12:30:45Z",
+            _ => "",
+        };
+        format!("the value is not of the type {}{advice}", self.name())
+    }
+
+    /// Whether the text is a word such as `yes`, which means true but is indexed as false.
+    pub(super) fn misreads_as_false(self, text: &str) -> bool {
+        self == Self::Bool && !is_true_in_solr(text) && boolean_word(text) == Some(true)
+    }
+
     /// The name of the type in Solr's XML.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -80,6 +97,16 @@ impl Scalar {
             Self::Date => "date",
         }
     }
+}
+
+fn is_true_in_solr(text: &str) -> bool {
+    text.starts_with(['t', 'T', '1'])
+}
+
+/// The meaning of a common word for the state of a flag.
+pub(super) fn boolean_word(word: &str) -> Option<bool> {
+    let is_in = |words: &[&str]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
+    if is_in(&TRUE_WORDS) { Some(true) } else { is_in(&FALSE_WORDS).then_some(false) }
 }
 
 /// The value of the term of an integer or a date.

@@ -317,3 +317,62 @@ fn extracting_too_much_returns_413_with_the_limit() {
         assert!(response.starts_with("HTTP/1.1 413 ") && response.contains("4194304 bytes"), "{response}");
     }
 }
+
+fn store_boat(server: &Server, key: &str, content_type: &str, value: &str) {
+    let content = RpbContent { value: value.to_owned().into(), content_type: some(content_type), ..Default::default() };
+    let put = RpbPutReq { bucket: some("boats"), key: some(key), content: Some(content), ..Default::default() };
+    server.connect().call(11, &put.encode_to_vec());
+}
+
+#[test]
+fn consistent_riak_queries_find_all_json_and_xml_content_types() {
+    let server = filled(Server::start());
+    let (json, xml) = (r#"{"kind_s":"tug"}"#, "<kind_s>tug</kind_s>");
+    let objects = [
+        ("application/json; charset=utf-8", json),
+        ("Application/JSON ;a=b", json),
+        ("application/vnd.api+json", json),
+        ("application/atom+xml", xml),
+    ];
+    store_boat(&server, "other", "application/octet-stream; a=b+json", json);
+    for (count, (content_type, value)) in (1..).zip(objects) {
+        store_boat(&server, &format!("k{count}"), content_type, value);
+        let found = told(&server, "GET /search/query/i?wt=json&q=kind_s:tug&consistent=true", &[], "");
+        assert!(found.contains(&format!(r#""numFound":{count},"#)), "{content_type}: {found}");
+    }
+    expect_status(400, &ask(&server, "GET /search/query/i?q=*:*&consistent=maybe", &[], ""));
+}
+
+#[test]
+fn indexing_problems_explain_how_to_correct_a_value() {
+    let server = filled(Server::start());
+    for (value, state, advice) in [
+        (r#"{"ok_b":"yes"}"#, "incomplete", "indexed as false: store true"),
+        (r#"{"n_i":2147483648}"#, "missing", "exceeds 32 bits, so use the type long"),
+        (r#"{"at_dt":"2020-01-01"}"#, "missing", "2014-06-15T12:30:45Z"),
+    ] {
+        store_boat(&server, "k", "application/json", value);
+        let page = Client::of(&server).get("/v1/search/i/problems?consistent=true");
+        assert_eq!(page["objects"][0]["state"], state, "{page}");
+        assert!(page["objects"][0]["reasons"][0].as_str().unwrap().contains(advice), "{page}");
+    }
+}
+
+#[test]
+fn commands_name_excluded_buckets_and_explain_how_to_move_a_bucket() {
+    let server = Server::start();
+    let run = |line: &str, status, expected: &str| {
+        let output = server.ombak(&line.replace('\'', "").split(' ').collect::<Vec<_>>());
+        assert!(output.status.code() == Some(status) && text(&output.stderr).contains(expected), "{line}: {output:?}");
+    };
+    run("search create p maps/p", 0, "");
+    run("search delete p maps/p", 0, "");
+    run("search create q maps/q sets/q", 0, "");
+    run("search create p maps/same --type maps", 0, "(2 in total): maps/p, maps/q. ");
+    run("search delete p maps/q", 1, "maps/q belongs to a different index, \"q\"");
+    run("search create p --schema none", 1, "`ombak search delete p`");
+    let detach = r#"props set maps/fresh '{"props":{"search_index":"_dont_index_"}}'"#;
+    run("search create q maps/fresh", 1, detach);
+    run(detach, 0, "");
+    run("search create q maps/fresh", 0, "");
+}

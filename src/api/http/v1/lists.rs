@@ -38,7 +38,13 @@ pub(super) fn types(call: &Call<'_, '_>) -> Result<Response, Problem> {
         }
     }
     let next = listed.get(parameters.limit).map(|_| bytes(listed[parameters.limit - 1].0));
-    let entry = |(name, data_type): &(&Bytes, _)| json!({ "name": bytes(name), "datatype": data_type });
+    let entry = |(name, data_type): &(&Bytes, _)| {
+        let mut entry = json!({ "name": bytes(name), "datatype": data_type });
+        if let Some(excluded) = super::search::excluded_buckets(&buckets.catalog(), name) {
+            entry["search_excluded"] = excluded;
+        }
+        entry
+    };
     Ok(answer(&json!({ "types": listed.iter().take(parameters.limit).map(entry).collect::<Json>(), "next": next })))
 }
 

@@ -35,11 +35,15 @@ impl From<xml::Malformed> for ExtractError {
 type Take<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Rejection>;
 
 impl Extractor {
+    /// Ignores case, and parameters such as `charset`.
     pub(crate) fn of_content_type(content_type: &[u8]) -> Option<Self> {
-        match content_type {
+        let media_type = content_type.split(|byte| *byte == b';').next()?.trim_ascii().to_ascii_lowercase();
+        match &media_type[..] {
             b"application/json" => Some(Self::Json),
             b"application/xml" | b"text/xml" => Some(Self::Xml),
             b"text/plain" => Some(Self::Text),
+            other if other.ends_with(b"+json") => Some(Self::Json),
+            other if other.ends_with(b"+xml") => Some(Self::Xml),
             _ => None,
         }
     }

@@ -145,7 +145,9 @@ impl<'a> Lexer<'a> {
         self.rest = self.rest.strip_prefix("TO ").unwrap_or(self.rest);
         let upper = self.bound()?;
         if !self.rest.starts_with([']', '}']) {
-            return Err(self.error_here("a range must end with ] or } after its two bounds"));
+            let error = self.error_here("a range must end with ] or } after its two bounds");
+            let has_lowercase_to = upper.is_some_and(|word| word.eq_ignore_ascii_case("to"));
+            return Err(if has_lowercase_to { QueryError(format!("{error}: write TO in uppercase")) } else { error });
         }
         let bound = |text: Option<_>, includes| {
             text.map_or(Bound::Unbounded, if includes { Bound::Included } else { Bound::Excluded })

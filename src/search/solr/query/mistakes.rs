@@ -1,10 +1,11 @@
 //! Explains common mistakes in the syntax of a query. Solr accepts most of them silently.
 
+use std::ops::Bound;
+
 use super::lexer::Token;
 use crate::search::solr::error::{QueryError, excerpt};
+use crate::search::solr::value::boolean_word;
 
-const TRUE_WORDS: [&str; 8] = ["true", "on", "yes", "enable", "enabled", "1", "t", "y"];
-const FALSE_WORDS: [&str; 8] = ["false", "off", "no", "disable", "disabled", "0", "f", "n"];
 const COMPARISON_SIGNS: [char; 4] = ['<', '>', '=', '!'];
 
 /// A valid query probably does not mean what its author intended.
@@ -32,8 +33,39 @@ impl Warning {
 
     /// For a word that is searched as text, although it looks like an operator or a comparison.
     pub(super) fn literal_word(word: &str) -> Option<Self> {
-        let advice = correction(word)?;
-        Some(Self { code: "literal_operator", message: format!("'{}' is searched as text: {advice}", excerpt(word)) })
+        Some(Self::literal(word, &correction(word)?))
+    }
+
+    /// For a field's value that starts with a single quote or a comparison sign.
+    pub(super) fn literal_value(field: &str, value: &str) -> Option<Self> {
+        if value.starts_with('\'') {
+            let message = format!("single quotes do not delimit a value: write {}:\"VALUE\"", excerpt(field));
+            return Some(Self { code: "literal_operator", message });
+        }
+        Some(Self::literal(value, &comparison(field, value)?))
+    }
+
+    fn literal(word: &str, advice: &str) -> Self {
+        Self { code: "literal_operator", message: format!("'{}' is searched as text: {advice}", excerpt(word)) }
+    }
+
+    /// For a range of numbers on a string field. Zero-padded numbers sort correctly, so they cause no warning.
+    pub(super) fn string_range(field: &str, token: Token<'_>) -> Option<Self> {
+        let Token::Range(lower, upper) = token else { return None };
+        let mut bounds = [lower, upper].into_iter().filter_map(|bound| match bound {
+            Bound::Included(text) | Bound::Excluded(text) => Some(text),
+            Bound::Unbounded => None,
+        });
+        let is_number =
+            |text: &str| text.parse().is_ok_and(f64::is_finite) && !matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..]);
+        (is_number(bounds.next()?) && bounds.all(is_number)).then(|| {
+            let message = format!(
+                "the field '{}' contains strings, so 100 sorts between 10 and 30: to compare numbers, give the field \
+                 a numeric type in the schema",
+                excerpt(field)
+            );
+            Self { code: "string_range", message }
+        })
     }
 }
 
@@ -42,6 +74,7 @@ impl Warning {
 pub(super) struct Operators {
     has_and: bool,
     has_or: bool,
+    has_plus: bool,
     has_implicit_or: bool,
     has_negated_alternative: bool,
     /// `None` before the first clause.
@@ -52,6 +85,7 @@ impl Operators {
     /// Records the tokens that precede a clause. `requires_all` is true if the default operator is `AND`.
     pub(super) fn add(&mut self, conjunction: Option<Token<'_>>, mark: Option<Token<'_>>, requires_all: bool) {
         let is_negated = mark == Some(Token::Not);
+        self.has_plus |= mark == Some(Token::Plus) && !requires_all;
         let Some(was_negated) = self.is_last_negated.replace(is_negated) else { return };
         match conjunction {
             Some(Token::And) => self.has_and = true,
@@ -78,6 +112,8 @@ impl Operators {
                 "AND is mixed with clauses that have no operator between them: add the missing operator, and use \
                  parentheses if it is OR",
             )
+        } else if self.has_plus && self.has_or {
+            ("mixed_operators", "+ makes a clause required, so +a OR b finds the same objects as a: write a OR b")
         } else if self.has_negated_alternative {
             ("negation", "a OR NOT b finds the same objects as a AND NOT b: write a OR (*:* NOT b)")
         } else {
@@ -89,11 +125,10 @@ impl Operators {
 
 /// Translates a common word for the state of a flag to `true` or `false`.
 pub(super) fn boolean(field: &str, word: &str) -> Result<&'static str, QueryError> {
-    let is_in = |words: &[&str]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
-    match (is_in(&TRUE_WORDS), is_in(&FALSE_WORDS)) {
-        (true, _) => Ok("true"),
-        (_, true) => Ok("false"),
-        _ => Err(not_boolean(field, &format!("'{}'", excerpt(word)))),
+    match boolean_word(word) {
+        Some(true) => Ok("true"),
+        Some(false) => Ok("false"),
+        None => Err(not_boolean(field, &format!("'{}'", excerpt(word)))),
     }
 }
 
@@ -120,6 +155,12 @@ pub(super) fn invalid_value(error: QueryError, field: &str, value: &str) -> Quer
         Some(advice) => QueryError(format!("{error}: {advice}")),
         None => error,
     }
+}
+
+/// Adds the correct forms to the error for a clause such as `age_counter:-5`.
+pub(super) fn negated_value(error: &QueryError, field: &str) -> QueryError {
+    let field = excerpt(field);
+    QueryError(format!("{error}: escape a minus sign, as in {field}:\\-5, or exclude a value with -{field}:VALUE"))
 }
 
 /// Advice for a word that is an operator or a comparison in other query languages.

@@ -126,8 +126,11 @@ impl<'a> Parser<'a> {
         let own_field = field_name(lexer)?;
         let field = own_field.as_deref().or(field);
         self.size.add(field.map_or(0, str::len))?;
-        if let (None, Token::Word(word)) = (&own_field, lexer.token) {
-            self.warn(|| Warning::literal_word(word));
+        if let Token::Word(word) = lexer.token {
+            self.warn(|| {
+                let as_value = field.and_then(|field| Warning::literal_value(field, word));
+                if own_field.is_some() { as_value } else { as_value.or_else(|| Warning::literal_word(word)) }
+            });
         }
         let (query, boost) = match lexer.token {
             Token::Open => {
@@ -147,6 +150,9 @@ impl<'a> Parser<'a> {
                     distance = tilde(lexer)?.or(distance);
                 }
                 (self.condition(lexer, field, token, distance)?, boost)
+            }
+            Token::Not if own_field.is_some() && self.request.dialect == Dialect::Checked => {
+                return Err(mistakes::negated_value(&lexer.unexpected(), field.unwrap_or_default()));
             }
             _ => return Err(lexer.unexpected()),
         };
@@ -186,6 +192,7 @@ impl<'a> Parser<'a> {
             match (field.scalar(), is_pattern(token, distance.is_some())) {
                 (Scalar::Bool, true) => return Err(mistakes::not_boolean(name, "a pattern or fuzzy term")),
                 (scalar, true) if scalar.is_numeric() => review.warn(Warning::numeric_pattern(name)),
+                (Scalar::Str, false) if field.is_indexed => self.warn(|| Warning::string_range(name, token)),
                 _ => {}
             }
         }

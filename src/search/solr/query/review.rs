@@ -88,8 +88,13 @@ impl Review {
         };
         let is_indexed = |name: &str| schema.field(name).is_some_and(|field| field.is_indexed);
         let candidates = indexed.iter().map(String::as_str).filter(|known| !known.starts_with(BUILT_IN_PREFIX));
-        if let Some(nearest) = nearest(name, candidates) {
+        let prefix = format!("{name}.");
+        if let Some(nested) = indexed.iter().find(|known| known.starts_with(&prefix)) {
+            message += &format!(": name a nested field as '{shown}.FIELD', such as '{}'", excerpt(nested));
+        } else if let Some(nearest) = nearest(name, candidates) {
             message += &format!(": did you mean '{}'?", excerpt(nearest));
+        } else if name.ends_with("_map") {
+            message += &format!(": name a nested field as '{shown}.FIELD'");
         } else if !is_indexed(name) && ["_s", "_i"].iter().all(|suffix| is_indexed(&format!("{name}{suffix}"))) {
             message += &format!(
                 ": the schema requires a type suffix in the object's field name, such as '{shown}_s' for a string or \

@@ -16,7 +16,8 @@ pub(super) fn schemas() -> Named {
     let data_types = DataType::ALL.map(DataType::name);
     let scalar = || any_of([schema("Integer"), bytes(), of_type("boolean"), of_type("null")]);
     let field = object(json!({ "name": schema("FieldName"), "value": scalar() }), &["value"]);
-    let bucket_type = object(json!({ "name": bytes(), "datatype": or_null(json!({ "enum": data_types })) }), &[]);
+    let mut bucket_type = object(json!({ "name": bytes(), "datatype": or_null(json!({ "enum": data_types })) }), &[]);
+    bucket_type["properties"]["search_excluded"] = all(json!({ "total": count(), "buckets": list(bytes()) }));
     let figures = ["memory_bytes", "data_bytes", "disk_free_bytes", "disk_size_bytes", "connections"];
     let resources = all(figures.into_iter().map(|name| (name, or_null(count()))).collect());
     let status = json!({
