@@ -1,7 +1,10 @@
 //! Claims of objects. If conditional puts must exclude each other on all servers, a server claims the object before the
 //! put. Other writes ignore claims.
+//!
+//! Lightweight transactions on one row abort each other, especially between datacenters. A request therefore starts none
+//! while it can see that the object is claimed, so that the holder can release the claim.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,7 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tokio::runtime::Handle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
 use super::database::Database;
@@ -27,6 +31,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(
 const TURN: Duration = Duration::from_secs(1);
 /// The break after a turn. Every waiting server tries again within this time.
 const BREAK: Duration = Duration::from_millis(125);
+const RELEASE_ATTEMPTS: usize = 10;
 
 pub(super) struct Claims {
     database: Arc<dyn Database>,
@@ -34,6 +39,8 @@ pub(super) struct Claims {
     /// A number that identifies this process.
     holder: u128,
     made: AtomicU64,
+    /// The granted claims that are being released. Each token is cancelled when its release ends.
+    releasing: Mutex<HashMap<Bytes, CancellationToken>>,
     /// The claims that ended within the last [`BREAK`], oldest first.
     released: Mutex<VecDeque<Released>>,
 }
@@ -49,8 +56,8 @@ pub(super) struct Claim {
     claims: Arc<Claims>,
     claimed: Bytes,
     holder: u128,
-    /// When the server asked for the claim.
-    asked: Duration,
+    /// The start of the first attempt that may have succeeded.
+    asked: Option<Duration>,
     /// The start of this server's uninterrupted series of claims. `None` until the claim is granted.
     turn_began: Option<Duration>,
     /// How long it lasts after it is dropped.
@@ -59,7 +66,12 @@ pub(super) struct Claim {
 
 impl Claims {
     pub(super) fn new(database: Arc<dyn Database>, clock: Arc<dyn Clock>, holder: u128) -> Arc<Self> {
-        Arc::new(Self { database, clock, holder, made: AtomicU64::new(0), released: Mutex::default() })
+        let (made, releasing, released) = Default::default();
+        Arc::new(Self { database, clock, holder, made, releasing, released })
+    }
+
+    fn releasing(&self) -> MutexGuard<'_, HashMap<Bytes, CancellationToken>> {
+        self.releasing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn recently_released(&self) -> MutexGuard<'_, VecDeque<Released>> {
@@ -78,37 +90,49 @@ impl Claims {
     pub(super) async fn claim(self: &Arc<Self>, name: &ObjectName, patience: Duration) -> Result<Claim, StoreError> {
         // Two requests of the same server need different holders, because they must exclude each other too.
         let holder = self.holder.wrapping_add(self.made.fetch_add(1, Ordering::Relaxed).into());
-        let begun = self.clock.passed();
-        let mut claim = Claim {
-            claims: self.clone(),
-            claimed: id_of(name),
-            holder,
-            asked: begun,
-            turn_began: None,
-            lingers: Duration::ZERO,
-        };
-        if self.turn_began(&claim.claimed).is_some_and(|began| began + TURN <= begun) {
+        let (claimed, begun) = (id_of(name), self.clock.passed());
+        let too_late = || StoreError::Unanswered { wanted: 1, had: 0 };
+        let release = self.releasing().get(&claimed).cloned();
+        if let Some(release) = release {
+            timeout(patience, release.cancelled()).await.map_err(|_| too_late())?;
+        }
+        let mut is_contested = self.turn_began(&claimed).is_some_and(|began| began + TURN <= begun);
+        if is_contested {
             sleep(BREAK).await;
         }
-        let turn_began = self.turn_began(&claim.claimed);
+        let turn_began = self.turn_began(&claimed);
+        let mut claim =
+            Claim { claims: self.clone(), claimed, holder, asked: None, turn_began: None, lingers: Duration::ZERO };
         let [mut pause, longest] = PAUSES;
         loop {
-            match self.database.claim(&claim.claimed, holder).await {
-                Ok(true) => {
-                    claim.turn_began = turn_began.or(Some(claim.asked));
-                    return Ok(claim);
+            if !is_contested || !self.database.appears_claimed(&claim.claimed).await.unwrap_or(false) {
+                // An earlier attempt may have succeeded although its answer was lost. This attempt then finds out.
+                let was_uncertain = claim.asked.is_some();
+                let asked = *claim.asked.get_or_insert(self.clock.passed());
+                match self.database.claim(&claim.claimed, holder).await {
+                    Ok(true) => {
+                        claim.turn_began = turn_began.or(Some(asked));
+                        return Ok(claim);
+                    }
+                    Ok(false) if was_uncertain => is_contested = true,
+                    Ok(false) => (is_contested, claim.asked) = (true, None),
+                    Err(error) if error.may_pass() => is_contested = false,
+                    Err(error) => return Err(error.told(true)),
                 }
-                // If the answer to an earlier attempt was lost, the next attempt finds out whether it has succeeded.
-                Ok(false) => {}
-                Err(error) if error.may_pass() => {}
-                Err(error) => return Err(error.told(true)),
             }
             if self.clock.passed() + pause > begun + patience {
-                return Err(StoreError::Unanswered { wanted: 1, had: 0 });
+                return Err(too_late());
             }
             sleep(pause).await;
             pause = (pause * 2).min(longest);
-            claim.asked = self.clock.passed();
+        }
+    }
+
+    async fn release(&self, claimed: &Bytes, holder: u128) {
+        for _ in 0..RELEASE_ATTEMPTS {
+            let Err(error) = self.database.give_up(claimed, holder).await else { return };
+            tracing::debug!(%error, "cannot release this server's claim (lock) on an object");
+            sleep(PAUSES[1]).await;
         }
     }
 }
@@ -126,28 +150,31 @@ fn id_of(name: &ObjectName) -> Bytes {
 impl Claim {
     /// Whether the claim is valid for that much longer.
     pub(super) fn lasts(&self, longer: Duration) -> bool {
-        self.claims.clock.passed() + longer < self.asked + RELIED_ON
+        self.asked.is_some_and(|asked| self.claims.clock.passed() + longer < asked + RELIED_ON)
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        if let Some(turn_began) = self.turn_began {
-            let released = Released { claimed: self.claimed.clone(), turn_began, at: self.claims.clock.passed() };
-            self.claims.recently_released().push_back(released);
-        }
-        if Handle::try_current().is_err() {
-            // The server is shutting down. The database deletes the claim after a while.
+        // Without a runtime, the server is shutting down. The database deletes the claim after a while.
+        if self.asked.is_none() || Handle::try_current().is_err() {
             return;
         }
-        let (claims, claimed, holder, lingers) = (self.claims.clone(), self.claimed.clone(), self.holder, self.lingers);
+        let Self { holder, lingers, turn_began, .. } = *self;
+        let (claims, claimed) = (self.claims.clone(), self.claimed.clone());
+        if turn_began.is_some() {
+            claims.releasing().entry(claimed.clone()).or_default();
+        }
         task::spawn("the claim release task", async move {
             if !lingers.is_zero() {
                 sleep(lingers).await;
             }
-            if let Err(error) = claims.database.give_up(&claimed, holder).await {
-                tracing::debug!(%error, "cannot release this server's claim (lock) on an object; the claim will expire \
-                    automatically");
+            claims.release(&claimed, holder).await;
+            let Some(turn_began) = turn_began else { return };
+            let released = Released { claimed: claimed.clone(), turn_began, at: claims.clock.passed() };
+            claims.recently_released().push_back(released);
+            if let Some(release) = claims.releasing().remove(&claimed) {
+                release.cancel();
             }
         });
     }

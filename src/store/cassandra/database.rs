@@ -361,6 +361,12 @@ pub trait Database: Send + Sync + 'static {
     /// Claims an identifier for a holder, for at most half a minute. Returns whether the holder has it now.
     fn claim<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, bool>;
 
+    /// Whether an identifier appears to be claimed. This runs no transaction, so the answer may be out of date.
+    #[doc(hidden)]
+    fn appears_claimed<'a>(&'a self, _claimed: &'a Bytes) -> Answer<'a, bool> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// Ends the claim of a holder.
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()>;
 

@@ -325,7 +325,7 @@ impl CassandraStore {
         let (level, effort) = (demand.level, self.reader.requests.quorum_within(time_to_read(demand)));
         let consistency = if levels::exceeds_majority(level) {
             let replicas = self.database().replicas(&rows::partition(name)).await.map_err(|error| error.told(true))?;
-            levels::above_majority(level, replicas.unwrap_or(level.replicas))
+            levels::above_majority(level, replicas.unwrap_or(level.replicas), self.reader.datacenters.is_some())
         } else {
             levels::up_to_majority(level, self.options.quorum_floor)
         };

@@ -518,6 +518,13 @@ impl Database for CassandraSession {
         })
     }
 
+    fn appears_claimed<'a>(&'a self, claimed: &'a Bytes) -> Answer<'a, bool> {
+        Box::pin(async move {
+            let answer = self.session.execute_unpaged(&self.decisions.read_claim, (&claimed[..],)).await;
+            Ok(answer.map_err(told)?.into_rows_result().map_err(strange)?.rows_num() > 0)
+        })
+    }
+
     fn give_up<'a>(&'a self, claimed: &'a Bytes, holder: u128) -> Answer<'a, ()> {
         Box::pin(async move {
             self.decide(&self.decisions.give_up, (&claimed[..], &holder.to_be_bytes()[..])).await.map(drop)

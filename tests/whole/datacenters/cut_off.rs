@@ -85,6 +85,45 @@ fn a_consistent_search_finds_a_write_that_was_made_during_a_partition() {
 }
 
 #[test]
+fn buyers_on_both_sides_sell_exactly_the_stock_and_a_quorum_of_all_needs_both() {
+    with_datacenters(|| {
+        let mut servers = Servers::new("shop");
+        let [east, west] = &[0, 1].map(|server| {
+            servers.start(server).unwrap();
+            servers.addresses.of(server).unwrap()
+        });
+        let post = |place, headers: &str, body: &str| {
+            let (path, headers) = ("/v1/types/counters/buckets/b/keys/k", format!("{JSON}{headers}"));
+            Http::open(place).unwrap().call("POST", path, &headers, body.as_bytes()).unwrap().status
+        };
+        eventually(Instant::now(), || Http::open(east)?.call("PUT", "/buckets/b/keys/k?w=all", JSON, b"1")?.ok())
+            .unwrap();
+        assert_eq!(post(east, "", "60"), 204);
+        let buy_all = |buyer, place| {
+            let (mut bought, mut failures) = (0, 0);
+            loop {
+                let key = format!("Idempotency-Key: {buyer}-{bought}\r\n");
+                match post(place, &key, r#"{"require":[{"at_least":1}],"increment":-1}"#) {
+                    204 => (bought, failures) = (bought + 1, 0),
+                    412 => return bought,
+                    _ => failures += 1,
+                }
+                assert!(failures < 5, "the key stays locked");
+            }
+        };
+        let bought = std::thread::scope(|scope| {
+            let buyers = [(0, east), (1, east), (2, west), (3, west)];
+            buyers.map(|(buyer, place)| scope.spawn(move || buy_all(buyer, place))).map(|it| it.join().unwrap())
+        });
+        eprintln!("items per buyer: {bought:?}");
+        assert_eq!(bought.iter().sum::<u32>(), 60);
+        wan::partition();
+        assert_eq!(Http::open(east).unwrap().call("PUT", "/buckets/b/keys/k?w=all", JSON, b"2").unwrap().status, 503);
+        wan::heal();
+    });
+}
+
+#[test]
 fn an_unknown_datacenter_is_not_mistaken_for_an_unreachable_one() {
     with_datacenters(|| {
         let mut command = Side::East.enter();

@@ -65,6 +65,7 @@ pub(in crate::store::cassandra) struct Decisions {
     pub(in crate::store::cassandra) read_setting: PreparedStatement,
     pub(in crate::store::cassandra) make_setting: PreparedStatement,
     pub(in crate::store::cassandra) claim: PreparedStatement,
+    pub(in crate::store::cassandra) read_claim: PreparedStatement,
     pub(in crate::store::cassandra) give_up: PreparedStatement,
 }
 
@@ -101,6 +102,8 @@ impl Decisions {
         // setting was written to more than half of the replicas.
         let mut read_setting = decided("SELECT value FROM ks.settings WHERE name = ?").await?;
         read_setting.set_consistency(levels(datacenters).0);
+        let mut read_claim = decided("SELECT holder FROM ks.claims WHERE id = ?").await?;
+        read_claim.set_consistency(Level::LocalQuorum);
         Ok(Self {
             read_clock,
             read_slot: decided("SELECT actor, holder, seq, bound FROM ks.leases WHERE dc = ? AND slot = ?").await?,
@@ -122,6 +125,7 @@ impl Decisions {
             read_setting,
             make_setting: changed("INSERT INTO ks.settings (name, value) VALUES (?, ?) IF NOT EXISTS").await?,
             claim: changed("INSERT INTO ks.claims (id, holder) VALUES (?, ?) IF NOT EXISTS USING TTL 30").await?,
+            read_claim,
             give_up: changed("DELETE FROM ks.claims WHERE id = ? IF holder = ?").await?,
         })
     }
