@@ -73,9 +73,10 @@ kill_server() {
 }
 
 # Prints what the server on DIR logged as a warning or an error, and fails if there is any.
-expect_no_warnings() { # DIR
+expect_no_warnings() { # DIR [EXPECTED-PATTERN]
     [ -f "$1/log" ] || { echo "no log in $1" >&2; return 1; }
-    if grep -E '^[^ ]+ +(WARN|ERROR) ' "$1/log" | grep -v -e ' ombak::store::cassandra::setup: ' -e 'layout of a MapOp was guessed'; then
+    if grep -E '^[^ ]+ +(WARN|ERROR) ' "$1/log" |
+        grep -v -e ' ombak::store::cassandra::setup: ' -e 'layout of a MapOp was guessed' ${2:+-e "$2"}; then
         echo "the server warned (above)" >&2
         return 1
     fi

@@ -52,6 +52,7 @@ EXPECTED = {
     ("OmbakArchiveStale", "replaced"),
     ("OmbakArchiveStrandedWrites", "successor"),
     ("OmbakArchiveConflict", "empty"),
+    ("OmbakArchiveConflict", "successor"),
 }
 
 processes = []

@@ -34,5 +34,7 @@ protos=$(cd "$root/proto" && find atomix ombak -name '*.proto')
 start_server "$work/grpc"
 PYTHONPATH=$work/stubs "$VENV/bin/python" "$here/matrix_grpc.py" "$GRPC_PORT" "$certificates" || status=1
 stop_server
-expect_no_warnings "$work/riak" && expect_no_warnings "$work/grpc" || status=1
+# The matrix deliberately includes grants on the wrong kind of resource.
+ineffective='security_file: line [0-9]*: search\.[a-z]* has no effect on'
+expect_no_warnings "$work/riak" "$ineffective" && expect_no_warnings "$work/grpc" "$ineffective" || status=1
 exit $status
