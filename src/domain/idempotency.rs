@@ -55,11 +55,6 @@ impl IdempotencyKey {
         Self { text: self.text.clone(), ordinal, writes }
     }
 
-    /// The key for the retry of a write whose own key holds a placeholder.
-    pub(crate) fn alternate(&self) -> Self {
-        self.nth(!self.ordinal, self.writes)
-    }
-
     /// Nobody can make the ids for two objects meet.
     pub(crate) fn id_for(&self, name: &ObjectName) -> KeyId {
         let mut hash = Sha256::new_with_prefix(self.ordinal.to_be_bytes());

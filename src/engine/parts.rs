@@ -4,12 +4,13 @@ use bytes::Bytes;
 
 use super::datatypes::timed_fetch;
 use super::reads::{next_page, send_value};
-use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView};
+use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView, UpdatedObject};
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
 use crate::domain::datatype::{DataType, FieldValue, Value};
 use crate::domain::key::ObjectName;
 use crate::domain::part::{PartContext, Shown, Span, field_after, first_field, is_collection, name_after};
+use crate::domain::props::BucketProps;
 use crate::store::OpenObject;
 use crate::support::budget::{Allowance, SMALL_BYTES_MAX};
 use crate::support::receipt::{Cause, Receipt};
@@ -92,20 +93,45 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
         let props = self.plain_props(&name.bucket)?;
-        if props.data_type().is_some() {
-            let demand = self.inner.majority_of(&props);
-            let OpenObject { values, pages } = self.inner.open_whole(name, demand, receipt).await?;
-            let view = self.view_of(name, &props, &values, Default::default());
-            if view.is_deleted() || self.inner.has_expired(&props, &values) {
-                return Ok(ObjectView::default());
-            }
-            // Where several servers write, only the pages tell that the last update is complete.
-            if let (Some(typed), []) = (view.typed, &view.siblings[..]) {
-                let context = send_value(typed.data_type, pages, sink, &mut receipt.memory).await?;
-                return Ok(self.view_of(name, &props, &values, context));
-            }
-            receipt.memory.release();
+        if props.data_type().is_none() {
+            return self.look(name, Some(sink), receipt).await;
         }
+        let object = self.inner.open_whole(name, self.inner.majority_of(&props), receipt).await?;
+        self.read_opened(name, &props, object, sink, receipt).await
+    }
+
+    /// Like [`get_whole`](Self::get_whole), but reads the result of an update.
+    pub(crate) async fn read_updated(
+        &self,
+        name: &ObjectName,
+        UpdatedObject(object): UpdatedObject,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<ObjectView, EngineError> {
+        let props = self.plain_props(&name.bucket)?;
+        receipt.memory.draw_on(&self.inner.budget.answers, self.inner.options.request_timeout_default);
+        self.read_opened(name, &props, *object, sink, receipt).await
+    }
+
+    async fn read_opened(
+        &self,
+        name: &ObjectName,
+        props: &BucketProps,
+        OpenObject { values, pages }: OpenObject,
+        sink: &mut (dyn ValueSink + Send),
+        receipt: &mut Receipt,
+    ) -> Result<ObjectView, EngineError> {
+        let view = self.view_of(name, props, &values, Default::default());
+        if view.is_deleted() || self.inner.has_expired(props, &values) {
+            return Ok(ObjectView::default());
+        }
+        // Where several servers write, only the pages tell that the last update is complete.
+        if let (Some(typed), []) = (view.typed, &view.siblings[..]) {
+            let context = send_value(typed.data_type, pages, sink, &mut receipt.memory).await?;
+            return Ok(self.view_of(name, props, &values, context));
+        }
+        drop((view, values, pages));
+        receipt.memory.release();
         self.look(name, Some(sink), receipt).await
     }
 

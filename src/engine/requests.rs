@@ -27,6 +27,8 @@ pub(crate) struct Guarantees {
     pub(crate) conditions: Conditions,
     /// Whether an update replaces the whole value. Its context, if it has one, must then be current.
     pub(crate) replaces_value: bool,
+    /// Whether an update without a sink returns an [`UpdatedObject`](super::UpdatedObject).
+    pub(crate) returns_object: bool,
 }
 
 impl Guarantees {

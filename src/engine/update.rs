@@ -11,6 +11,7 @@ use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN, Turn};
 use super::reads::{send_value, unhurried};
 use super::replicas::nonzero;
 use super::{Engine, EngineError, Guarantees, ObjectPermit, WriteOptions, check_hooks};
+use crate::domain::cell::Path;
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::update::{Request, resolve_with};
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
@@ -21,7 +22,7 @@ use crate::domain::object;
 use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::Demand;
+use crate::store::{Demand, OpenObject};
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::operation::Operation as Timed;
 use crate::support::telemetry::tally;
@@ -37,6 +38,9 @@ pub struct Update {
     pub options: WriteOptions,
 }
 
+/// An object in the state in which an update left it. [`Engine::read_updated`] reads it.
+pub(crate) struct UpdatedObject(pub(super) Box<OpenObject>);
+
 /// The result of a valid update. A retry with a used idempotency key counts as applied.
 #[must_use]
 pub(crate) enum UpdateOutcome {
@@ -44,6 +48,8 @@ pub(crate) enum UpdateOutcome {
     Applied,
     /// The update is applied, and the sink has received the value that this causal context describes.
     AppliedAndRead(CausalContext),
+    /// The update is applied, and the caller asked for the object.
+    AppliedAndOpened(UpdatedObject),
     /// A precondition failed, and nothing was written.
     Unmet(Unmet),
 }
@@ -52,7 +58,7 @@ impl UpdateOutcome {
     /// The context of the returned value, or the precondition that failed.
     pub(crate) fn into_result(self) -> Result<Option<CausalContext>, Unmet> {
         match self {
-            Self::Applied => Ok(None),
+            Self::Applied | Self::AppliedAndOpened(_) => Ok(None),
             Self::AppliedAndRead(context) => Ok(Some(context)),
             Self::Unmet(unmet) => Err(unmet),
         }
@@ -72,7 +78,7 @@ impl Engine {
     ) -> Result<UpdateOutcome, EngineError> {
         let data_type = bucket.check_accepts(&operation)?;
         let _timer = tally::begin(timed_update(data_type));
-        let update = ValidUpdate::validate(self, name, &bucket.props, &operation, &options, guarantees)?;
+        let mut update = ValidUpdate::validate(self, name, &bucket.props, &operation, &options, guarantees)?;
         // Only data types with removes use a context.
         let context = context.filter(|bytes| data_type.has_context() && !bytes.is_empty());
 
@@ -81,16 +87,23 @@ impl Engine {
             return update.answer_retry(sink, receipt).await;
         }
         let context = update.decode_context(context, receipt).await?;
+        if guarantees.replaces_value {
+            let stored_cells = Box::pin(self.inner.reserve_for_edit(name, update.demand, receipt)).await?;
+            update.is_edit = stored_cells.is_some();
+            update.elements += stored_cells.unwrap_or_default();
+        }
         let (turn, permit) = update.admit(&operation).await?;
         let _sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
         // Pinning the large future here avoids moving it.
         if let Some(unmet) = turn.run(pin!(update.write(operation, context.as_ref(), reservation, receipt))).await? {
             return Ok(UpdateOutcome::Unmet(unmet));
         }
-        match sink {
-            Some(sink) => update.read_back(permit, sink, receipt).await.map(UpdateOutcome::AppliedAndRead),
-            None => Ok(UpdateOutcome::Applied),
+        if sink.is_none() && !guarantees.returns_object {
+            return Ok(UpdateOutcome::Applied);
         }
+        let object = update.open_result(permit, receipt).await?;
+        let Some(sink) = sink else { return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new(object)))) };
+        send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
     }
 
     /// Applies an update atomically. If there is a sink, it receives the resulting value, and the causal context of that
@@ -126,6 +139,8 @@ struct ValidUpdate<'a> {
     elements: usize,
     /// The total size of the field paths, which the store repeats for each cell.
     names_bytes: usize,
+    /// Whether a replacement reads the whole map, and writes only the difference.
+    is_edit: bool,
 }
 
 impl<'a> ValidUpdate<'a> {
@@ -151,7 +166,7 @@ impl<'a> ValidUpdate<'a> {
         }
         let demand = Demand { is_conditional: is_exclusive || guarantees.is_conditional(), ..demand };
         let data_type = operation.data_type();
-        Ok(Self { engine, name, props, data_type, options, guarantees, demand, elements, names_bytes })
+        Ok(Self { engine, name, props, data_type, options, guarantees, demand, elements, names_bytes, is_edit: false })
     }
 
     /// Reserves the request's idempotency key, if it has one, or finds that the request was already applied.
@@ -223,7 +238,10 @@ impl<'a> ValidUpdate<'a> {
             self.resolve(operation, context, seen).map(Some)
         };
         let written = if self.guarantees.replaces_value {
-            Box::pin(inner.overwrite(self.name, selections, self.demand, reservation.attempt(), receipt, resolve)).await
+            let writing = inner.overwrite(self.name, selections, self.demand, reservation.attempt(), receipt, resolve);
+            let written = Box::pin(writing).await;
+            receipt.memory.release();
+            written
         } else {
             inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await
         };
@@ -238,7 +256,10 @@ impl<'a> ValidUpdate<'a> {
     /// Selects the cells to read.
     fn plan(&self, operation: &Operation, has_context: bool, needs_object: bool) -> Vec<Selection> {
         let Guarantees { conditions, replaces_value, .. } = self.guarantees;
-        let mut selections = if *replaces_value { Vec::new() } else { operation.plan(has_context) };
+        let mut selections = match replaces_value {
+            true => Vec::from_iter(self.is_edit.then(|| Selection::Subtree(Path::root()))),
+            false => operation.plan(has_context),
+        };
         if self.guarantees.is_conditional() || *replaces_value || needs_object {
             selections.extend(Selection::values());
         } else if !self.engine.inner.store.has_eager_tombstones() {
@@ -275,31 +296,31 @@ impl<'a> ValidUpdate<'a> {
         // A register assignment must also replace a value from a server whose clock is ahead.
         let assigned = dot.time.max(seen.after_assignments());
         let request = Request { dot, assigned, context, hll_precision: self.props.hll_precision() };
+        if self.is_edit
+            && let Some(edit) = overwrite::edit(&operation, &seen)
+            && self.engine.inner.options.update_limits.measure(&edit).is_ok()
+        {
+            return Ok(resolve_with(edit, Request { context: None, ..request }, seen, true)?);
+        }
         if self.guarantees.replaces_value {
             return Ok(overwrite::resolve(operation, request, &seen)?);
         }
         Ok(resolve_with(operation, request, seen, self.guarantees.ignores_absent)?)
     }
 
-    /// Sends the updated value to the sink, and returns its causal context.
+    /// Opens the updated object for reading.
     ///
     /// The object is opened under its lock, so the value contains no later update. A lock holder must not wait for read
     /// memory, though. If none is free, the object is opened again after the lock is released.
-    async fn read_back(
-        &self,
-        permit: ObjectPermit<'a>,
-        sink: &mut (dyn ValueSink + Send),
-        receipt: &mut Receipt,
-    ) -> Result<CausalContext, EngineError> {
+    async fn open_result(&self, permit: ObjectPermit<'a>, receipt: &mut Receipt) -> Result<OpenObject, EngineError> {
         let inner = &self.engine.inner;
         inner.hurry(receipt);
         let opened = inner.open_whole(self.name, self.demand, receipt).await;
         drop(permit);
-        let object = match unhurried(opened, self.demand, receipt)? {
-            Some(object) => object,
-            None => inner.open_whole(self.name, self.demand, receipt).await?,
-        };
-        send_value(self.data_type, object.pages, sink, &mut receipt.memory).await
+        match unhurried(opened, self.demand, receipt)? {
+            Some(object) => Ok(object),
+            None => Ok(inner.open_whole(self.name, self.demand, receipt).await?),
+        }
     }
 }
 

@@ -101,7 +101,7 @@ fn a_standby_ends_equal_to_its_primary_and_a_restore_has_an_earlier_moment() {
     let mut standby = Server::start_on(&keyspace, &[env[0], interval, ("OMBAK_STANDBY_WITHOUT_ATOMIX_MAPS", "true")]);
     assert!(standby.connect().refused(&write(0)).contains("this server is a standby"));
     make(&primary, 200..300);
-    assert!(standby.printed(&["promote", "--lossless"]).contains("all that the former primary has acknowledged"));
+    assert!(standby.printed(&["promote", "--lossless"]).contains("all writes that the former primary"));
     expect_contents(&standby, &contents(&primary));
     assert_eq!((State::of(&standby), members(&standby, "wide").0.len()), (State::after(300), 60));
     primary.expect_warning("a standby was promoted");

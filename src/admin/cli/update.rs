@@ -125,7 +125,7 @@ async fn ask_datatype(client: &mut Client, name: &ObjectName) -> Result<DataType
     match client.fetch_data_type(request).await {
         Err(error) if error.to_string().contains("Permission denied") => Err(CliError::failed(format!(
             "{error} (the command tried to read the object to find its data type. Pass --as DATATYPE to skip that \
-             read, so that the update needs only the riak_kv.put permission)"
+             read, so that an update without conditions needs only the riak_kv.put permission)"
         ))),
         fetched => Ok(fetched?.data_type),
     }

@@ -53,6 +53,10 @@ fn condition(term: &Term) -> Result<Condition, Mismatch> {
 fn path(term: &Term) -> Result<Path, Mismatch> {
     match term {
         Term::List(_) => shape::list(term, field_name).map(Path::from),
+        // Search names nested fields in this way. As a top-level name, it would silently refer to a missing field.
+        Term::Binary(name) if name.windows(5).any(|part| part == b"_map.") => {
+            Err(r#"must be a list to name a nested field, as in ["stock_map", "left_counter"]"#.into())
+        }
         _ => field_name(term).map(|name| Path::root().child(name)),
     }
 }

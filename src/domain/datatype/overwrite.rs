@@ -1,8 +1,13 @@
-//! Replaces the whole value of a data type in one delta. These functions need the cells of `Selection::values`.
+//! Replaces the whole value of a data type in one delta. `seen` must have the cells of `Selection::values`.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::update::{self, Request};
-use super::{Operation, UpdateError};
-use crate::domain::cell::Path;
+use super::value::{Folder, ValueBuilder};
+use super::{
+    DataType, FieldOperation, FieldUpdate, FieldValue, MapOperation, Operation, SetOperation, UpdateError, Value,
+};
+use crate::domain::cell::{FieldName, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::delta::Delta;
 use crate::domain::floor::{Floor, FloorTarget};
@@ -28,4 +33,47 @@ pub(crate) fn resolve(operation: Operation, request: Request<'_>, seen: &LiveCel
     }
     delta.floors.extend(seen.siblings().filter(|(_, content)| content.deleted).map(|(dot, _)| Floor::of_sibling(dot)));
     Ok(delta)
+}
+
+/// Turns a replacement into an update of only the values that differ. `seen` must have all cells of the map. Returns
+/// `None` if a stored counter is out of range.
+///
+/// Unlike [`resolve`], such an update merges well with concurrent ones. Adding a member again would override its removal,
+/// and another server's increment would bring back that server's share of a removed counter.
+pub(crate) fn edit(replacement: &Operation, seen: &LiveCells) -> Option<Operation> {
+    let mut builder = ValueBuilder::new(DataType::Map);
+    let mut folder = Folder::new(DataType::Map, &mut builder);
+    seen.all().iter().try_for_each(|cell| folder.push(cell)).and_then(|()| folder.close()).ok()?;
+    folder.check_exact().ok()?;
+    let (Value::Map(stored), Operation::Map(replacement)) = (builder.finish(), replacement) else { return None };
+    Some(Operation::Map(difference(stored, replacement)))
+}
+
+fn difference(stored: Vec<(FieldName, FieldValue)>, replacement: &MapOperation) -> MapOperation {
+    let (mut stored, mut edit) = (BTreeMap::from_iter(stored), MapOperation::default());
+    for update in &replacement.updates {
+        let change = match (stored.remove(&update.field()), &update.operation) {
+            (Some(FieldValue::Counter(old)), FieldOperation::Counter(new)) => match new.checked_sub(old) {
+                Some(amount) => (amount != 0).then_some(FieldOperation::Counter(amount)),
+                None => {
+                    edit.removes.push(update.field());
+                    Some(FieldOperation::Counter(*new))
+                }
+            },
+            (Some(FieldValue::Set(old)), FieldOperation::Set(new)) => {
+                let (old, new) = (BTreeSet::from_iter(old), BTreeSet::from_iter(new.adds.clone()));
+                let [adds, removes] = [&new - &old, &old - &new].map(Vec::from_iter);
+                (old != new).then_some(FieldOperation::Set(SetOperation { adds, removes }))
+            }
+            (Some(FieldValue::Map(old)), FieldOperation::Map(new)) => {
+                Some(difference(old, new)).filter(|inner| *inner != MapOperation::default()).map(FieldOperation::Map)
+            }
+            (Some(FieldValue::Register(old)), FieldOperation::Register(new)) if old == *new => None,
+            (Some(FieldValue::Flag(old)), FieldOperation::Flag(new)) if old == *new => None,
+            (_, operation) => Some(operation.clone()),
+        };
+        edit.updates.extend(change.map(|operation| FieldUpdate { name: update.name.clone(), operation }));
+    }
+    edit.removes.extend(stored.into_keys());
+    edit
 }

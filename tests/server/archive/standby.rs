@@ -67,7 +67,8 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
         promoted.join().unwrap()
     });
     assert!(
-        promoted.stderr.is_empty() && succeeded(promoted).contains("has all that the former primary has acknowledged")
+        promoted.stderr.is_empty()
+            && succeeded(promoted).contains("has all writes that the former primary acknowledged")
     );
     let count = writer.join().unwrap();
     assert_eq!(State::of(&standby), State::after(count));
@@ -337,7 +338,7 @@ fn a_promotion_leaves_no_write_behind_that_a_running_primary_still_ships() {
         let (before, promoted) = (looks(), scope.spawn(promote));
         wait_until("it waits longer than for an answer", || looks() > before + 1);
         site.s3.set(Fault::None);
-        assert!(text(&promoted.join().unwrap().stdout).contains("all that the former primary has acknowledged"));
+        assert!(text(&promoted.join().unwrap().stdout).contains("all writes that the former primary acknowledged"));
     });
     assert_eq!(State::of(&standby), State::after(10));
 }

@@ -65,6 +65,7 @@ fn malformed_and_excessive_conditions_write_nothing() {
         json!([{}]),
         json!([{ "at_least": 0 }]),
         json!([{ "field": "n", "exists": false }]),
+        json!([{ "field": "m_map.s_set", "lacks": 0 }]),
         json!([{ "field": "n_counter", "above": 0 }]),
         json!([{ "field": "n_counter", "at_most": 0.5 }]),
         json!([{ "field": "n_counter", "at_least": 0, "at_most": 0 }]),
@@ -126,7 +127,12 @@ fn a_replacement_with_a_context_requires_an_unchanged_map() {
     assert_eq!(client.refused("PUT", copy, before_delete), FAILED);
     client.write("PUT", copy, json!({ "value": {} }));
     assert_eq!(client.get(copy)["value"], json!({}));
-    for body in [r#"{"value":{"name":1}}"#, r#"{"value":{},"update":{}}"#, r#"{"value":{},"type":"set"}"#] {
+    for body in [
+        r#"{"value":{"name":1}}"#,
+        r#"{"value":{},"update":{}}"#,
+        r#"{"value":{},"type":"set"}"#,
+        r#"{"value":{},"etag":"x"}"#,
+    ] {
         assert_eq!(client.refused("PUT", path, body), "422 invalid");
     }
 }
@@ -142,6 +148,40 @@ fn a_batch_replaces_maps_checks_conditions_and_returns_objects() {
     let summary = |result: &Json| json!([result["status"], result["object"]["value"]["n_counter"]]);
     let results: Json = response["results"].as_array().unwrap().iter().map(summary).collect();
     assert_eq!(results, json!([[204, 1], [204, 0], [412, null], [204, null]]));
+}
+
+#[test]
+fn an_edit_does_not_override_concurrent_removals_of_unchanged_values() {
+    let (server, path) = (Server::start(), &key("maps", "k"));
+    let client = &mut Client::of(&server);
+    let inner = json!({ "s_set": ["a", "b"], "f_flag": true, "gone_register": "x", "n_counter": i64::MIN });
+    client.write("PUT", path, json!({ "value": { "m_map": inner } }));
+    let mut edited = client.get(path);
+    edited["value"]["m_map"]["s_set"] = json!(["a", "c"]);
+    edited["value"]["m_map"]["n_counter"] = json!(7);
+    client.write("PUT", path, edited.clone());
+    let removals = json!({ "remove": "gone_register", "update": { "s_set": { "remove": "a" }, "f_flag": false } });
+    client.write("POST", path, json!({ "update": { "m_map": removals }, "context": edited["context"] }));
+    assert_eq!(client.get(path)["value"]["m_map"], json!({ "s_set": ["c"], "f_flag": false, "n_counter": 7 }));
+}
+
+#[test]
+fn concurrent_increments_return_distinct_values() {
+    let server = &Server::start();
+    let writes: Vec<_> = (0..8).map(|key| json!({ "key": key.to_string(), "increment": 1 })).collect();
+    let batch = json!({ "writes": writes }).to_string();
+    let requests = [("keys/7", "1", "/value"), ("write", &batch, "/results/7/object/value")];
+    let draw_numbers = || {
+        let mut client = Client::of(server);
+        Vec::from_iter(requests.iter().cycle().take(30).map(|(path, body, pointer)| {
+            let response = client.text("POST", &format!("/v1/types/counters/buckets/b/{path}?return_body=true"), body);
+            serde_json::from_str::<Json>(&response.1).unwrap().pointer(pointer).unwrap().as_u64().unwrap()
+        }))
+    };
+    let mut numbers =
+        std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(draw_numbers)).map(|it| it.join().unwrap()).concat());
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(1..=240));
 }
 
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
@@ -174,14 +214,18 @@ fn fields(depth: u32) -> BoxedStrategy<Vec<MapUpdate>> {
 #[test]
 fn a_get_followed_by_a_put_copies_any_map() {
     let server = Server::start();
+    Client::of(&server).write("PUT", &key("maps", "edited"), json!({ "value": {} }));
     let config = Config { cases: sized(40, 2000), failure_persistence: None, ..Config::default() };
     let outcome = TestRunner::new(config).run(&fields(3), |fields| {
         let (client, name) = (&mut Client::of(&server), fastrand::u64(..).to_string());
         server.connect().ask(&update("maps", &name, map(&[], &fields)));
         let original = client.get(&key("maps", &name));
-        for (target, body) in
-            [(name + "-copy", original.clone()), ("reused".into(), json!({ "value": original["value"] }))]
-        {
+        let edit = json!({ "value": original["value"], "context": client.get(&key("maps", "edited"))["context"] });
+        for (target, body) in [
+            (name + "-copy", original.clone()),
+            ("reused".into(), json!({ "value": original["value"] })),
+            ("edited".into(), edit),
+        ] {
             client.write("PUT", &key("maps", &target), body);
             prop_assert_eq!(&client.get(&key("maps", &target))["value"], &original["value"]);
         }

@@ -345,7 +345,7 @@ fn consistent_riak_queries_find_all_json_and_xml_content_types() {
 
 #[test]
 fn indexing_problems_explain_how_to_correct_a_value() {
-    let server = filled(Server::start());
+    let mut server = filled(Server::start());
     for (value, state, advice) in [
         (r#"{"ok_b":"yes"}"#, "incomplete", "indexed as false: store true"),
         (r#"{"n_i":2147483648}"#, "missing", "exceeds 32 bits, so use the type long"),
@@ -356,6 +356,7 @@ fn indexing_problems_explain_how_to_correct_a_value() {
         assert_eq!(page["objects"][0]["state"], state, "{page}");
         assert!(page["objects"][0]["reasons"][0].as_str().unwrap().contains(advice), "{page}");
     }
+    server.expect_warning("rejected an object");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! The writes to one object are numbered, and each number has its own stored key. A changed batch can move an applied
 //! write to an unused number. To detect this, a write runs only if all lower numbers are used by the same writes as in
 //! this batch. A rejected write would leave its number unused, so it stores a *placeholder* there if more writes follow.
-//! A retry of the rejected write finds the placeholder, and runs under an alternate key.
+//! A retry of the rejected write finds the placeholder and fails, because it must not run after those later writes.
 
 use std::sync::OnceLock;
 
@@ -16,6 +16,9 @@ use crate::support::receipt::Receipt;
 
 /// Deeper JSON is hashed as text. This bounds the recursion, which scans the text once per level.
 const DIGEST_DEPTH_MAX: usize = 32;
+
+const REJECTED_BEFORE: &str = "this write was rejected when the batch was first sent, and was not applied: to try it \
+                               again, use a new idempotency key";
 
 /// The writes of a batch that go to one object and use the request's idempotency key.
 #[derive(Default)]
@@ -50,7 +53,7 @@ impl Sequence {
         let was_used = problem.code() == Code::KEY_REUSED;
         if problem.status().is_client_error() {
             match Box::pin(step.store_placeholder(engine)).await {
-                Ok(()) if was_used => outcome = write(step.key.alternate()).await,
+                Ok(()) if was_used => outcome.0 = Err(Problem::new(Code::CONFLICT, REJECTED_BEFORE)),
                 Ok(()) => {}
                 // A concurrent retry may have applied this write after it was rejected here.
                 Err(problem) if problem.code() == Code::KEY_REUSED && !was_used => {

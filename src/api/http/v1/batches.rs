@@ -22,7 +22,7 @@ use crate::api::json::shape::{Mismatch, raw_bytes};
 use crate::api::json::text::push_bytes;
 use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::ObjectName;
-use crate::engine::{Guarantees, decode_aside};
+use crate::engine::{Guarantees, UpdatedObject, decode_aside};
 use crate::security::{Access, Permission};
 use crate::support::receipt::Receipt;
 
@@ -68,16 +68,20 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     let (mut json, mut rest) = (b"{\"results\":[".to_vec(), &items[..]);
     let sequences: HashMap<_, _> = counts.into_keys().map(|key| (key, Sequence::default())).collect();
     let mut are_all_replayed = !items.is_empty();
+    let guarantees = &Guarantees { returns_object: parameters.returns_body, ..guarantees.clone() };
+    let name_of = |item: &Item<'_>| ObjectName { bucket: name.bucket.clone(), key: item.key.clone() };
+    // An updated object holds memory until it is in the response.
+    let together_max = if parameters.returns_body { 1 } else { TOGETHER };
     while !rest.is_empty() {
         // The writes of one key keep their order.
         let is_new = |at: &usize| rest[..*at].iter().all(|earlier| earlier.key != rest[*at].key);
-        let (together, later) = rest.split_at((0..rest.len().min(TOGETHER)).take_while(is_new).count());
+        let (together, later) = rest.split_at((0..rest.len().min(together_max)).take_while(is_new).count());
         let writes = together.iter().map(|item| async {
-            let name = ObjectName { bucket: name.bucket.clone(), key: item.key.clone() };
-            item.run(&api.shared, &access, &name, guarantees, &sequences[&item.key]).await
+            item.run(&api.shared, &access, &name_of(item), guarantees, &sequences[&item.key]).await
         });
-        for (item, (made, of_item)) in together.iter().zip(join_all(writes).await) {
+        for (item, (mut made, of_item)) in together.iter().zip(join_all(writes).await) {
             let returns_object = parameters.returns_body && made.is_ok();
+            let updated = made.as_mut().ok().and_then(Option::take);
             if let Err(problem) = &made {
                 exchange.held.note_failed_part(problem, problem.severity());
             }
@@ -85,12 +89,12 @@ pub(super) async fn write(mut call: Call<'_, '_>) -> Result<Response, Problem> {
                 &mut json,
                 &item.key,
                 of_item.is_replayed(),
-                made.map_err(|problem| if of_item.is_applied() { problem.after_write() } else { problem }),
+                made.map(drop).map_err(|problem| if of_item.is_applied() { problem.after_write() } else { problem }),
             );
             are_all_replayed &= of_item.is_replayed();
             receipt.absorb(of_item);
             if returns_object {
-                push_object(&mut json, &api.shared, (name, &parameters), &item.key, receipt).await;
+                push_object(&mut json, &api.shared, (&name_of(item), &parameters), updated, receipt).await;
             }
         }
         rest = later;
@@ -122,9 +126,10 @@ async fn push_object(
     json: &mut Vec<u8>,
     shared: &Shared,
     request: (&ObjectName, &Parameters),
-    key: &Bytes,
+    updated: Option<UpdatedObject>,
     receipt: &mut Receipt,
 ) {
+    let key = &request.0.key;
     json.pop();
     json.extend(b",\"object\":");
     let read = async {
@@ -134,7 +139,10 @@ async fn push_object(
                 "the response reached its size limit: read the object separately",
             ));
         }
-        let values = Values::read_for(shared, request, std::slice::from_ref(key), ANSWER_BYTES_MAX, receipt).await?;
+        let values = match updated {
+            Some(object) => Values::read_updated(shared, request, object, receipt).await?,
+            None => Values::read_for(shared, request, std::slice::from_ref(key), ANSWER_BYTES_MAX, receipt).await?,
+        };
         shared.engine.afford(json.len(), receipt).await?;
         Ok(values)
     };
@@ -220,7 +228,7 @@ impl<'a> Item<'a> {
         name: &ObjectName,
         of_batch: &Guarantees,
         sequence: &Sequence,
-    ) -> (Result<(), Problem>, Receipt) {
+    ) -> (Result<Option<UpdatedObject>, Problem>, Receipt) {
         let attempt = |idempotency_key| async move {
             let (guarantees, mut receipt) = (Guarantees { idempotency_key, ..of_batch.clone() }, Receipt::default());
             (self.make(shared, access, name, &guarantees, &mut receipt).await, receipt)
@@ -240,7 +248,7 @@ impl<'a> Item<'a> {
         name: &ObjectName,
         of_batch: &Guarantees,
         receipt: &mut Receipt,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<UpdatedObject>, Problem> {
         let [_, delete, ..] = self.own;
         require(access, Need::OnBucket(if delete.is_some() { Permission::DELETE } else { Permission::PUT }), name)?;
         let write = match delete.map(Raw::text) {

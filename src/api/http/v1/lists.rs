@@ -17,6 +17,7 @@ use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, 
 use crate::domain::datatype::DataType;
 use crate::domain::index::{IndexFailure, IndexRange, Posting, TermKind, lower_case};
 use crate::domain::key::{DEFAULT_TYPE, separator};
+use crate::domain::search::Catalog;
 use crate::engine::{IndexQuery, NamesRequest};
 use crate::security::{NoAccess, Permission, Place};
 
@@ -40,12 +41,24 @@ pub(super) fn types(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let next = listed.get(parameters.limit).map(|_| bytes(listed[parameters.limit - 1].0));
     let entry = |(name, data_type): &(&Bytes, _)| {
         let mut entry = json!({ "name": bytes(name), "datatype": data_type });
-        if let Some(excluded) = super::search::excluded_buckets(&buckets.catalog(), name) {
+        if let Some(excluded) = excluded_buckets(&buckets.catalog(), name) {
             entry["search_excluded"] = excluded;
         }
         entry
     };
     Ok(answer(&json!({ "types": listed.iter().take(parameters.limit).map(entry).collect::<Json>(), "next": next })))
+}
+
+/// Describes the buckets that are not in the index of their type, if there are any.
+fn excluded_buckets(catalog: &Catalog, bucket_type: &[u8]) -> Option<Json> {
+    const SHOWN_MAX: usize = 20;
+    let index = catalog.types.get(bucket_type)?.index;
+    let excluded =
+        catalog.buckets.keys().filter(|name| name.bucket_type == bucket_type && catalog.index_of(name) != Some(index));
+    let mut names: Vec<_> = excluded.map(|name| &name.bucket).collect();
+    names.sort();
+    let shown: Json = names.iter().take(SHOWN_MAX).map(|name| bytes(name)).collect();
+    (!names.is_empty()).then(|| json!({ "total": names.len(), "buckets": shown }))
 }
 
 pub(super) async fn buckets(call: Call<'_, '_>) -> Result<Response, Problem> {

@@ -16,7 +16,7 @@ use crate::api::json::{Dialect, content};
 use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
-use crate::engine::{Guarantees, ObjectView, decode_aside};
+use crate::engine::{Guarantees, ObjectView, UpdatedObject, decode_aside};
 
 /// The JSON of an object that exists. `value` is that of its data type. Without `documents`, it is one line.
 pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue, documents: bool) -> Vec<u8> {
@@ -39,9 +39,16 @@ pub(super) fn object_json(name: &ObjectName, view: &ObjectView, value: JsonValue
 }
 
 pub(super) async fn get(call: Call<'_, '_>) -> Result<Response, Problem> {
+    read(call, None).await
+}
+
+async fn read(call: Call<'_, '_>, updated: Option<UpdatedObject>) -> Result<Response, Problem> {
     let size_bytes_max = call.api.shared.service.reply_size_bytes_max;
     let mut value = JsonValue::new(Kind::Root(call.engine.content_data_type(call.name)?), Dialect::Web, size_bytes_max);
-    let view = call.engine.get_whole(call.name, &mut value, call.receipt).await?;
+    let view = match updated {
+        Some(object) => call.engine.read_updated(call.name, object, &mut value, call.receipt).await?,
+        None => call.engine.get_whole(call.name, &mut value, call.receipt).await?,
+    };
     if view.is_deleted() {
         return Err(Problem::new(Code::NOT_FOUND, "there is no object with this key"));
     }
@@ -75,12 +82,13 @@ async fn write(write: Write, mut call: Call<'_, '_>) -> Result<Response, Problem
         Write::Delete(_) => without_bom(call.exchange.body().await?)?,
         _ => call.json_body().await?,
     };
-    write.make(&call.api.shared, &call.access, call.name, &body, call.guarantees, call.receipt).await?;
+    let guarantees = &Guarantees { returns_object: call.parameters.returns_body, ..call.guarantees.clone() };
+    let updated = write.make(&call.api.shared, &call.access, call.name, &body, guarantees, call.receipt).await?;
     drop(body);
     if !call.parameters.returns_body {
         return Ok(response::empty(StatusCode::NO_CONTENT));
     }
-    match get(Call { guarantees: &Guarantees::default(), ..call }).await {
+    match read(Call { guarantees: &Guarantees::default(), ..call }, updated).await {
         // A retry must succeed, even if the object was deleted since.
         Err(gone) if gone.status() == StatusCode::NOT_FOUND && call.guarantees.idempotency_key.is_some() => {
             Ok(response::empty(StatusCode::NO_CONTENT))

@@ -13,9 +13,7 @@ use super::values::Values;
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::api::json::text::push_bytes;
-use crate::api::json::value::bytes;
 use crate::domain::key::ObjectName;
-use crate::domain::search::Catalog;
 use crate::search::solr::answer::{FacetCounts, separated, write_json_value};
 use crate::search::solr::query::Target;
 use crate::search::solr::request::Dialect;
@@ -25,7 +23,6 @@ use crate::search::{Output, Search, SearchError};
 
 /// JavaScript cannot hold larger integers.
 const INTEGER_MAX: u64 = (1 << 53) - 1;
-const EXCLUDED_BUCKETS_SHOWN_MAX: usize = 20;
 
 struct Page {
     total: u64,
@@ -67,17 +64,6 @@ pub(super) async fn search(mut call: Call<'_, '_>) -> Result<Response, Problem> 
     json.extend(format!("],\"next\":{}}}\n", json!(next)).bytes());
     json.shrink_to_fit();
     Ok(response::json(StatusCode::OK, json))
-}
-
-/// Describes the buckets that are not in the index of their type, if there are any.
-pub(super) fn excluded_buckets(catalog: &Catalog, bucket_type: &[u8]) -> Option<Json> {
-    let index = catalog.types.get(bucket_type)?.index;
-    let excluded =
-        catalog.buckets.keys().filter(|name| name.bucket_type == bucket_type && catalog.index_of(name) != Some(index));
-    let mut names: Vec<_> = excluded.map(|name| &name.bucket).collect();
-    names.sort();
-    let shown: Json = names.iter().take(EXCLUDED_BUCKETS_SHOWN_MAX).map(|name| bytes(name)).collect();
-    (!names.is_empty()).then(|| json!({ "total": names.len(), "buckets": shown }))
 }
 
 fn solr_parameters(asked: &Parameters) -> Result<Vec<(String, String)>, SearchError> {

@@ -17,7 +17,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
-use crate::engine::{Engine, EngineError, ObjectView, decode_aside};
+use crate::engine::{Engine, EngineError, ObjectView, UpdatedObject, decode_aside};
 use crate::support::receipt::{Receipt, StoreError};
 
 /// So many objects are read or written at the same time.
@@ -38,6 +38,38 @@ pub(super) struct Values {
 }
 
 impl Values {
+    fn new(shared: &Shared, (place, asked): (&ObjectName, &Parameters)) -> Result<Self, Problem> {
+        Ok(Self {
+            json: b"{\"objects\":[".to_vec(),
+            count: 0,
+            items: Vec::new(),
+            dropped_bytes: 0,
+            data_type: shared.engine.content_data_type(place)?,
+            value_bytes_max: asked.value_bytes_max.min(shared.service.reply_size_bytes_max),
+        })
+    }
+
+    fn sink(&self) -> JsonValue {
+        JsonValue::new(Kind::Root(self.data_type), Dialect::Web, self.value_bytes_max)
+    }
+
+    /// Reads the result of one update.
+    pub(super) async fn read_updated(
+        shared: &Shared,
+        (name, asked): (&ObjectName, &Parameters),
+        object: UpdatedObject,
+        receipt: &mut Receipt,
+    ) -> Result<Self, Problem> {
+        let mut values = Self::new(shared, (name, asked))?;
+        let mut value = values.sink();
+        let view = shared.engine.read_updated(name, object, &mut value, receipt).await;
+        values.push(name, view, value, asked)?;
+        values.json.push(b']');
+        receipt.memory.recount();
+        shared.engine.afford(values.json.len(), receipt).await?;
+        Ok(values)
+    }
+
     /// Reads the objects of keys in their order, until they have `bytes_max`.
     pub(super) async fn read(call: &mut Call<'_, '_>, keys: &[Bytes], bytes_max: usize) -> Result<Self, Problem> {
         Self::read_for(&call.api.shared, (call.name, &call.parameters), keys, bytes_max, call.receipt).await
@@ -71,23 +103,13 @@ impl Values {
         receipt: &mut Receipt,
     ) -> Result<Self, Problem> {
         let (engine, reply_bytes_max) = (&shared.engine, shared.service.reply_size_bytes_max);
-        let data_type = engine.content_data_type(place)?;
-        let value_bytes_max = asked.value_bytes_max.min(reply_bytes_max);
-        let sink = || JsonValue::new(Kind::Root(data_type), Dialect::Web, value_bytes_max);
-        let mut values = Self {
-            json: b"{\"objects\":[".to_vec(),
-            count: 0,
-            items: Vec::new(),
-            dropped_bytes: 0,
-            data_type,
-            value_bytes_max,
-        };
+        let mut values = Self::new(shared, (place, asked))?;
         let bucket = &place.bucket;
         'all: while values.count < keys.len() {
             let keys = &keys[values.count..];
             let keys = &keys[..engine.small_reads(keys.len().min(TOGETHER), receipt)];
             let name = |key: &Bytes| ObjectName { bucket: bucket.clone(), key: key.clone() };
-            let mut reads: Vec<_> = keys.iter().map(|key| (name(key), sink(), Receipt::default())).collect();
+            let mut reads: Vec<_> = keys.iter().map(|key| (name(key), values.sink(), Receipt::default())).collect();
             let small =
                 join_all(reads.iter_mut().map(|(name, value, receipt)| engine.get_small(name, value, receipt))).await;
             for ((name, mut value, of_read), small) in reads.into_iter().zip(small) {
@@ -98,7 +120,7 @@ impl Values {
                 let view = match small.transpose() {
                     Some(view) => view,
                     None => {
-                        value = sink();
+                        value = values.sink();
                         Box::pin(values.read_large(engine, &name, &mut value, receipt)).await
                     }
                 };

@@ -17,8 +17,8 @@ use crate::domain::object::PutCondition;
 use crate::domain::part::{PartContext, is_part_context};
 use crate::domain::precondition::Unmet;
 use crate::engine::{
-    DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, WriteOptions,
-    decode_aside, text_elements,
+    DataTypeBucket, DeleteRequest, EngineError, Guarantees, PutRequest, ReadOptions, Update, UpdateOutcome,
+    UpdatedObject, WriteOptions, decode_aside, text_elements,
 };
 use crate::security::Access;
 use crate::support::erlang::json::Object;
@@ -72,6 +72,7 @@ impl Write {
         check_name(name).map(|()| Self::Update(bucket, data_type))
     }
 
+    /// Returns the object if the guarantees ask for it and this request updated a data type.
     pub(super) async fn make(
         self,
         Shared { engine, service, .. }: &Shared,
@@ -80,7 +81,7 @@ impl Write {
         body: &[u8],
         guarantees: &Guarantees,
         receipt: &mut Receipt,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<UpdatedObject>, Problem> {
         let parser = Parser { dialect: Dialect::Web, terms_max: TERMS_MAX, map_depth_max: service.map_depth_max };
         let _turn = engine.turn_to_decode(text_elements(body)).await?;
         let replaces_value = matches!(self, Self::Replace(..));
@@ -106,7 +107,10 @@ impl Write {
                     require(access, READ, name)?;
                 }
                 let guarantees = &Guarantees { conditions, replaces_value, ..guarantees.clone() };
-                engine.update_with(name, &bucket, update, guarantees, None, receipt).await?.into_result().map(drop)
+                match engine.update_with(name, &bucket, update, guarantees, None, receipt).await? {
+                    UpdateOutcome::AppliedAndOpened(object) => return Ok(Some(object)),
+                    outcome => outcome.into_result().map(drop),
+                }
             }
             Self::Delete(context) => {
                 let request = decode_aside(body.len(), || read_delete(&parser, body, context))?;
@@ -114,7 +118,7 @@ impl Write {
             }
         };
         match made {
-            Ok(()) | Err(Unmet::Missing(_)) => Ok(()),
+            Ok(()) | Err(Unmet::Missing(_)) => Ok(None),
             Err(unmet) => Err(unmet.into()),
         }
     }
@@ -161,6 +165,7 @@ fn read_replacement(parser: &Parser, body: &[u8]) -> Result<(Update, Conditions)
     let value = value.ok_or_else(|| Problem::new(Code::WRONG_TYPE, MAP_REQUIRED))?;
     shape::members(&body, |name, member| match name {
         b"type" if member.as_binary().is_none_or(|name| name != "map") => Err("must be \"map\"".into()),
+        b"etag" if context.is_none() => Err("is not checked: also send `context`, or send the tag in If-Match".into()),
         // Reads return these members next to the value.
         b"type" | b"siblings" | b"key" | b"etag" => Ok(()),
         _ => {

@@ -68,14 +68,18 @@ async fn promote(
     };
     let time = standby.following.at.time;
     let (extent, doubt) = match handover {
-        Ok(Handover::Confirmed) => ("all that the former primary has acknowledged".to_owned(), None),
-        Ok(Handover::CleanStop) => ("all that the former primary acknowledged before its clean stop".to_owned(), None),
-        Ok(Handover::NoResponse) => (format!("those up to {time}"), Some("the former primary has not answered".into())),
+        Ok(Handover::Confirmed) => ("all writes that the former primary acknowledged".to_owned(), None),
+        Ok(Handover::CleanStop) => {
+            ("all writes that the former primary acknowledged before its clean stop".to_owned(), None)
+        }
+        Ok(Handover::NoResponse) => {
+            (format!("the writes up to {time}"), Some("the former primary has not answered".into()))
+        }
         Err(_) if standby.following.is_resyncing => {
-            (format!("only some of those up to {time}"), Some("its recovery from a gap did not finish".into()))
+            (format!("only some of the writes up to {time}"), Some("its recovery from a gap did not finish".into()))
         }
         // The first sentence is the reason. The advice after it no longer applies.
-        Err(error) => (format!("those up to {time}"), error.to_string().split(". ").next().map(str::to_owned)),
+        Err(error) => (format!("the writes up to {time}"), error.to_string().split(". ").next().map(str::to_owned)),
     };
     tracing::info!(
         target: "ombak::archive::standby",
@@ -85,7 +89,7 @@ async fn promote(
     let loss = "Any later write of the former primary is lost. If such writes reach the archive, `ombak status` \
                 reports them as stranded";
     let warning = doubt.map(|doubt| format!("{doubt}. {loss}"));
-    Ok(Promoted { text: format!("This server takes writes now, and has {extent}"), warning })
+    Ok(Promoted { text: format!("This server is now the primary. It has {extent}"), warning })
 }
 
 /// Whether a promotion has replaced the primary of a history.

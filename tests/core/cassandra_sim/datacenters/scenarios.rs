@@ -337,3 +337,20 @@ async fn conditions_on_fields_hold_across_datacenters() {
     let (in_east, in_west) = tokio::join!(buy_all(&east), buy_all(&west));
     assert!(in_east + in_west == 20 && in_east > 0 && in_west > 0, "{in_east} + {in_west}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_increment_that_is_concurrent_with_a_replacement_counts_once() {
+    let ((_network, east, west), increment) = (two(&[Maps], true, false).await, json!({"update": {"n_counter": 1}}));
+    for delay_ms in (0..600).step_by(15) {
+        let (path, replacement) = (Maps.key(&delay_ms.to_string()), json!({"value": {"n_counter": 90}}));
+        assert_eq!(east.request("POST", &path, None, &json!({"update": {"n_counter": 100}})).await.status, 204);
+        let (put, post) = tokio::join!(west.request("PUT", &path, None, &replacement), async {
+            sleep(Duration::from_millis(delay_ms)).await;
+            east.request("POST", &path, None, &increment).await
+        });
+        assert_eq!((put.status, post.status), (204, 204));
+        sleep(Duration::from_secs(1)).await;
+        let value = &west.get(&path).await.body["value"]["n_counter"];
+        assert!(*value == 90 || *value == 91, "{value} after {delay_ms} ms");
+    }
+}

@@ -55,7 +55,7 @@ pub(in crate::api::pbc::service) async fn update(
     let sink = return_body.then_some(&mut value as _);
     let outcome = service.engine.update_with(&name, &bucket, update, &guarantees, sink, receipt).await;
     let context = match outcome.map_err(refused_in(&name.bucket))? {
-        UpdateOutcome::Applied => None,
+        UpdateOutcome::Applied | UpdateOutcome::AppliedAndOpened(_) => None,
         UpdateOutcome::AppliedAndRead(seen) => datatype::context(&name, data_type, &seen, request.include_context),
         UpdateOutcome::Unmet(unmet) => return Err(unmet.into()),
     };
