@@ -112,7 +112,7 @@ fn a_replacement_with_a_context_requires_an_unchanged_map() {
     let (server, path, copy) = (Server::start(), &key("maps", "k"), &key("maps", "copy"));
     let client = &mut Client::of(&server);
     let members: Vec<_> = (0..1500).collect();
-    client.write("PUT", path, json!({ "value": { "n_counter": 5, "s_set": members, "f_flag": true } }));
+    client.write("PUT", path, json!({ "value": { "n_counter": 5, "large_set": members, "s_set": [6, 7] } }));
     server.connect().ask(&put("maps", "b", "k", "sibling"));
     let mut edited = client.get(path);
     edited["value"] = json!({ "n_counter": 2, "s_set": ["7"], "r_register": null });
