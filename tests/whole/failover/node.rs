@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
@@ -123,13 +123,22 @@ impl Node {
         program::capped(&command)
     }
 
+    /// A server that restores itself exits if it cannot write to the archive. Like a supervisor, this starts it again.
     pub fn start(&mut self, env: Env) {
-        let mut command = self.command();
-        command.args(serve(&self.data_dir).get_args()).envs(env.iter().copied());
-        command.envs([("OMBAK_HTTP_LISTEN", "127.0.0.1:0"), ("OMBAK_GRPC_LISTEN", "127.0.0.1:0")]);
-        let started = program::spawn(command, &Vec::new(), &self.data_dir, &self.dir.path().join("log"));
-        let (server, place) =
-            started.unwrap_or_else(|log| panic!("a server did not start: {}", log.lines().last().unwrap_or_default()));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let (server, place) = loop {
+            let mut command = self.command();
+            command.args(serve(&self.data_dir).get_args()).envs(env.iter().copied());
+            command.envs([("OMBAK_HTTP_LISTEN", "127.0.0.1:0"), ("OMBAK_GRPC_LISTEN", "127.0.0.1:0")]);
+            let log = match program::spawn(command, &Vec::new(), &self.data_dir, &self.dir.path().join("log")) {
+                Ok(started) => break started,
+                Err(log) => log,
+            };
+            let reason = log.lines().last().unwrap_or_default();
+            let may_retry = reason.contains("start the server again when the archive accepts writes");
+            assert!(may_retry && Instant::now() < deadline, "a server did not start: {reason}");
+            std::thread::sleep(Duration::from_millis(500));
+        };
         (self.running, self.started) = (Some((server, Arc::new(place))), Instant::now());
     }
 
