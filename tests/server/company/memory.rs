@@ -97,7 +97,7 @@ fn zero_bytes_are_read_exported_and_imported() {
     assert!(bytes_of(&client.get(&key("maps", "k"))["value"]["r_register"]) == vec![0; 40 * MIB]);
     // Riak's JSON has no base64, so this answer would have 240 MiB.
     let (status, body) = crate::support::http_get(server.http.unwrap(), "/types/maps/buckets/b/datatypes/k", &[]);
-    assert!(status == 500 && body.contains("large"), "{status} {body}");
+    assert!(status == 500 && body.contains("exceeds the response size limit"), "{status} {body}");
 }
 
 #[test]

@@ -356,7 +356,7 @@ fn indexing_problems_explain_how_to_correct_a_value() {
         assert_eq!(page["objects"][0]["state"], state, "{page}");
         assert!(page["objects"][0]["reasons"][0].as_str().unwrap().contains(advice), "{page}");
     }
-    server.expect_warning("rejected an object");
+    assert_eq!(server.warnings().iter().filter(|line| line.contains("rejected an object")).count(), 2);
 }
 
 #[test]
