@@ -160,6 +160,12 @@ pub(in crate::backup::archive) fn replaceable<'a>(tree: &'a Tree, own: &Node) ->
 
 /// Why a standby that has applied all of a current history may still be out of date.
 pub(in crate::backup::archive) fn doubt(tree: &Tree, followed: u64) -> Option<String> {
+    if let Some(ended) = tree.node(followed).filter(|node| node.folder.promotion.is_some()) {
+        return Some(format!(
+            "the primary of {ended} was replaced, and no history continues it. This standby may have data that the \
+             current primary lacks: export what you need, and then empty its store"
+        ));
+    }
     let challenger = tree.nodes().find(|node| tree.challenged_by(node).is_some_and(|it| it.id == followed));
     let Some(challenger) = challenger else { return rival_lines(tree, tree.node(followed)?) };
     Some(format!(

@@ -257,7 +257,9 @@ pub(super) async fn rejoining_route(
     let mut found = route(storage, tree, following, preferred, counter).await?;
     let ancestry: Vec<_> = tree.node(following.history).into_iter().flat_map(|own| tree.ancestry(own)).collect();
     for node in ancestry {
-        let is_diverged_copy = found.stages.len() == 1 && node.record.reason == Reason::Copy;
+        // Without an obstacle, the copy is the end of its line, and a route from the original would lead back to it.
+        let is_diverged_copy =
+            found.stages.len() == 1 && found.obstacle.is_some() && node.record.reason == Reason::Copy;
         let Some(original) = node.record.parent.filter(|it| is_diverged_copy && it.is_complete) else { break };
         let written = counter.after(storage, node, original.point.position).await?;
         if written.count > 0 || written.end < following.at.position {

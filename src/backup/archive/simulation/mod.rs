@@ -67,6 +67,11 @@ fn one_promotion_wins_and_every_loss_is_reported() {
 }
 
 #[test]
+fn a_replaced_side_branch_does_not_become_its_own_standby() {
+    assert_eq!(play(6682, false).violation, None);
+}
+
+#[test]
 fn a_seed_determines_its_schedule() {
     for seed in 0..4 {
         assert_eq!(play(seed, true).trace.unwrap(), play(seed, true).trace.unwrap());
