@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use super::cell::Path;
+use super::dot::Time;
 use super::floor::{Floor, FloorTarget};
 use super::selection::LiveCells;
 
@@ -24,6 +25,11 @@ pub(crate) fn last_write(values: &LiveCells) -> Option<Duration> {
 /// Whether there is an object, and its last write is more than `age_max` before `now`.
 pub(crate) fn has_expired(values: &LiveCells, age_max: Duration, now: Duration) -> bool {
     last_write(values).is_some_and(|written| !is_alive(Some(written), age_max, now))
+}
+
+/// The last moment at which an object has not expired. `None` if there is no object, or that moment is out of range.
+pub(crate) fn expires_at(values: &LiveCells, age_max: Duration) -> Option<Time> {
+    last_write(values)?.checked_add(age_max)?.as_micros().try_into().ok().map(Time)
 }
 
 /// Whether there is an object with this last write, and it has not expired.

@@ -11,6 +11,8 @@ use super::{Engine, EngineError, ObjectView};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
+use crate::domain::dot::Time;
+use crate::domain::expiry;
 use crate::domain::feed::{Position, SEARCH_FEED, searched_object};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::OpenObject;
@@ -122,7 +124,7 @@ impl SearchFeed<'_> {
         self.engine.inner.store.keys(bucket, after, limit, &mut Receipt::default()).await
     }
 
-    /// An object as clients see it. A sink gets the value of its data type, if it has one.
+    /// An object as clients see it, and its expiry time. A sink gets the value of its data type, if it has one.
     ///
     /// # Errors
     /// [`EngineError::ValueTooLarge`] when the sink takes no more, and all that a read can meet.
@@ -131,17 +133,17 @@ impl SearchFeed<'_> {
         name: &ObjectName,
         sink_for: impl FnOnce(DataType) -> &'s mut S,
         receipt: &mut Receipt,
-    ) -> Result<ObjectView, EngineError> {
+    ) -> Result<(ObjectView, Option<Time>), EngineError> {
         let inner = &self.engine.inner;
         let props = inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
         let OpenObject { values, pages } = inner.open_whole(name, inner.majority_of(&props), receipt).await?;
         if inner.has_expired(&props, &values) {
-            return Ok(ObjectView::default());
+            return Ok((ObjectView::default(), None));
         }
         let view = self.engine.view_of(name, &props, &values, CausalContext::new());
         if let Some(typed) = view.typed {
             send_value(typed.data_type, pages, sink_for(typed.data_type), &mut receipt.memory).await?;
         }
-        Ok(view)
+        Ok((view, inner.age_max(&props).and_then(|age_max| expiry::expires_at(&values, age_max))))
     }
 }

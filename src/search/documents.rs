@@ -66,12 +66,12 @@ async fn extract(
         let extractor = DataTypeExtractor::new(schema.clone(), name, data_type, now, bytes_max);
         if size == Size::Large { extractor.dropping_large_fields() } else { extractor }
     };
-    let view = match feed.object(name, |data_type| extractor.insert(begin(data_type)), &mut receipt).await {
+    let (view, expiry) = match feed.object(name, |data_type| extractor.insert(begin(data_type)), &mut receipt).await {
         // The extractor has the reason.
-        Err(EngineError::ValueTooLarge) => ObjectView::default(),
-        view => view?,
+        Err(EngineError::ValueTooLarge) => (ObjectView::default(), None),
+        read => read?,
     };
-    let documents = match extractor {
+    let mut documents = match extractor {
         Some(extractor) => extractor.finish(),
         None => {
             let siblings: Vec<_> = view.siblings.iter().map(|(dot, content)| (*dot, content)).collect();
@@ -84,6 +84,7 @@ async fn extract(
             )
         }
     };
+    documents.iter_mut().flat_map(|documents| &mut documents.0).for_each(|document| document.expiry = expiry);
     Ok(match documents {
         Err(rejection) if rejection.is_too_large() && size != Size::Large => None,
         documents => Some(documents.map_err(|rejection| rejection.to_string())),

@@ -1,4 +1,4 @@
-//! What a segment knows by document: its name, its size, and the terms that it is sorted by.
+//! What a segment knows by document: its name, its size, its expiry time, and the terms that it is sorted by.
 //!
 //! One column has the terms of all fields, so a client that invents names makes no columns. A term is there as its
 //! *ordinal*, its place in the column's dictionary, and the ordinals of a field are a range.
@@ -10,13 +10,16 @@ use tantivy::columnar::{BytesColumn, Column, TermOrdHit};
 use tantivy::{DocId, SegmentReader};
 
 use super::error::IndexError;
-use super::layout::{NAME_COLUMN, SIZE_COLUMN, SORT_COLUMN};
+use super::layout::{EXPIRY_COLUMN, NAME_COLUMN, SIZE_COLUMN, SORT_COLUMN};
 use super::meter::Meter;
+use crate::domain::dot::Time;
 
 pub(super) struct Columns {
     pub(super) names: BytesColumn,
     pub(super) sort_terms: BytesColumn,
     pub(super) sizes: Column<u64>,
+    /// `None` if no document of the segment expires.
+    expiries: Option<Column<u64>>,
 }
 
 impl Columns {
@@ -24,7 +27,17 @@ impl Columns {
         let columns = reader.fast_fields();
         let bytes =
             |name| columns.bytes(name)?.ok_or_else(|| IndexError::Damaged(format!("the column '{name}' is missing")));
-        Ok(Self { names: bytes(NAME_COLUMN)?, sort_terms: bytes(SORT_COLUMN)?, sizes: columns.u64(SIZE_COLUMN)? })
+        let expiries = columns.column_opt::<u64>(EXPIRY_COLUMN)?.filter(|column| column.values.num_vals() > 0);
+        Ok(Self {
+            names: bytes(NAME_COLUMN)?,
+            sort_terms: bytes(SORT_COLUMN)?,
+            sizes: columns.u64(SIZE_COLUMN)?,
+            expiries,
+        })
+    }
+
+    pub(super) fn has_expired(&self, doc: DocId, now: Time) -> bool {
+        self.expiries.as_ref().and_then(|column| column.first(doc)).is_some_and(|expiry| expiry < now.0)
     }
 
     /// The ordinals of a range of sort terms.

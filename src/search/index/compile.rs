@@ -14,6 +14,7 @@ use super::files::{Segment, View};
 use super::leaf::{Finder, Leaf};
 use super::meter::Meter;
 use super::{layout, lengths, terms};
+use crate::domain::dot::Time;
 use crate::search::solr::query::{Condition, Occur, Query, Target};
 
 /// The buffers of a union.
@@ -24,6 +25,7 @@ const RELEVANCE_BYTES: usize = 1200;
 pub(super) struct Compiled {
     weight: Box<dyn Weight>,
     has_scores: bool,
+    now: Time,
     meter: Arc<Meter>,
 }
 
@@ -31,6 +33,7 @@ impl Compiled {
     pub(super) fn new(
         query: Query,
         has_scores: bool,
+        now: Time,
         view: &Arc<View>,
         meter: &Arc<Meter>,
     ) -> Result<Self, IndexError> {
@@ -38,7 +41,7 @@ impl Compiled {
             if has_scores { EnableScoring::enabled_from_searcher } else { EnableScoring::disabled_from_searcher };
         let mut compiler = Compiler { view, meter, mean_lengths: HashMap::new() };
         let weight = compiler.query(query, has_scores)?.weight(scoring(&view.searcher))?;
-        Ok(Self { weight, has_scores, meter: Arc::clone(meter) })
+        Ok(Self { weight, has_scores, now, meter: Arc::clone(meter) })
     }
 
     /// Calls `take` with each live document that matches. Scores are finite and not negative.
@@ -51,7 +54,7 @@ impl Compiled {
         self.meter.check()?;
         let mut doc = scorer.doc();
         while doc != TERMINATED {
-            if !segment.reader.is_deleted(doc) && !segment.markers.contains(doc) {
+            if segment.is_live(doc, self.now) {
                 take(doc, if self.has_scores { scorer.score().min(Score::MAX) } else { 0.0 })?;
             }
             doc = scorer.advance();

@@ -11,6 +11,7 @@ use super::error::IndexError;
 use super::integrity::{self, Stamps};
 use super::layout;
 use super::markers::Markers;
+use crate::domain::dot::Time;
 use crate::search::solr::Schema;
 
 /// Clones share the index. It has no threads, unless it has a writer.
@@ -37,6 +38,14 @@ pub(super) struct Segment {
     pub(super) columns: Arc<Columns>,
     pub(super) markers: Markers,
     pub(super) size_bytes: u64,
+}
+
+impl Segment {
+    /// Whether a document belongs to an object that is neither deleted nor expired.
+    #[inline]
+    pub(super) fn is_live(&self, doc: tantivy::DocId, now: Time) -> bool {
+        !self.reader.is_deleted(doc) && !self.markers.contains(doc) && !self.columns.has_expired(doc, now)
+    }
 }
 
 impl View {

@@ -29,10 +29,13 @@ pub(super) const VALUES: Field = Field::from_field_id(5);
 const SIZE: Field = Field::from_field_id(6);
 /// The length of each text field, as `lengths` describes.
 pub(super) const LENGTHS: Field = Field::from_field_id(7);
+/// When the object expires, in microseconds since 1970. A change of the bucket's TTL reindexes the bucket.
+const EXPIRY: Field = Field::from_field_id(8);
 
 pub(super) const NAME_COLUMN: &str = "name";
 pub(super) const SORT_COLUMN: &str = "sort";
 pub(super) const SIZE_COLUMN: &str = "size";
+pub(super) const EXPIRY_COLUMN: &str = "expiry";
 
 /// UTF-8 never has this byte, so it sorts behind all text.
 pub(super) const BEHIND_ALL: u8 = 0xff;
@@ -51,6 +54,7 @@ pub(super) fn schema() -> Schema {
     schema.add_bytes_field("values", STORED);
     schema.add_u64_field(SIZE_COLUMN, FAST);
     schema.add_text_field("lengths", indexed(IndexRecordOption::WithFreqs));
+    schema.add_u64_field(EXPIRY_COLUMN, FAST);
     schema.build()
 }
 
@@ -79,6 +83,9 @@ pub(super) fn document(bucket: &[u8], name: &[u8], document: &Document) -> Tanti
     Unpacker.token_stream(sort_terms).process(&mut |token| out.add_bytes(SORT, token.text.as_bytes()));
     out.add_bytes(VALUES, stored.as_bytes());
     out.add_u64(SIZE, stored.len() as u64);
+    if let Some(expiry) = document.expiry {
+        out.add_u64(EXPIRY, expiry.0);
+    }
     out
 }
 

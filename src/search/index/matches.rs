@@ -14,6 +14,7 @@ use super::error::IndexError;
 use super::files::View;
 use super::meter::{Loan, Meter};
 use super::{columns, hits, layout, terms};
+use crate::domain::dot::Time;
 use crate::search::solr::query::{Condition, Query, Target};
 use crate::search::solr::{Schema, usage};
 
@@ -30,6 +31,7 @@ pub(super) struct Matches<'a> {
     pub(super) view: &'a Arc<View>,
     /// The matching documents of each segment.
     pub(super) docs: &'a [BitSet],
+    pub(super) now: Time,
     pub(super) meter: &'a Arc<Meter>,
 }
 
@@ -42,7 +44,7 @@ impl Matches<'_> {
 
     /// Counts the matches that also match `query`.
     pub(super) fn count_matching(&self, query: Query) -> Result<u64, IndexError> {
-        let (query, mut count) = (Compiled::new(query, false, self.view, self.meter)?, 0);
+        let (query, mut count) = (Compiled::new(query, false, self.now, self.view, self.meter)?, 0);
         for (segment, docs) in self.view.segments.iter().zip(self.docs).filter(|(_, docs)| docs.len() > 0) {
             query.run(segment, |doc, _| {
                 count += u64::from(docs.contains(doc));
@@ -175,7 +177,7 @@ impl Matches<'_> {
         self.view.segments.iter().map(|segment| segment.reader.inverted_index(layout::field_of(target))).collect()
     }
 
-    /// Counts the matches of a term, given its postings by segment. Returns `None` if only deleted documents have it.
+    /// Counts the matches of a term, given its postings by segment. Returns `None` if no live document has it.
     fn count_postings(
         &self,
         indexes: &Indexes,
@@ -185,7 +187,7 @@ impl Matches<'_> {
         for (at, postings) in postings {
             terms::for_each_doc(&indexes[at], &postings, self.meter, |doc| {
                 count += u64::from(self.docs[at].contains(doc));
-                is_live = is_live || !self.view.segments[at].reader.is_deleted(doc);
+                is_live = is_live || self.view.segments[at].is_live(doc, self.now);
             })?;
         }
         Ok(is_live.then_some(count))

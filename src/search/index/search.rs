@@ -30,7 +30,7 @@ impl Index {
         let sort_within = grouping.map_or(Ok(Vec::new()), |grouping| sort::parse(schema, &grouping.sort))?;
         let after = request.cursor.as_ref().map_or(Ok(Vec::new()), |mark| cursor::decode(mark, &sort))?;
         let has_scores = request.fields.has_score || sort.iter().chain(&sort_within).any(|key| key.by == By::Score);
-        let query = Compiled::new(query, has_scores, view, meter)?;
+        let query = Compiled::new(query, has_scores, request.received, view, meter)?;
 
         let (mut found, mut max_score, mut ranked, mut docs) = (0_usize, 0.0, Vec::new(), Vec::new());
         for segment in &view.segments {
@@ -55,7 +55,7 @@ impl Index {
         let next_cursor =
             request.cursor.clone().map(|mark| last.map_or(mark, |last| cursor::encode(last.terms(), &sort)));
 
-        let (matches, mut grouped) = (&Matches { schema, view, docs: &docs, meter }, Vec::new());
+        let (matches, mut grouped) = (&Matches { schema, view, docs: &docs, now: request.received, meter }, Vec::new());
         if let Some(grouping) = grouping {
             let grouper = Grouper { matches, query: &query, request, grouping, sort: &sort, sort_within: &sort_within };
             grouped = grouping.fields.iter().map(|field| grouper.group_by(field)).collect::<Result<_, _>>()?;
@@ -86,7 +86,8 @@ impl Index {
     /// The names of all matches, in order. That of an object comes once for each matching sibling.
     pub(crate) fn keys(&self, request: &Request, limits: Limits) -> Result<Keys, IndexError> {
         let (view, meter) = (&self.view(), &Meter::new(limits));
-        let query = Compiled::new(Parser::new(self.schema(), request).filtered_query()?, false, view, meter)?;
+        let query = Parser::new(self.schema(), request).filtered_query()?;
+        let query = Compiled::new(query, false, request.received, view, meter)?;
         let mut ranking = Ranking::default();
         for segment in &view.segments {
             let mut best = Best::new(&segment.columns, &[], usize::MAX, meter)?;

@@ -7,6 +7,7 @@ use super::error::Rejection;
 use super::packed;
 use super::problem::add_reason;
 use super::schema::{Field, Kind, Schema};
+use crate::domain::dot::Time;
 
 /// Lucene's limit.
 pub(crate) const TERM_BYTES_MAX: usize = 32_766;
@@ -35,6 +36,8 @@ pub(crate) struct Document {
     pub(crate) stored: String,
     /// The reasons why values were not indexed.
     pub(crate) omissions: Vec<String>,
+    /// The time after which queries ignore it.
+    pub(crate) expiry: Option<Time>,
     /// An estimate of the most memory that it takes until it is in the index.
     pub(crate) memory_bytes: usize,
 }

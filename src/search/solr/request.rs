@@ -8,6 +8,7 @@ use super::grouping::Grouping;
 use super::local_params::strip_hints;
 use super::parameters::{Parameters, invalid};
 use super::ranges::RangeFacet;
+use crate::domain::dot::Time;
 
 const PARAMETERS_MAX: usize = 1024;
 const REQUEST_BYTES_MAX: usize = 256 * 1024;
@@ -34,6 +35,8 @@ pub(crate) struct Request {
     /// Whether `q.op` is `AND`, if it is given.
     pub(super) requires_all: Option<bool>,
     pub(super) now: Duration,
+    /// Objects that expired before this time do not match. Unlike `now`, a client cannot set it.
+    pub(crate) received: Time,
     pub(crate) sort: String,
     pub(crate) start: usize,
     pub(crate) rows: usize,
@@ -74,6 +77,7 @@ impl Request {
     pub(crate) fn parse(parameters: &[(String, String)], now: Duration) -> Result<Self, QueryError> {
         let given = Parameters(parameters);
         refuse_unsupported(given)?;
+        let received = Time(now.as_micros() as u64);
         let now = given.number("NOW")?.map_or(now, Duration::from_millis);
         let request = Self {
             dialect: Dialect::Solr,
@@ -88,6 +92,7 @@ impl Request {
             default_field: given.get("df").map(Into::into),
             requires_all: given.get("q.op").map(|operator| operator == "AND"),
             now,
+            received,
             sort: given.get("sort").unwrap_or_default().into(),
             start: given.number("start")?.unwrap_or(0),
             rows: given.number("rows")?.unwrap_or(10),

@@ -37,3 +37,18 @@ fn a_consistent_query_that_cannot_wait_fails_instead_of_missing_a_write() {
         status == 503
     });
 }
+
+#[test]
+fn an_object_disappears_from_results_and_facets_when_it_expires() {
+    let server = &indexing(Server::start(), "maps/b");
+    server.printed(&["props", "set", "maps/short", r#"{"props":{"expire_after_ms":1500,"search_index":"i"}}"#]);
+    write(server, "maps/b", "kept", "old");
+    wait_until("the object is found before it expires", || {
+        write(server, "maps/short", "expiring", "secret");
+        found_consistently(server, "r_register:secret") == "expiring"
+    });
+    let client = &mut Client::of(server);
+    wait_until("the object expires", || client.text("GET", "/v1/types/maps/buckets/short/keys/expiring", "").0 == 404);
+    let (_, body) = client.text("GET", "/search/query/i?wt=json&q=*:*&NOW=0&facet=true&facet.field=r_register", "");
+    assert!(body.contains(r#""numFound":1,"#) && body.contains("kept") && !body.contains("secret"), "{body}");
+}
