@@ -129,9 +129,11 @@ impl Claims {
     }
 
     async fn release(&self, claimed: &Bytes, holder: u128) {
-        for _ in 0..RELEASE_ATTEMPTS {
+        for attempt in 1..=RELEASE_ATTEMPTS {
             let Err(error) = self.database.give_up(claimed, holder).await else { return };
-            tracing::debug!(%error, "cannot release this server's claim (lock) on an object");
+            if attempt == RELEASE_ATTEMPTS {
+                tracing::warn!(%error, "cannot unlock an object; conditional writes to it may fail for up to 30 s");
+            }
             sleep(PAUSES[1]).await;
         }
     }

@@ -60,9 +60,9 @@ pub(super) fn entry_changes(name: &ObjectName, shards: u16, delta: &Delta, sibli
             kept.extend(entries.map(|entry| (entry, sibling.dot.actor)));
         }
     }
-    removed.retain(|entry, _| !kept.contains(entry));
-    let put = |row, whole, time| Change::Put { row, columns: [Some(whole), None], time };
     let added = entries_of(delta);
+    removed.retain(|entry, time| !kept.contains(entry) && added.get(entry) <= Some(time));
+    let put = |row, whole, time| Change::Put { row, columns: [Some(whole), None], time };
     EntryChanges {
         touched: removed.clone().into_iter().chain(added.clone()).collect(),
         added: mutations(name, shards, added, put),

@@ -232,9 +232,9 @@ impl Writer {
         if delta.puts.is_empty() {
             self.cleaner.take(&name);
         }
-        let removed = reader.requests.write_all(&entries.removed, elsewhere).await;
+        let removed = self.remove_rows(&name, &entries.removed, elsewhere).await;
         if removed.is_err() {
-            self.try_on(delta.dot.time, entries.removed);
+            self.try_on(name, delta.dot.time, entries.removed);
         }
         removed.map_err(|error| in_doubt(error, true))
     }
@@ -271,6 +271,16 @@ impl Writer {
     async fn journal(&self, name: &ObjectName, time: Time, effort: Effort) -> Result<(), StoreError> {
         let Some(datacenters) = &self.reader.datacenters else { return Ok(()) };
         Box::pin(datacenters.journal.append(name, time, effort)).await
+    }
+
+    /// Removes index entries or chunks of an object. Other datacenters find removed index entries in the journal.
+    async fn remove_rows(&self, name: &ObjectName, removals: &[Mutation], effort: Effort) -> Result<(), StoreError> {
+        let Reader { requests, datacenters, bounds, .. } = &*self.reader;
+        let removing = requests.write_all(removals, effort);
+        let Some(datacenters) = datacenters.as_ref().filter(|_| !removals.is_empty()) else { return removing.await };
+        let journaled =
+            datacenters.journal.append_removals(name, removals, requests.quorum_within(bounds.write_deadline));
+        Box::pin(try_join(removing, journaled)).await.map(drop)
     }
 
     /// Writes or marks the name of the object. Returns whether this has changed what a listing may show.
@@ -359,7 +369,7 @@ impl Writer {
         let mut undone =
             entries::undone(name, self.options.entry_shards, traces.entries.clone(), &siblings, spares_living);
         undone.extend(traces.chunks.clone().filter(|_| is_lost));
-        self.reader.requests.write_all(&undone, effort).await?;
+        self.remove_rows(name, &undone, effort).await?;
         // A listing then checks whether the object exists.
         if is_lost && traces.is_named { self.names.mark(name, effort).await } else { Ok(()) }
     }
@@ -382,11 +392,11 @@ impl Writer {
     }
 
     /// Repeats the removal of old index entries by the write with this time.
-    fn try_on(self: &Arc<Self>, write: Time, mutations: Vec<Mutation>) {
+    fn try_on(self: &Arc<Self>, name: ObjectName, write: Time, mutations: Vec<Mutation>) {
         let Some(tidying) = self.begin_tidying(write) else { return };
         let writer = self.clone();
         task::spawn("the removal of old index entries", async move {
-            writer.keep_trying(write, |effort| writer.reader.requests.write_all(&mutations, effort)).await;
+            writer.keep_trying(write, |effort| writer.remove_rows(&name, &mutations, effort)).await;
             drop(tidying);
         });
     }

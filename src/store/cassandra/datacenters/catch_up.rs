@@ -22,7 +22,7 @@ use crate::store::ResolveRace;
 use crate::store::cassandra::change_rows::{minute_of, start_of};
 use crate::store::cassandra::check::whole_name;
 use crate::store::cassandra::clock::{earlier, later};
-use crate::store::cassandra::database::Table;
+use crate::store::cassandra::database::{Slice, Table};
 use crate::store::cassandra::entries;
 use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
 use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
@@ -152,6 +152,10 @@ impl CatchUp<'_> {
                     let relayed = join_all(together.iter().map(|(_, name)| self.relay(name, horizon))).await;
                     relayed.into_iter().collect::<Result<(), _>>()?;
                 }
+                let removals: Vec<_> = rows.iter().filter_map(|row| datacenters.journal.remote_removal(row)).collect();
+                for together in removals.chunks(OBJECTS_TOGETHER) {
+                    datacenters.requests.write_all(together, self.local()).await?;
+                }
             }
             datacenters.record(&[(Entry::Position(datacenters.id, shard), end)]).await?;
         }
@@ -206,6 +210,7 @@ impl CatchUp<'_> {
             self.scan_type(bucket_type).await?;
         }
         self.scan_unlisted().await?;
+        self.scan_indexes().await?;
         let positions = journal::shards().map(|shard| (Entry::Position(datacenters.id, shard), horizon));
         let entries: Vec<_> = positions.chain([(Entry::Scanned(datacenters.id), datacenters.now())]).collect();
         self.retry(|| datacenters.record(&entries)).await?;
@@ -264,6 +269,22 @@ impl CatchUp<'_> {
             Ok(false) => self.datacenters.copy(name, Effort::LISTING).await,
             Err(StoreError::Damaged { .. }) => Ok(()),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Copies the removals of index entries from the other datacenters.
+    async fn scan_indexes(&self) -> Result<(), StoreError> {
+        let mut after = None;
+        loop {
+            let (partitions, next) = self.retry(|| self.writer.partitions(Table::Terms, after.clone())).await?;
+            for partition in partitions {
+                self.retry(|| self.datacenters.copy_rows(partition.clone(), Slice::of(Vec::new()), Effort::LISTING))
+                    .await?;
+            }
+            after = next;
+            if after.is_none() {
+                return Ok(());
+            }
         }
     }
 

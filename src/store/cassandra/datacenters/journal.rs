@@ -7,12 +7,13 @@ use bytes::Bytes;
 use quick_cache::sync::Cache;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
+use super::removals;
 use crate::domain::dot::Time;
 use crate::domain::feed::{encode_bucket, take_bucket};
 use crate::domain::key::ObjectName;
 use crate::store::cassandra::change_rows::{between, minute_of, number_of, start_of};
 use crate::store::cassandra::clock::later;
-use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, Slice};
+use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Row, Slice, Table};
 use crate::store::cassandra::requests::{Effort, Merged, Requests, Stream};
 use crate::store::cassandra::rows;
 use crate::store::cassandra::sections::DATACENTERS;
@@ -81,16 +82,49 @@ impl Journal {
         if self.appended.get(&hash).is_some_and(|last| (last..=later(last, ENTRY_SPAN)).contains(&time)) {
             return Ok(());
         }
+        self.write(name, time, vec![self.entry(time, hash, [Some(encode(name)), None])], effort).await?;
+        self.appended.insert(hash, time);
+        Ok(())
+    }
+
+    /// Records removals of an object's index entries. `effort` must end within one write deadline from now.
+    pub(in crate::store::cassandra) async fn append_removals(
+        &self,
+        name: &ObjectName,
+        mutations: &[Mutation],
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        let (time, mut entries) = (self.requests.clock.wall(), Vec::new());
+        for Mutation { partition, changes } in mutations.iter().filter(|it| it.partition.table == Table::Terms) {
+            for removal in changes.iter().map(|change| removals::encode(partition, change)) {
+                entries.push(self.entry(time, xxh3_128(&removal), [Some(Bytes::new()), Some(removal)]));
+            }
+        }
+        for together in entries.chunks(PAGE_ROWS) {
+            self.write(name, time, together.to_vec(), effort).await?;
+        }
+        Ok(())
+    }
+
+    fn entry(&self, time: Time, hash: u128, columns: [Option<Bytes>; 2]) -> Change {
         let place = [&self.local.0.to_be_bytes()[..], &hash.to_be_bytes()].concat();
         let row = vec![Part::Number(DATACENTERS), Part::Number(time.0.cast_signed()), Part::Blob(place.into())];
-        let changes = vec![Change::Put { row, columns: [Some(encode(name)), None], time }];
-        self.requests
-            .write(&Mutation { partition: partition(shard_of(name), minute_of(time)), changes }, effort)
-            .await?;
+        Change::Put { row, columns, time }
+    }
+
+    /// A late write counts as failed, because the other datacenters may already have read past its time.
+    async fn write(
+        &self,
+        name: &ObjectName,
+        time: Time,
+        changes: Vec<Change>,
+        effort: Effort,
+    ) -> Result<(), StoreError> {
+        let partition = partition(shard_of(name), minute_of(time));
+        self.requests.write(&Mutation { partition, changes }, effort).await?;
         if self.requests.clock.wall() > effort.deadline {
             return Err(StoreError::Unanswered { wanted: 1, had: 0 });
         }
-        self.appended.insert(hash, time);
         Ok(())
     }
 
@@ -104,11 +138,18 @@ impl Journal {
 
     /// The time and the object of an entry, unless this datacenter wrote it.
     pub(super) fn remote_write(&self, row: &Row) -> Option<(Time, ObjectName)> {
-        if matches!(row.key.last()?, Part::Blob(place) if place.starts_with(&self.local.0.to_be_bytes())) {
-            return None;
-        }
-        let mut key = row.columns[0].as_ref()?.value.clone();
+        let mut key = self.remote_column(row, 0)?;
         Some((Time(number_of(row)), ObjectName { bucket: take_bucket(&mut key)?, key }))
+    }
+
+    /// The removal of an index entry that a row records, unless this datacenter wrote the row.
+    pub(super) fn remote_removal(&self, row: &Row) -> Option<Mutation> {
+        removals::decode(self.remote_column(row, 1)?)
+    }
+
+    fn remote_column(&self, row: &Row, column: usize) -> Option<Bytes> {
+        let is_local = matches!(row.key.last()?, Part::Blob(place) if place.starts_with(&self.local.0.to_be_bytes()));
+        row.columns[column].as_ref().filter(|_| !is_local).map(|column| column.value.clone())
     }
 
     pub(super) async fn delete_minute(&self, minute: u64, effort: Effort) -> Result<(), StoreError> {

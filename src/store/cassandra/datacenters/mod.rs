@@ -3,7 +3,7 @@
 //! Cassandra replicates between datacenters asynchronously, and a new write can overtake an older one. The local
 //! replicas therefore cannot tell whether they have all of an object. This module provides that knowledge.
 //!
-//! - `journal`: the names of the objects that each datacenter has written
+//! - `journal`: the names of the objects that each datacenter has written, and the index entries that it has removed
 //! - `catch_up`: reads those objects from every datacenter, and updates the derived data
 //! - `state`: the rows that record how far each datacenter has caught up
 //! - `arrived`: limits causal contexts to the writes that have certainly arrived
@@ -13,6 +13,7 @@ mod arrived;
 pub(super) mod catch_up;
 mod journal;
 pub(super) mod monitor;
+mod removals;
 mod state;
 
 use std::collections::HashSet;
