@@ -105,7 +105,7 @@ impl Engine {
         let data_type = bucket.data_type()?;
         let _counted = tally::begin(timed_fetch(data_type));
         options.check(&bucket.props)?;
-        let level = options.level(&bucket.props).at_least_majority();
+        let level = options.level(&self.inner, &bucket.props).at_least_majority();
         let demand = self.inner.demand(level, nonzero(options.timeout));
         let content = self.inner.open_whole(name, demand, receipt).await;
         let content = content.map_err(|error| options.failure(&bucket.props, error))?;

@@ -5,20 +5,23 @@ use super::{EngineError, Inner};
 use crate::domain::cell::Cell;
 use crate::domain::key::ObjectName;
 use crate::store::Demand;
+use crate::support::budget::Allowance;
 use crate::support::receipt::Receipt;
 
 const COMPARED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 impl Inner {
-    /// Reserves memory in `receipt` for all cells of a map, and returns their number. Returns `None` if the map is too
-    /// large. This may wait for memory, so call it before locking the object.
+    /// Reserves memory for all cells of a map, and also returns their number. Returns `None` if the map is too large.
+    /// This may wait for memory, so call it before locking the object.
     pub(super) async fn reserve_for_edit(
         &self,
         name: &ObjectName,
         demand: Demand,
-        receipt: &mut Receipt,
-    ) -> Result<Option<usize>, EngineError> {
-        let mut pages = self.open_whole(name, demand, receipt).await?.pages;
+    ) -> Result<Option<(Allowance, usize)>, EngineError> {
+        // A write must not wait for the memory of responses, which slow readers or its own batch may hold.
+        let mut receipt = Receipt::default();
+        receipt.memory = Allowance::new(&self.budget.comparisons, demand.timeout);
+        let mut pages = self.open_whole(name, demand, &mut receipt).await?.pages;
         let (mut cells, mut size_bytes) = (0, 0);
         while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
             cells += page.len();
@@ -30,6 +33,6 @@ impl Inner {
         drop(pages);
         receipt.memory.release();
         receipt.memory.take(size_bytes).await?;
-        Ok(Some(cells))
+        Ok(Some((receipt.memory, cells)))
     }
 }

@@ -132,7 +132,7 @@ impl Engine {
         let props = self.plain_props(&name.bucket)?;
         let options = if props.is_consistent() { consistent::read(options) } else { options };
         options.check(&props)?;
-        let demand = inner.demand(options.level(&props), options.timeout);
+        let demand = inner.demand(options.level(inner, &props), options.timeout);
         if props.is_consistent() {
             inner.consult_datacenters(name).await?;
         }
@@ -233,7 +233,7 @@ impl Engine {
             }
         };
         let is_conditional = condition.if_none_match || condition.if_not_modified || guarantees.is_conditional();
-        let demand = Demand { is_conditional, ..inner.demand(options.level(&props), options.timeout) };
+        let demand = Demand { is_conditional, ..inner.demand(options.level(inner, &props), options.timeout) };
         let patience = demand.timeout;
         let metadata = MetadataSize::of(name, &content, &content.indexes);
         let size_bytes = object_size::content_bytes(&content).saturating_add(metadata.names_bytes);
@@ -403,7 +403,7 @@ impl Engine {
         }
         inner.check_lookup(&name.bucket, name.key.len())?;
         // What is removed depends on what was read, so both must meet.
-        let demand = inner.demand(write.level(&props).at_least_majority(), write.timeout);
+        let demand = inner.demand(write.level(inner, &props).at_least_majority(), write.timeout);
         let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
 
         let _permit = inner.permit(name, &props, 0, demand).await?;

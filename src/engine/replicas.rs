@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::EngineError;
+use super::{EngineError, Inner};
 use crate::domain::props::BucketProps;
 use crate::domain::quorum::{self, Level, Quorum, QuorumError};
 use crate::domain::selection::LiveCells;
@@ -56,10 +56,10 @@ impl ReadOptions {
     }
 
     /// The level that meets all quorums of the read.
-    pub(super) fn level(&self, props: &BucketProps) -> Level {
+    pub(super) fn level(&self, inner: &Inner, props: &BucketProps) -> Level {
         let confirms = Quorum(self.confirms(props));
         let quorums = [(self.r, Quorum(props.r)), (self.pr, Quorum(props.pr)), (None, confirms)];
-        Level::meeting(self.n_val.unwrap_or(props.n_val), quorums)
+        inner.level(self.n_val.unwrap_or(props.n_val), quorums)
     }
 
     /// The error of a read that has failed. It names `pr` if the read has asked for primaries.
@@ -114,14 +114,26 @@ impl WriteOptions {
     }
 
     /// The level that meets all quorums of the write.
-    pub(super) fn level(&self, props: &BucketProps) -> Level {
+    pub(super) fn level(&self, inner: &Inner, props: &BucketProps) -> Level {
         let quorums = [
             (self.w, Quorum(props.w)),
             (self.dw, Quorum(props.dw)),
             (self.pw, Quorum(props.pw)),
             (self.node_confirms, Quorum(props.node_confirms)),
         ];
-        Level::meeting(self.n_val.unwrap_or(props.n_val), quorums)
+        inner.level(self.n_val.unwrap_or(props.n_val), quorums)
+    }
+}
+
+impl Inner {
+    /// Like [`Level::meeting`], but `all` includes other datacenters. With fewer than three replicas, a store could not
+    /// tell `all` from a majority.
+    fn level<const COUNT: usize>(&self, n_val: u32, quorums: [(Option<Quorum>, Quorum); COUNT]) -> Level {
+        let is_all = |&(requested, bucket): &(Option<Quorum>, Quorum)| {
+            requested.filter(|quorum| *quorum != Quorum::DEFAULT).unwrap_or(bucket) == Quorum::ALL
+        };
+        let is_ambiguous = n_val < 3 && quorums.iter().any(is_all) && self.store.abilities().datacenters.is_some();
+        Level::meeting(if is_ambiguous { 3 } else { n_val }, quorums)
     }
 }
 

@@ -23,7 +23,8 @@ use crate::domain::precondition::Unmet;
 use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{Demand, OpenObject};
-use crate::support::receipt::Receipt;
+use crate::support::budget::Allowance;
+use crate::support::receipt::{Cause, Receipt};
 use crate::support::telemetry::operation::Operation as Timed;
 use crate::support::telemetry::tally;
 
@@ -44,7 +45,7 @@ pub(crate) struct UpdatedObject(pub(super) Box<OpenObject>);
 /// The result of a valid update. A retry with a used idempotency key counts as applied.
 #[must_use]
 pub(crate) enum UpdateOutcome {
-    /// The update is applied. No value was requested, or this is a retry and the object has expired.
+    /// The update is applied. A caller that asked for the object must read it separately.
     Applied,
     /// The update is applied, and the sink has received the value that this causal context describes.
     AppliedAndRead(CausalContext),
@@ -88,9 +89,7 @@ impl Engine {
         }
         let context = update.decode_context(context, receipt).await?;
         if guarantees.replaces_value {
-            let stored_cells = Box::pin(self.inner.reserve_for_edit(name, update.demand, receipt)).await?;
-            update.is_edit = stored_cells.is_some();
-            update.elements += stored_cells.unwrap_or_default();
+            Box::pin(update.prepare_edit()).await?;
         }
         let (turn, permit) = update.admit(&operation).await?;
         let _sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
@@ -101,7 +100,12 @@ impl Engine {
         if sink.is_none() && !guarantees.returns_object {
             return Ok(UpdateOutcome::Applied);
         }
-        let object = update.open_result(permit, receipt).await?;
+        update.edit_memory = None;
+        let object = match update.open_result(permit, receipt).await? {
+            Some(object) => object,
+            None if sink.is_none() => return Ok(UpdateOutcome::Applied),
+            None => self.inner.open_whole(name, update.demand, receipt).await?,
+        };
         let Some(sink) = sink else { return Ok(UpdateOutcome::AppliedAndOpened(UpdatedObject(Box::new(object)))) };
         send_value(data_type, object.pages, sink, &mut receipt.memory).await.map(UpdateOutcome::AppliedAndRead)
     }
@@ -139,8 +143,8 @@ struct ValidUpdate<'a> {
     elements: usize,
     /// The total size of the field paths, which the store repeats for each cell.
     names_bytes: usize,
-    /// Whether a replacement reads the whole map, and writes only the difference.
-    is_edit: bool,
+    /// Set if a replacement reads the whole map, and writes only the difference.
+    edit_memory: Option<Box<Allowance>>,
 }
 
 impl<'a> ValidUpdate<'a> {
@@ -158,7 +162,8 @@ impl<'a> ValidUpdate<'a> {
         engine.inner.check_name(name)?;
         let (elements, names_bytes) = engine.inner.options.update_limits.measure(operation)?;
         // The write depends on the cells that were read, so the read and write quorums must overlap.
-        let demand = engine.inner.demand(options.level(props).at_least_majority(), nonzero(options.timeout));
+        let demand =
+            engine.inner.demand(options.level(&engine.inner, props).at_least_majority(), nonzero(options.timeout));
         // Concurrent replacements must exclude each other too, because merging them would add up their counters.
         let is_exclusive = !guarantees.conditions.is_empty() || guarantees.replaces_value;
         if is_exclusive {
@@ -166,7 +171,18 @@ impl<'a> ValidUpdate<'a> {
         }
         let demand = Demand { is_conditional: is_exclusive || guarantees.is_conditional(), ..demand };
         let data_type = operation.data_type();
-        Ok(Self { engine, name, props, data_type, options, guarantees, demand, elements, names_bytes, is_edit: false })
+        Ok(Self {
+            engine,
+            name,
+            props,
+            data_type,
+            options,
+            guarantees,
+            demand,
+            elements,
+            names_bytes,
+            edit_memory: None,
+        })
     }
 
     /// Reserves the request's idempotency key, if it has one, or finds that the request was already applied.
@@ -207,6 +223,24 @@ impl<'a> ValidUpdate<'a> {
         context.map(|bytes| self.engine.inner.context(self.name, &bytes)).transpose()
     }
 
+    /// Reserves the memory for comparing the stored map with its replacement.
+    async fn prepare_edit(&mut self) -> Result<(), EngineError> {
+        match self.engine.inner.reserve_for_edit(self.name, self.demand).await? {
+            Some((memory, cells)) => {
+                (self.edit_memory, self.elements) = (Some(Box::new(memory)), self.elements + cells)
+            }
+            None if self.may_rewrite() => {}
+            None => return Err(Cause::MapTooLarge.error().into()),
+        }
+        Ok(())
+    }
+
+    /// Whether a replacement may remove all fields and write them again. In a shared store, a concurrent increment by
+    /// another server would add that server's share of the old counter to the new one.
+    fn may_rewrite(&self) -> bool {
+        !self.engine.is_shared()
+    }
+
     /// Waits for write memory and the object's lock. A large update first queues behind other large updates.
     async fn admit(&self, operation: &Operation) -> Result<(Turn, ObjectPermit<'a>), EngineError> {
         let inner = &self.engine.inner;
@@ -239,9 +273,7 @@ impl<'a> ValidUpdate<'a> {
         };
         let written = if self.guarantees.replaces_value {
             let writing = inner.overwrite(self.name, selections, self.demand, reservation.attempt(), receipt, resolve);
-            let written = Box::pin(writing).await;
-            receipt.memory.release();
-            written
+            Box::pin(writing).await
         } else {
             inner.update_once(self.name, selections, self.demand, reservation.attempt(), receipt, resolve).await
         };
@@ -257,7 +289,7 @@ impl<'a> ValidUpdate<'a> {
     fn plan(&self, operation: &Operation, has_context: bool, needs_object: bool) -> Vec<Selection> {
         let Guarantees { conditions, replaces_value, .. } = self.guarantees;
         let mut selections = match replaces_value {
-            true => Vec::from_iter(self.is_edit.then(|| Selection::Subtree(Path::root()))),
+            true => Vec::from_iter(self.edit_memory.is_some().then(|| Selection::Subtree(Path::root()))),
             false => operation.plan(has_context),
         };
         if self.guarantees.is_conditional() || *replaces_value || needs_object {
@@ -296,11 +328,14 @@ impl<'a> ValidUpdate<'a> {
         // A register assignment must also replace a value from a server whose clock is ahead.
         let assigned = dot.time.max(seen.after_assignments());
         let request = Request { dot, assigned, context, hll_precision: self.props.hll_precision() };
-        if self.is_edit
-            && let Some(edit) = overwrite::edit(&operation, &seen)
-            && self.engine.inner.options.update_limits.measure(&edit).is_ok()
-        {
-            return Ok(resolve_with(edit, Request { context: None, ..request }, seen, true)?);
+        if self.edit_memory.is_some() {
+            let edit = overwrite::edit(&operation, &seen).map_err(EngineError::from);
+            let limits = self.engine.inner.options.update_limits;
+            match edit.and_then(|edit| Ok(limits.check(&edit).map(|_| edit)?)) {
+                Ok(edit) => return Ok(resolve_with(edit, Request { context: None, ..request }, seen, true)?),
+                Err(error) if !self.may_rewrite() => return Err(error),
+                Err(_) => {}
+            }
         }
         if self.guarantees.replaces_value {
             return Ok(overwrite::resolve(operation, request, &seen)?);
@@ -311,16 +346,17 @@ impl<'a> ValidUpdate<'a> {
     /// Opens the updated object for reading.
     ///
     /// The object is opened under its lock, so the value contains no later update. A lock holder must not wait for read
-    /// memory, though. If none is free, the object is opened again after the lock is released.
-    async fn open_result(&self, permit: ObjectPermit<'a>, receipt: &mut Receipt) -> Result<OpenObject, EngineError> {
+    /// memory, though. If none is free, this returns `None`.
+    async fn open_result(
+        &self,
+        permit: ObjectPermit<'a>,
+        receipt: &mut Receipt,
+    ) -> Result<Option<OpenObject>, EngineError> {
         let inner = &self.engine.inner;
         inner.hurry(receipt);
         let opened = inner.open_whole(self.name, self.demand, receipt).await;
         drop(permit);
-        match unhurried(opened, self.demand, receipt)? {
-            Some(object) => Ok(object),
-            None => Ok(inner.open_whole(self.name, self.demand, receipt).await?),
-        }
+        Ok(unhurried(opened, self.demand, receipt)?)
     }
 }
 

@@ -14,6 +14,10 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::object;
 use crate::domain::selection::LiveCells;
 
+/// A set that loses more members than this, and more than remain, is cleared and written again. That needs one floor
+/// instead of one for each member.
+const SEPARATE_REMOVALS_MAX: usize = 500;
+
 /// Whether the object is unchanged since the read that returned `context`. Another object's context is empty, so it
 /// allows a client to create a copy, but not to overwrite anything.
 pub(crate) fn is_unchanged(context: &CausalContext, seen: &LiveCells) -> bool {
@@ -35,18 +39,21 @@ pub(crate) fn resolve(operation: Operation, request: Request<'_>, seen: &LiveCel
     Ok(delta)
 }
 
-/// Turns a replacement into an update of only the values that differ. `seen` must have all cells of the map. Returns
-/// `None` if a stored counter is out of range.
+/// Turns a replacement into an update of only the values that differ. `seen` must have all cells of the map. Fails
+/// if a stored counter is out of range.
 ///
 /// Unlike [`resolve`], such an update merges well with concurrent ones. Adding a member again would override its removal,
 /// and another server's increment would bring back that server's share of a removed counter.
-pub(crate) fn edit(replacement: &Operation, seen: &LiveCells) -> Option<Operation> {
+pub(crate) fn edit(replacement: &Operation, seen: &LiveCells) -> Result<Operation, UpdateError> {
     let mut builder = ValueBuilder::new(DataType::Map);
     let mut folder = Folder::new(DataType::Map, &mut builder);
-    seen.all().iter().try_for_each(|cell| folder.push(cell)).and_then(|()| folder.close()).ok()?;
-    folder.check_exact().ok()?;
-    let (Value::Map(stored), Operation::Map(replacement)) = (builder.finish(), replacement) else { return None };
-    Some(Operation::Map(difference(stored, replacement)))
+    // The builder has no size limit, so it never reports that it is full.
+    _ = seen.all().iter().try_for_each(|cell| folder.push(cell)).and_then(|()| folder.close());
+    folder.check_exact()?;
+    Ok(match (builder.finish(), replacement) {
+        (Value::Map(stored), Operation::Map(replacement)) => Operation::Map(difference(stored, replacement)),
+        _ => replacement.clone(),
+    })
 }
 
 fn difference(stored: Vec<(FieldName, FieldValue)>, replacement: &MapOperation) -> MapOperation {
@@ -63,7 +70,12 @@ fn difference(stored: Vec<(FieldName, FieldValue)>, replacement: &MapOperation) 
             (Some(FieldValue::Set(old)), FieldOperation::Set(new)) => {
                 let (old, new) = (BTreeSet::from_iter(old), BTreeSet::from_iter(new.adds.clone()));
                 let [adds, removes] = [&new - &old, &old - &new].map(Vec::from_iter);
-                (old != new).then_some(FieldOperation::Set(SetOperation { adds, removes }))
+                if removes.len() > SEPARATE_REMOVALS_MAX.max(new.len()) {
+                    edit.removes.push(update.field());
+                    Some(update.operation.clone())
+                } else {
+                    (old != new).then_some(FieldOperation::Set(SetOperation { adds, removes }))
+                }
             }
             (Some(FieldValue::Map(old)), FieldOperation::Map(new)) => {
                 Some(difference(old, new)).filter(|inner| *inner != MapOperation::default()).map(FieldOperation::Map)

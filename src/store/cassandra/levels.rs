@@ -16,8 +16,12 @@ pub(super) fn exceeds_majority(level: Level) -> bool {
 /// The consistency for a request that [exceeds a majority](exceeds_majority), in a keyspace with so many local replicas.
 /// A local quorum never includes all replicas if other datacenters have some.
 pub(super) fn above_majority(level: Level, replicas: u32, has_other_datacenters: bool) -> Consistency {
-    let wanted = if has_other_datacenters { level.wanted } else { level.wanted.min(replicas) };
-    if wanted > majority(replicas) { Consistency::All } else { Consistency::Quorum }
+    let includes_others = has_other_datacenters && level.wanted >= level.replicas.min(replicas + 1);
+    if includes_others || level.wanted.min(replicas) > majority(replicas) {
+        Consistency::All
+    } else {
+        Consistency::Quorum
+    }
 }
 
 /// The consistency for any other request. A context is correct only if reads and writes share a replica. So both use more

@@ -28,6 +28,8 @@ pub(crate) enum Cause {
     DatacenterUnreachable,
     /// A conditional write could not claim its object in time, or used its claim to resolve an earlier write.
     NotClaimed,
+    /// A stored map is too large to be compared with its replacement.
+    MapTooLarge,
 }
 
 /// The quorums of Riak's requests.
@@ -72,6 +74,7 @@ const DATACENTER_UNREACHABLE: &str =
     "nothing was written, because this request needs every datacenter and one is unreachable";
 const NOT_CLAIMED: &str =
     "nothing was written, because the object could not be locked for this conditional write in time: try again";
+const MAP_TOO_LARGE: &str = "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete it first";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {
@@ -84,6 +87,7 @@ impl Cause {
             TOO_MANY_KEYS => return Some(Self::TooManyKeys),
             DATACENTER_UNREACHABLE => return Some(Self::DatacenterUnreachable),
             NOT_CLAIMED => return Some(Self::NotClaimed),
+            MAP_TOO_LARGE => return Some(Self::MapTooLarge),
             _ => {}
         }
         if let Some(rest) = reason.strip_prefix(LONG_NAMES[0]) {
@@ -109,6 +113,7 @@ impl Cause {
             Self::TooManyKeys => TOO_MANY_KEYS.to_owned(),
             Self::DatacenterUnreachable => DATACENTER_UNREACHABLE.to_owned(),
             Self::NotClaimed => NOT_CLAIMED.to_owned(),
+            Self::MapTooLarge => MAP_TOO_LARGE.to_owned(),
         }
     }
 
@@ -124,7 +129,7 @@ impl Cause {
             | Self::Replaced
             | Self::DatacenterUnreachable
             | Self::NotClaimed => Severity::Known,
-            Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys => Severity::Limit,
+            Self::LongNames { .. } | Self::NoMemory | Self::TooManyKeys | Self::MapTooLarge => Severity::Limit,
             Self::KeyReused | Self::KeyInDoubt => Severity::None,
         }
     }

@@ -134,7 +134,8 @@ impl StoreError {
 
     /// Whether the request asks for more than the store allows, so that it is no use to repeat it.
     pub(crate) fn is_over_limit(&self) -> bool {
-        matches!(self, Self::TooLarge { .. }) || matches!(Cause::of(self), Some(Cause::LongNames { .. }))
+        matches!(self, Self::TooLarge { .. })
+            || matches!(Cause::of(self), Some(Cause::LongNames { .. } | Cause::MapTooLarge))
     }
 
     /// Whether the disk was full.
@@ -185,6 +186,7 @@ mod tests {
             Cause::TooManyKeys,
             Cause::DatacenterUnreachable,
             Cause::NotClaimed,
+            Cause::MapTooLarge,
         ];
         for cause in shortfalls.into_iter().chain(others) {
             let error = cause.error();

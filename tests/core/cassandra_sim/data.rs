@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use bytes::Bytes;
 use ombak::domain::dot::Time;
 use ombak::store::cassandra::database::{Change, Column, Part, Row, Slice};
 
@@ -214,5 +215,31 @@ impl Data {
         };
         let rows = self.rows.iter().filter_map(|(place, columns)| Some((place, self.live(place, columns)?)));
         rows.map(|(place, columns)| Row { key: place.iter().map(part).collect(), columns }).collect()
+    }
+}
+
+/// The records of a keyspace, which change only in transactions.
+#[derive(Default)]
+pub struct Records {
+    pub version: u64,
+    pub values: BTreeMap<Bytes, Bytes>,
+}
+
+impl Records {
+    pub fn read(&self) -> (u64, Vec<(Bytes, Bytes)>) {
+        (self.version, self.values.clone().into_iter().collect())
+    }
+
+    /// Changes a record if the version is still `since`.
+    pub fn put(&mut self, since: u64, version: u64, name: &Bytes, value: Option<&Bytes>) -> bool {
+        if self.version != since {
+            return false;
+        }
+        self.version = version;
+        match value {
+            Some(value) => self.values.insert(name.clone(), value.clone()),
+            None => self.values.remove(name),
+        };
+        true
     }
 }

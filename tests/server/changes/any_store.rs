@@ -170,6 +170,11 @@ fn paused_readers_of_pages_and_batches_do_not_block_other_reads() {
         stream.peek(&mut [0]).unwrap();
         stream
     });
+    let writes: Vec<_> = names.iter().map(|name| json!({ "key": name, "update": { "n_counter": 1 } })).collect();
+    let (_, response) =
+        client.text("POST", &format!("{bucket}/write?return_body=true"), &json!({ "writes": writes }).to_string());
+    assert_eq!(response.matches(r#""status":204"#).count(), 200);
+    assert!(response.contains("r_register") && response.contains("buffered_bytes_max"));
     let waiting = [page(), batch()];
     for _ in 0..5 {
         assert!(client.get(&key("default", "large"))["siblings"][0]["value"] == large);

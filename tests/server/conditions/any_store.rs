@@ -7,7 +7,7 @@ use proptest::test_runner::{Config, TestRunner};
 use serde_json::{Value as Json, json};
 
 use crate::requests::{allow_siblings, in_counter, in_flag, in_map, in_register, in_set, map, put, update};
-use crate::support::{Server, sized, text, wait_until};
+use crate::support::{Server, cluster_env, sized, text, wait_until};
 use crate::v1::{Client, key};
 
 const FAILED: &str = "412 precondition_failed";
@@ -112,7 +112,7 @@ fn a_replacement_with_a_context_requires_an_unchanged_map() {
     let (server, path, copy) = (Server::start(), &key("maps", "k"), &key("maps", "copy"));
     let client = &mut Client::of(&server);
     let members: Vec<_> = (0..1500).collect();
-    client.write("PUT", path, json!({ "value": { "n_counter": 5, "large_set": members, "s_set": [6, 7] } }));
+    client.write("PUT", path, json!({ "value": { "n_counter": 5, "s_set": members, "f_flag": true } }));
     server.connect().ask(&put("maps", "b", "k", "sibling"));
     let mut edited = client.get(path);
     edited["value"] = json!({ "n_counter": 2, "s_set": ["7"], "r_register": null });
@@ -134,6 +134,42 @@ fn a_replacement_with_a_context_requires_an_unchanged_map() {
         r#"{"value":{},"etag":"x"}"#,
     ] {
         assert_eq!(client.refused("PUT", path, body), "422 invalid");
+    }
+}
+
+#[test]
+fn a_replacement_with_an_oversized_difference_is_refused_only_if_other_servers_may_write() {
+    let (mut server, path) = (Server::start_with(&[("OMBAK_UPDATE_ELEMENTS_MAX", "10")]), &key("maps", "k"));
+    let client = &mut Client::of(&server);
+    for field in 0..11 {
+        client.write("POST", path, json!({ "update": { format!("f{field}_counter"): 5 } }));
+    }
+    let (before, replacement) = (client.get(path), json!({ "value": { "f0_counter": 4 } }));
+    if cluster_env().is_empty() {
+        client.write("PUT", path, replacement.clone());
+        assert_eq!(client.get(path)["value"], replacement["value"]);
+    } else {
+        assert_eq!(client.refused("PUT", path, replacement), "413 over_limit");
+        assert_eq!(client.get(path)["value"], before["value"]);
+        server.warnings();
+    }
+}
+
+#[test]
+fn a_batch_whose_response_exhausts_the_memory_for_responses_does_not_block_its_own_writes() {
+    let server = Server::start_with(&[("OMBAK_BUFFERED_BYTES_MAX", "2MiB"), ("OMBAK_FRAME_SIZE_BYTES_MAX", "1MiB")]);
+    let (client, large) = (&mut Client::of(&server), "v".repeat(500_000));
+    for name in ["updated", "replaced", "with_sibling"] {
+        client.write("PUT", &key("maps", name), json!({ "value": { "r_register": large } }));
+    }
+    server.connect().ask(&put("maps", "b", "with_sibling", &large));
+    let increment = |name| json!({ "key": name, "update": { "n_counter": 1 } });
+    let writes =
+        [increment("updated"), json!({ "key": "replaced", "value": { "n_counter": 1 } }), increment("with_sibling")];
+    let (path, body) = ("/v1/types/maps/buckets/b/write?return_body=true", json!({ "writes": writes }).to_string());
+    let response: Json = serde_json::from_str(&client.text("POST", path, &body).1).unwrap();
+    for result in [0, 1, 2].map(|index| &response["results"][index]) {
+        assert_eq!(result["object"]["value"]["n_counter"], 1, "{} {}", result["error"], result["object"]["error"]);
     }
 }
 

@@ -132,6 +132,8 @@ async fn push_object(
     let key = &request.0.key;
     json.pop();
     json.extend(b",\"object\":");
+    // The response cannot be discarded and built again, so a read fails rather than wait with memory of the reserve.
+    receipt.memory.begin_restartable();
     let read = async {
         if json.len() >= ANSWER_BYTES_MAX.min(shared.service.reply_size_bytes_max) {
             return Err(Problem::new(
@@ -141,7 +143,7 @@ async fn push_object(
         }
         let values = match updated {
             Some(object) => Values::read_updated(shared, request, object, receipt).await?,
-            None => Values::read_for(shared, request, std::slice::from_ref(key), ANSWER_BYTES_MAX, receipt).await?,
+            None => Values::read_once(shared, request, std::slice::from_ref(key), ANSWER_BYTES_MAX, receipt).await?,
         };
         shared.engine.afford(json.len(), receipt).await?;
         Ok(values)
@@ -154,6 +156,7 @@ async fn push_object(
             json.extend(format!(",\"error\":{}}}", problem.json()).bytes());
         }
     }
+    receipt.memory.end_restartable();
     json.push(b'}');
 }
 

@@ -95,7 +95,7 @@ impl Values {
         }
     }
 
-    async fn read_once(
+    pub(super) async fn read_once(
         shared: &Shared,
         (place, asked): (&ObjectName, &Parameters),
         keys: &[Bytes],

@@ -317,17 +317,14 @@ impl Database for ServerLink {
         if let Err(error) = self.pass(Call::RecordsVersion) {
             return Box::pin(async { Err(error) });
         }
-        Box::pin(self.when_awake(self.cluster.decide(|state| state.records.0)))
+        Box::pin(self.when_awake(self.cluster.decide(|state| state.records.version)))
     }
 
     fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
         if let Err(error) = self.pass(Call::Records) {
             return Box::pin(async { Err(error) });
         }
-        Box::pin(self.when_awake(self.cluster.decide(|state| {
-            let (version, records) = &state.records;
-            (*version, records.iter().map(|(name, value)| (name.clone(), value.clone())).collect())
-        })))
+        Box::pin(self.when_awake(self.cluster.decide(|state| state.records.read())))
     }
 
     fn put_record<'a>(
@@ -340,16 +337,6 @@ impl Database for ServerLink {
         if let Err(error) = self.pass(Call::PutRecord) {
             return Box::pin(async { Err(error) });
         }
-        Box::pin(self.when_awake(self.cluster.decide(move |state| {
-            if state.records.0 != since {
-                return false;
-            }
-            state.records.0 = version;
-            match value {
-                Some(value) => state.records.1.insert(name.clone(), value.clone()),
-                None => state.records.1.remove(name),
-            };
-            true
-        })))
+        Box::pin(self.when_awake(self.cluster.decide(move |state| state.records.put(since, version, name, value))))
     }
 }

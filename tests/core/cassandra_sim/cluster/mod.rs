@@ -23,7 +23,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::link::{Call, ServerLink, Traffic};
-use super::data::{Data, Place, bytes_of, ends};
+use super::data::{Data, Place, Records, bytes_of, ends};
 
 pub const REPLICAS: usize = 3;
 /// The greatest write, and so the greatest repair of a page.
@@ -95,7 +95,7 @@ struct State {
     random: fastrand::Rng,
     bookmarks: Vec<Place>,
     slots: BTreeMap<u32, Slot>,
-    records: (u64, BTreeMap<Bytes, Bytes>),
+    records: Records,
     claims: BTreeMap<Bytes, u128>,
     /// The messages that the test holds, and which later ones it will hold.
     waiting: Vec<Waiting>,
@@ -124,7 +124,7 @@ impl Cluster {
             random,
             bookmarks: Vec::new(),
             slots: BTreeMap::new(),
-            records: (0, BTreeMap::new()),
+            records: Records::default(),
             claims: BTreeMap::new(),
             waiting: Vec::new(),
             held: |_, _, _| false,
@@ -188,12 +188,12 @@ impl Cluster {
 
     /// Changes the version of the records, as another server does.
     pub fn change_records(&self) {
-        self.state().records.0 += 1;
+        self.state().records.version += 1;
     }
 
     /// The same with a value for one of them, as the table has it.
     pub fn change_record(&self, name: &'static str, stored: &'static str) {
-        self.state().records.1.insert(name.into(), stored.into());
+        self.state().records.values.insert(name.into(), stored.into());
         self.change_records();
     }
 

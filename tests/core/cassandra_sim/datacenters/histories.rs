@@ -76,7 +76,10 @@ impl History {
         for (object, side) in self.objects() {
             self.clients.get(object, side).await;
         }
-        network.repair();
+        // Without a topology, only a repair delivers lost hints.
+        if !self.has_topology {
+            network.repair();
+        }
         join_all(self.buckets.into_iter().zip(mirrors).map(|(bucket, pair)| self.settle(bucket, pair.into()))).await;
     }
 

@@ -100,10 +100,6 @@ impl Link {
     }
 }
 
-fn records(state: &mut State) -> (u64, Vec<(Bytes, Bytes)>) {
-    (state.records.0, state.records.1.clone().into_iter().collect())
-}
-
 impl Database for Link {
     fn read(&self, query: Query, consistency: Consistency, timeout: Duration) -> Answer<'_, Page> {
         let replicas = if consistency == Consistency::All { Replicas::EachQuorum } else { Replicas::AllLocal };
@@ -182,11 +178,11 @@ impl Database for Link {
     }
 
     fn records_version(&self) -> Answer<'_, u64> {
-        self.locally(|state| state.records.0)
+        self.locally(|state| state.records.version)
     }
 
     fn records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
-        self.everywhere(TRANSACTION_TIMEOUT, |state, _| records(state))
+        self.everywhere(TRANSACTION_TIMEOUT, |state, _| state.records.read())
     }
 
     fn put_record<'a>(
@@ -196,17 +192,7 @@ impl Database for Link {
         name: &'a Bytes,
         value: Option<&'a Bytes>,
     ) -> Answer<'a, bool> {
-        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| {
-            if state.records.0 != since {
-                return false;
-            }
-            state.records.0 = version;
-            match value {
-                Some(value) => state.records.1.insert(name.clone(), value.clone()),
-                None => state.records.1.remove(name),
-            };
-            true
-        })
+        self.everywhere(TRANSACTION_TIMEOUT, move |state, _| state.records.put(since, version, name, value))
     }
 }
 
@@ -240,6 +226,6 @@ impl Topology for Link {
     }
 
     fn local_records(&self) -> Answer<'_, (u64, Vec<(Bytes, Bytes)>)> {
-        self.locally(records)
+        self.locally(|state| state.records.read())
     }
 }

@@ -13,7 +13,7 @@ use ombak::store::cassandra::database::{Bookmark, DatabaseError, Mutation, Page,
 use tokio::time::{Instant, sleep};
 
 use crate::cassandra_sim::cluster::key_parts;
-use crate::cassandra_sim::data::{Data, Place, ends};
+use crate::cassandra_sim::data::{Data, Place, Records, ends};
 
 pub type Side = usize;
 pub const EAST: Side = 0;
@@ -71,7 +71,7 @@ impl Replica {
 pub struct State {
     pub replicas: [Replica; 2],
     /// Only transactions across both datacenters change records, bucket types and claims.
-    pub records: (u64, BTreeMap<Bytes, Bytes>),
+    pub records: Records,
     pub bucket_types: BTreeSet<Bytes>,
     /// The holder of each claim, and its expiry time.
     pub claims: HashMap<Bytes, (u128, Instant)>,

@@ -112,14 +112,17 @@ async fn a_rolling_upgrade_recovers_the_writes_of_old_servers_and_invalidates_fe
 
 #[tokio::test(start_paused = true)]
 async fn a_datacenter_that_has_missed_the_journal_compares_all_objects_and_invalidates_feed_tokens() {
-    let ((network, east, west), mut mirror) = (two(&[Maps], true, true).await, Mirror::default());
+    let ((network, east, west), mut mirror) = (two(&[Maps, Siblings], true, true).await, Mirror::default());
     mirror.catch_up(Maps, &west).await.unwrap();
+    add(&east, Siblings, "deleted", 3).await;
+    sleep(CAUGHT_UP_AFTER).await;
     network.partition();
+    delete(&east, Siblings, "deleted").await;
     add(&east, Maps, "e", 1).await;
     add(&west, Maps, "w", 2).await;
     tokio::join!(stop(east), stop(west));
     sleep(MINUTE * 60 * 24 * 8).await;
-    assert_eq!(journal_entries(&network, EAST), 1);
+    assert_eq!(journal_entries(&network, EAST), 5, "three writes and two removed index entries");
     let (east, west) = tokio::join!(start(&network, EAST), start(&network, WEST));
     sleep(NOTICED_AFTER).await;
     assert_eq!(journal_entries(&network, EAST), 0);
@@ -129,6 +132,7 @@ async fn a_datacenter_that_has_missed_the_journal_compares_all_objects_and_inval
     mirror.catch_up(Maps, &west).await.unwrap();
     assert_eq!((mirror.restarts, &mirror.contents), (1, &expected));
     assert_eq!(Maps.snapshot(&east).await.unwrap(), expected);
+    assert_eq!(Siblings.index(&west).await.unwrap(), Contents::new());
 }
 
 #[tokio::test(start_paused = true)]
@@ -353,4 +357,53 @@ async fn an_increment_that_is_concurrent_with_a_replacement_counts_once() {
         let value = &west.get(&path).await.body["value"]["n_counter"];
         assert!(*value == 90 || *value == 91, "{value} after {delay_ms} ms");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn index_entries_of_replaced_values_disappear_after_lost_hints_without_a_repair() {
+    let (network, east, west) = two(&[LastWriteWins], true, false).await;
+    let long_key = "k".repeat(1_500);
+    for key in ["replaced", &long_key] {
+        add(&east, LastWriteWins, key, 1).await;
+    }
+    sleep(CAUGHT_UP_AFTER).await;
+    network.partition();
+    add(&east, LastWriteWins, "replaced", 2).await;
+    delete(&east, LastWriteWins, &long_key).await;
+    network.heal(Hints::LOST);
+    sleep(CAUGHT_UP_AFTER).await;
+    assert_eq!(LastWriteWins.index(&west).await.unwrap(), contents(&[("replaced", &[SHARED_TERM, 2])]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quorum_of_all_needs_the_other_datacenter_with_any_n_val() {
+    let (network, east, _west) = two(&[Siblings], true, false).await;
+    let put = async |n_val, quorum| {
+        let bucket = format!("/types/Siblings/buckets/{n_val}");
+        east.request("PUT", &format!("{bucket}/keys/k?w={quorum}"), None, &json!(1)).await.status
+    };
+    for n_val in 1..=3 {
+        let (path, props) = (format!("/types/Siblings/buckets/{n_val}/props"), json!({"props": {"n_val": n_val}}));
+        assert_eq!((east.request("PUT", &path, None, &props).await.status, put(n_val, "all").await), (204, 204));
+    }
+    network.partition();
+    for n_val in 1..=3 {
+        assert_eq!((put(n_val, "quorum").await, put(n_val, "all").await), (204, 503), "n_val {n_val}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delete_without_a_context_removes_only_writes_that_precede_it() {
+    let (network, east, west) = two(&[Maps], true, false).await;
+    network.partition();
+    add(&east, Maps, "k", 1).await;
+    network.heal(Hints::LOST);
+    add(&east, Maps, "k", 2).await;
+    sleep(Duration::from_millis(LATENCY_MS.end)).await;
+    network.partition();
+    add(&east, Maps, "k", 3).await;
+    delete(&west, Maps, "k").await;
+    network.heal(Hints::LOST);
+    sleep(CAUGHT_UP_AFTER).await;
+    assert_eq!([items(&east, Maps, "k").await, items(&west, Maps, "k").await], [[3].into(), [3].into()]);
 }

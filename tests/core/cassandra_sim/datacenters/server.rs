@@ -106,7 +106,11 @@ impl Server {
         Response {
             status: head.split(' ').nth(1).unwrap().parse().unwrap(),
             etag: headers.find(|(name, _)| name.eq_ignore_ascii_case("etag")).map(|(_, tag)| tag.to_owned()),
-            body: if body.is_empty() { Value::Null } else { serde_json::from_str(body).unwrap() },
+            body: if body.is_empty() || !head.contains("json") {
+                Value::Null
+            } else {
+                serde_json::from_str(body).unwrap()
+            },
         }
     }
 }
