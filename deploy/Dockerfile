@@ -1,6 +1,6 @@
 # Builds the image from source: docker build -f deploy/Dockerfile -t ombak .
 FROM docker.io/library/rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends jq
+RUN apt-get update && apt-get install -y --no-install-recommends jq && rustup component add llvm-tools
 WORKDIR /src
 COPY . .
 RUN deploy/release.sh root

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # release.sh [root] : builds a release for this machine's architecture in target/artifacts: an archive with the static program, a Debian
 # package, an OCI image, an SBOM and their checksums. With `root`, it only puts the files of the image in target/stage, for the Dockerfile.
-# It needs Debian 12 or later with what a build needs, and ca-certificates, git, jq, umoci and xz-utils. It installs cargo-deb and
+# It needs Debian 12 or later with what pgo/build.sh needs, and ca-certificates, git, jq, umoci and xz-utils. It installs cargo-deb and
 # cargo-cyclonedx in target/tools.
 #   STATIC_OMBAK            a static program of this commit, built on this machine, that takes the place of the build
 #   DEBFULLNAME, DEBEMAIL   the maintainer of the package (default: git's user)
@@ -25,9 +25,7 @@ fail() { echo "release.sh: $*" >&2; exit 1; }
 
 build() {
     if [ -z "$program" ]; then
-        # With a target, the flags spare the macros, which cannot be static.
-        OPENSSL_STATIC=1 RUSTFLAGS="-C target-feature=+crt-static" cargo build --locked --profile dist --target "$target"
-        program=${CARGO_TARGET_DIR:-target}/$target/dist/ombak
+        program=$(OPENSSL_STATIC=1 RUSTFLAGS="-C target-feature=+crt-static" deploy/pgo/build.sh)
     fi
     [[ $(readelf --dynamic "$program") != *NEEDED* ]] || fail "$program is not static"
     [ "$("$program" --version)" = "ombak $version" ] || fail "$program is not version $version"
@@ -92,7 +90,7 @@ sbom() {
     # It writes a file beside the manifest of each member of the workspace.
     cargo cyclonedx --quiet --format json --spec-version 1.5 --target "$target" --override-filename release.cdx
     mv release.cdx.json "$stage"
-    rm -f {.ci/api,tests/fuzz}/release.cdx.json
+    rm -f {.ci/api,benches/load,tests/fuzz}/release.cdx.json
     # Cargo does not know these.
     libraries=$(dpkg-query --show --showformat '${source:Package} ${source:Version}\n' libc6-dev libssl-dev)
     jq --arg libraries "$libraries" --arg here "file://$PWD" '

@@ -51,7 +51,7 @@ jobs:
         with:
           cache: nightly
           old-python: true
-      # The step `failover-minio` installs MinIO from conda-forge.
+      # Some steps install MinIO and Valkey from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run nightly
 
@@ -69,6 +69,7 @@ jobs:
       - name: Check that the tag matches the crate's version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: apt-get update && apt-get install -y --no-install-recommends gh jq umoci xz-utils
+      - run: rustup component add llvm-tools
       - name: Build the packages
         run: DEBFULLNAME=$(git log -1 --format=%an) DEBEMAIL=$(git log -1 --format=%ae) deploy/release.sh
       - name: Attach the packages to the release
