@@ -43,11 +43,11 @@ workflow() {
     "$dir/bin/actionlint" .github/workflows/*.yml
 }
 
-# Puts the S3 server MinIO on the PATH.
-install_minio() {
-    local dir=$PWD/target/minio
-    PATH=$dir/bin:$PATH
-    command -v minio >/dev/null || micromamba create -qy -p "$dir" -c conda-forge minio-server
+# Puts a program on the PATH.
+install_from_conda() { # program package
+    local dir=$PWD/target/$1
+    PATH=$PATH:$dir/bin
+    command -v "$1" >/dev/null || micromamba create -qy -p "$dir" -c conda-forge "$2"
 }
 
 new_server() {
@@ -100,7 +100,7 @@ case $1 in
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
     # It runs rustdoc, and fails on its warnings too.
     api)
-        cargo clippy --locked --package ombak-api --examples -- -D warnings
+        cargo clippy --locked --package ombak-api --package ombak-load --examples -- -D warnings
         .ci/api/check.sh ;;
     # `cargo build` would compile the dependencies again, with other features.
     # BUILT names the targets of the steps that follow. Together they use all cores.
@@ -130,7 +130,7 @@ case $1 in
     failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback} ;;
     failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole failover::random_schedules ;;
     failover-minio)
-        install_minio
+        install_from_conda minio minio-server
         OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-3} tests/support/with_minio.sh \
             tests/support/cargo_test.sh --test whole -- failover::{random_schedules,failover_and_failback} ;;
     datacenters) in_datacenters datacenters::partitions_lose_nothing ;;
@@ -169,6 +169,9 @@ case $1 in
         benches/bystander.sh --megabytes 5 --rate 200 --seconds 1 checkpoint paused-sets paused-pbc sweep
         QUERY_SECONDS=0 benches/expiry.sh 1
         benches/compare.sh -p "$OMBAK" -n 1 -s 1 -k 100 put-64 get-64 map-64 fetch-map-64
+        install_from_conda valkey-server valkey-server
+        benches/compare.sh -n 1 -s 1 -k 100 {map,hset,fetch-map,counter,put,get,ping}-64 latency-map
+        TRAINING_KEYS=100 deploy/pgo/train.sh target/training
         benches/chart.py | cmp - docs/reference/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
