@@ -50,6 +50,7 @@ impl Path {
     }
 
     /// The path of a field of the map at this path.
+    #[inline]
     pub fn child(&self, field: FieldName) -> Self {
         match &self.0 {
             None => Self(Some(Arc::new([field]))),
@@ -131,6 +132,13 @@ pub struct CellKey {
 }
 
 impl CellKey {
+    /// The same as `==`, but compares the names last. Most keys in an update differ in their element or kind.
+    #[inline(always)]
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let last_kind = |key: &Self| key.path.fields().last().map(|field| field.kind);
+        self.element == other.element && last_kind(self) == last_kind(other) && self.path == other.path
+    }
+
     /// Whether this is the presence of the root. An object has data type content exactly while it has such a cell.
     pub fn is_root_presence(&self) -> bool {
         self.element == Element::Presence && self.path.fields().is_empty()

@@ -16,10 +16,10 @@ impl LiveCells {
     /// Puts live cells in order.
     pub fn new(mut cells: Vec<Cell>) -> Self {
         let order = |a: &Cell, b: &Cell| a.key.cmp(&b.key).then(a.dot.actor.cmp(&b.dot.actor));
-        if !cells.is_sorted_by(|a, b| order(a, b).is_le()) {
+        if !cells.is_sorted_by(|a, b| order(a, b).is_lt()) {
             cells.sort_by(order);
+            cells.dedup_by(|a, b| a.key == b.key && a.dot.actor == b.dot.actor);
         }
-        cells.dedup_by(|a, b| a.key == b.key && a.dot.actor == b.dot.actor);
         Self(cells)
     }
 
@@ -30,13 +30,11 @@ impl LiveCells {
 
     /// The cells at one key. There is at most one of each actor.
     pub fn at(&self, key: &CellKey) -> &[Cell] {
-        let start = match self.0.len() {
-            // It is quicker to tell keys apart than to order them.
-            ..=FEW_CELLS_MAX => self.0.iter().take_while(|cell| cell.key != *key).count(),
-            _ => self.0.partition_point(|cell| cell.key < *key),
-        };
-        let count = self.0[start..].iter().take_while(|cell| cell.key == *key).count();
-        &self.0[start..start + count]
+        let skipped = if self.0.len() > FEW_CELLS_MAX { self.0.partition_point(|cell| cell.key < *key) } else { 0 };
+        let cells = &self.0[skipped..];
+        let Some(start) = cells.iter().take(FEW_CELLS_MAX).position(|cell| cell.key.is_same(key)) else { return &[] };
+        let others = cells[start + 1..].iter().take_while(|cell| cell.key.is_same(key)).count();
+        &cells[start..=start + others]
     }
 
     /// The plain values of the object.
@@ -76,9 +74,10 @@ pub enum Selection {
 
 impl Selection {
     /// Whether a cell at this key is part of the selection.
+    #[inline]
     pub fn takes(&self, key: &CellKey) -> bool {
         match self {
-            Self::Key(wanted) => wanted == key,
+            Self::Key(wanted) => wanted.is_same(key),
             Self::Subtree(path) => !matches!(key.element, Element::Sibling(_)) && key.path.is_within(path),
             Self::Siblings => matches!(key.element, Element::Sibling(_)),
         }

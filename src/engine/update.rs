@@ -80,7 +80,7 @@ impl Engine {
         if reservation.is_repeated() {
             return update.answer_retry(sink, receipt).await;
         }
-        let context = update.decode_context(context, receipt).await?;
+        let context = if context.is_some() { update.decode_context(context, receipt).await? } else { None };
         let (turn, permit) = update.admit(&operation).await?;
         let _sync_on_return = self.inner.sync_on_write(update.props, guarantees.sync_on_write, receipt);
         // Pinning the large future here avoids moving it.

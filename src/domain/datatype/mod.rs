@@ -185,9 +185,7 @@ impl Operation {
     /// The cells that [`update::resolve`] needs. Adding and enabling needs none, and neither does removing with a
     /// context. The siblings are always among them, because an update replaces tombstones.
     pub fn plan(&self, with_context: bool) -> Vec<Selection> {
-        let mut selections = Vec::with_capacity(4);
-        selections.push(Selection::Siblings);
-        let mut plan = Plan { with_context, selections };
+        let mut plan = Plan { with_context, selections: Vec::with_capacity(4) };
         let root = Path::root();
         match self {
             Self::Counter(_) => plan.see(root, Element::Counter),
@@ -197,7 +195,8 @@ impl Operation {
             Self::Map(operation) => plan.map(&root, operation),
         }
         plan.selections.sort();
-        plan.selections.dedup();
+        plan.selections.dedup_by(|a, b| matches!(a, Selection::Key(key) if b.takes(key)));
+        plan.selections.push(Selection::Siblings);
         plan.selections
     }
 }

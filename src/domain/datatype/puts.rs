@@ -78,10 +78,9 @@ impl Puts {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn position(&self, key: &CellKey) -> Option<usize> {
-        // Elements are quicker to tell apart than paths.
-        self.few.iter().position(|cell| cell.key.element == key.element && cell.key.path == key.path)
+        self.few.iter().position(|cell| cell.key.is_same(key))
     }
 
     fn in_order(&mut self) -> &mut BTreeMap<CellKey, Payload> {

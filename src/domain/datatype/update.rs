@@ -238,6 +238,7 @@ impl Update<'_> {
         self.seen.at(key).iter().filter(|cell| !self.floors.cover(&cell.key, cell.dot))
     }
 
+    #[inline(always)]
     fn put(&mut self, path: &Path, element: Element, payload: Payload) {
         self.puts.insert(CellKey { path: path.clone(), element }, payload);
     }

@@ -96,6 +96,10 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
+        if size <= mimalloc::MI_SMALL_SIZE_MAX && is_natural(size, align) {
+            // SAFETY: the size is within this function's limit.
+            return unsafe { mimalloc::mi_malloc_small(size).cast() };
+        }
         #[cfg(target_os = "linux")]
         if mapped::takes(size, align) {
             return mapped::allocate(size);

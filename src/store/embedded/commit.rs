@@ -394,7 +394,9 @@ impl Commits {
             feeds.entries(name).for_each(|entry| queue.chunks.add(&entry, position, &mut prepared.changes));
             queue.feed_head = position;
         }
-        queue.sweeps.extend(prepared.queued);
+        if !prepared.queued.is_empty() {
+            queue.sweeps.extend(prepared.queued);
+        }
         self.tree.write(&queue.active, prepared.changes, position);
         drop(overtaken);
         let memory_use = self.tree.memory_use(&queue.active);

@@ -414,10 +414,11 @@ fn take_floor(bytes: &mut Bytes, mut before: Option<&mut Before>) -> Option<Floo
 #[inline(always)]
 fn put_path<'a>(out: &mut Vec<u8>, path: &'a Path, before: &mut Written<'a>) {
     let fields = path.fields();
-    let shared = match ptr::eq(fields, before.path) {
-        true => fields.len(),
-        false => fields.iter().zip(before.path).take_while(|(a, b)| a == b).count(),
-    };
+    if ptr::eq(fields, before.path) {
+        put_count(out, fields.len());
+        return put_count(out, 0);
+    }
+    let shared = fields.iter().zip(before.path).take_while(|(a, b)| a.kind == b.kind && a.name == b.name).count();
     put_count(out, shared);
     put_count(out, fields.len() - shared);
     for field in fields.iter().skip(shared) {

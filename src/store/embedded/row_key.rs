@@ -358,14 +358,17 @@ impl<'a> CellKeys<'a> {
     }
 
     fn begin(&mut self, id: RowId, path: &'a Path) {
-        self.buffer.clear();
-        self.buffer.reserve(CELL_KEY_BYTES);
-        self.buffer.extend_from_slice(&table_of(CELLS, id));
+        if self.last.is_none_or(|(last, ..)| last != id) {
+            self.buffer = Vec::with_capacity(CELL_KEY_BYTES);
+            self.buffer.extend_from_slice(&table_of(CELLS, id));
+        }
+        self.buffer.truncate(PREFIX_BYTES);
         put_path(&mut self.buffer, path);
         self.last = Some((id, path, self.buffer.len()));
     }
 
     /// The key of a cell's row.
+    #[inline]
     pub(super) fn row(&mut self, id: RowId, key: &'a CellKey, actor: ActorId) -> Cow<'_, [u8]> {
         let whole = self.whole(id, key, actor);
         if is_cut(whole) { Cow::Owned(RowKey::of(whole.to_vec()).row.into()) } else { Cow::Borrowed(whole) }

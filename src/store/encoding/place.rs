@@ -21,7 +21,7 @@ pub(crate) fn path_bytes(path: &Path) -> usize {
 }
 
 /// Appends a path.
-#[inline]
+#[inline(always)]
 pub(crate) fn put_path(key: &mut Vec<u8>, path: &Path) {
     for field in path.fields() {
         key.push(FIELD);

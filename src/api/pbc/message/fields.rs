@@ -32,7 +32,27 @@ impl<'a> Field<'a> {
                 return Ok(Self { number: u32::from(key >> 3), wire_type, varint: small.into(), bytes });
             }
         }
-        Self::take_any(message)
+        // Most other fields are shorter than 16 KiB.
+        if let [key @ 8..0x80, low @ 0x80..=0xff, high @ ..0x80, ref rest @ ..] = **message
+            && key & 7 == LENGTH_DELIMITED
+            && let Some((bytes, rest)) = rest.split_at_checked(usize::from(high) << 7 | usize::from(low & 0x7f))
+        {
+            *message = rest;
+            return Ok(Self { number: u32::from(key >> 3), wire_type: WireType::LengthDelimited, varint: 0, bytes });
+        }
+        // A copy lets the compiler keep the caller's position in registers.
+        let mut rest = *message;
+        let field = Self::take_any(&mut rest);
+        *message = rest;
+        field
+    }
+
+    /// Like [`take`](Self::take), but also returns the encoded field, including its key.
+    #[inline(always)]
+    pub(super) fn take_with_encoding(message: &mut &'a [u8]) -> Result<(Self, &'a [u8]), DecodeError> {
+        let before = *message;
+        let field = Self::take(message)?;
+        Ok((field, before.get(..before.len() - message.len()).unwrap_or_default()))
     }
 
     #[cold]

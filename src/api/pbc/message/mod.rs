@@ -16,6 +16,7 @@ mod reply;
 mod request;
 pub(crate) mod search;
 pub(crate) mod text;
+mod update;
 pub mod value;
 
 pub use self::client_request::Request;

@@ -6,6 +6,7 @@ use super::code::{Code, Direction};
 use super::error::MessageError;
 use super::generated::*;
 use super::payload::{decode_optional, decode_required};
+use super::update;
 
 /// Every request that the server accepts from a logged-in client, with all of its fields.
 ///
@@ -69,7 +70,11 @@ impl DecodedRequest {
             Code::RpbStartTls => Self::StartTls,
 
             Code::DtFetchReq => Self::DtFetch(decode_required(code, payload)?),
-            Code::DtUpdateReq => Self::DtUpdate(decode_required(code, payload)?),
+            Code::DtUpdateReq => Self::DtUpdate(match update::decode(&payload) {
+                Ok(request) if !payload.is_empty() => request,
+                // The generated decoder names the malformed field.
+                _ => decode_required(code, payload)?,
+            }),
             Code::RpbCounterGetReq => Self::CounterGet(decode_required(code, payload)?),
             Code::RpbCounterUpdateReq => Self::CounterUpdate(decode_required(code, payload)?),
 

@@ -71,20 +71,22 @@ pub(crate) fn cut_contexts(delta: &mut Delta, header: Option<&Header>) {
 /// If the names of fields in all rows together take more bytes than this, the rows are written in bulk.
 const NAMES_BYTES_MAX: usize = 64 * 1024;
 
+/// Inserting a packed row copies all the others, so an object that grows large must be spread before the delta ends.
+const CELLS_PER_SIZE_CHECK: usize = 16;
+
 /// Whether a delta has very many rows, or very long ones because of the fields around them.
 fn is_many(delta: &Delta) -> bool {
-    let of_floor = |floor: &Floor| match &floor.target {
-        FloorTarget::Subtree(path) | FloorTarget::Element(CellKey { path, .. }) => names_bytes(path),
-        FloorTarget::Siblings => 0,
-    };
+    let of_floors = delta.floors.iter().filter_map(|floor| match &floor.target {
+        FloorTarget::Subtree(path) | FloorTarget::Element(CellKey { path, .. }) => Some(path),
+        FloorTarget::Siblings => None,
+    });
     delta.puts.len() + delta.floors.len() > ROWS_ONE_BY_ONE_MAX
-        || delta.puts.iter().map(|cell| names_bytes(&cell.key.path)).sum::<usize>() > NAMES_BYTES_MAX
-        || delta.floors.iter().map(of_floor).sum::<usize>() > NAMES_BYTES_MAX
+        || has_long_names(delta.puts.iter().map(|cell| &cell.key.path))
+        || has_long_names(of_floors)
 }
 
-/// The size of the names in a path, in bytes.
-fn names_bytes(path: &Path) -> usize {
-    path.fields().iter().map(|field| field.name.len()).sum()
+fn has_long_names<'a>(paths: impl Iterator<Item = &'a Path>) -> bool {
+    paths.flat_map(Path::fields).try_fold(NAMES_BYTES_MAX, |left, field| left.checked_sub(field.name.len())).is_none()
 }
 
 impl<'a> ObjectChange<'a> {
@@ -92,6 +94,7 @@ impl<'a> ObjectChange<'a> {
     ///
     /// # Errors
     /// When it cannot be read.
+    #[inline]
     pub(crate) fn begin(
         batch: &'a mut Batch,
         limits: RowLimits,
@@ -125,10 +128,10 @@ impl<'a> ObjectChange<'a> {
             self.header.packed.get_or_insert_default();
         }
         let mut keys = CellKeys::default();
-        for cell in &delta.puts {
-            self.put(cell, &mut keys)?;
-            // This check comes after every cell. Packed rows are written as a whole, which would be slow for very many
-            // or very long cells.
+        for cells in delta.puts.chunks(CELLS_PER_SIZE_CHECK) {
+            for cell in cells {
+                self.put(cell, &mut keys)?;
+            }
             self.spread_when_large()?;
         }
         self.write_index()?;
@@ -149,12 +152,13 @@ impl<'a> ObjectChange<'a> {
     }
 
     /// Puts a packed row, and returns the room for its value. `None` if the object is spread, as it is for a large value.
-    #[inline]
+    #[inline(always)]
     fn put_packed(&mut self, key: &[u8], value_bytes: usize) -> Result<Option<&mut [u8]>, StoreError> {
         if value_bytes > self.limits.packed_size_bytes_max {
             self.spread()?;
         }
-        self.header.packed.as_mut().map(|packed| packed.put(key, value_bytes)).transpose()
+        let Some(packed) = &mut self.header.packed else { return Ok(None) };
+        packed.put(key, value_bytes).map(Some)
     }
 
     fn delete_row(&mut self, key: &[u8]) -> Result<(), StoreError> {
@@ -236,6 +240,7 @@ impl<'a> ObjectChange<'a> {
     }
 
     /// Whether the object already has the cell or a later one of its actor, or has a floor that covers it.
+    #[inline(never)]
     fn is_overtaken(&self, cell: &Cell) -> Result<bool, StoreError> {
         let Cell { key, dot, .. } = cell;
         if let Element::Sibling(_) = key.element {
@@ -253,6 +258,7 @@ impl<'a> ObjectChange<'a> {
         Ok(floors.iter().any(|floor| floor.covers(key, *dot)))
     }
 
+    #[inline(never)]
     fn put_sibling(&mut self, cell: &Cell) -> Result<(), StoreError> {
         let siblings = &mut self.header.siblings;
         siblings.retain(|sibling| sibling.dot != cell.dot);
@@ -282,6 +288,7 @@ impl<'a> ObjectChange<'a> {
     }
 
     /// Removes the cells that a floor covers.
+    #[inline(never)]
     fn raise(&mut self, floor: &Floor) -> Result<(), StoreError> {
         match &floor.target {
             FloorTarget::Siblings => self.end_siblings(|dot| floor.context.covers(dot)),

@@ -4,7 +4,6 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]
 
 use std::cell::OnceCell;
-use std::cmp::Ordering;
 use std::ops::{Bound, ControlFlow};
 
 use bytes::Bytes;
@@ -101,8 +100,8 @@ fn long_length(packed: &[u8]) -> (usize, usize) {
     (length.unwrap_or(usize::MAX), packed.len() - rest.len())
 }
 
-/// The result of a search: the index of a row and the size of its value, or else the index at which to insert it.
-type Found = Result<(usize, usize), usize>;
+/// The result of a search: the index of a row and the offsets of its value, or else the index at which to insert it.
+type Found = Result<(usize, std::ops::Range<usize>), usize>;
 
 impl PackedRows {
     /// The rows that [`encoded`](Self::encoded) has returned.
@@ -134,18 +133,19 @@ impl PackedRows {
         self.index().map(<[_]>::len)
     }
 
+    #[inline]
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Borrowed<'_>>, StoreError> {
-        let Ok((at, value_bytes)) = self.find(Key::of(key))? else { return Ok(None) };
-        let end = self.start(at + 1);
-        Ok(self.bytes().get(end - value_bytes..end).map(|value| self.encoded().part(value)))
+        let Ok((_, value)) = self.find(Key::of(key))? else { return Ok(None) };
+        Ok(self.bytes().get(value).map(|value| self.encoded().part(value)))
     }
 
     /// Puts a row with a value of this size. The caller writes the value into the result.
+    #[inline(always)]
     pub(crate) fn put(&mut self, key: &[u8], value_bytes: usize) -> Result<&mut [u8], StoreError> {
         let key = Key::of(key);
         let end = match self.find(key)? {
             // Most cells are written again with nothing but another time.
-            Ok((at, stored_bytes)) if stored_bytes == value_bytes => self.start(at + 1),
+            Ok((_, stored)) if stored.len() == value_bytes => stored.end,
             Ok((at, _)) => self.splice(at..at + 1, Some((key, value_bytes))),
             Err(at) => self.splice(at..at, Some((key, value_bytes))),
         };
@@ -200,6 +200,7 @@ impl PackedRows {
         }
     }
 
+    #[inline(never)]
     fn make_index(&self) -> Result<&[Entry], StoreError> {
         let bytes = self.bytes();
         let mut index = Vec::with_capacity(FIRST_ENTRIES_MAX.min(1 + bytes.len() / ROW_BYTES));
@@ -221,23 +222,20 @@ impl PackedRows {
     #[inline(always)]
     fn find(&self, key: Key<'_>) -> Result<Found, StoreError> {
         let (index, bytes, head) = (self.index()?, self.bytes(), key.head());
-        let (mut from, mut to) = (0_usize, index.len());
-        let mut at = from.midpoint(to);
-        while let Some(entry) = index.get(at).filter(|_| from < to) {
-            let mut order = entry.head.cmp(&head);
-            if order.is_eq() {
+        let (mut from, mut candidates) = (0, index);
+        while let (before, [entry, after @ ..]) = candidates.split_at(candidates.len() / 2) {
+            let mut is_after = entry.head < head;
+            if entry.head == head {
                 let Some((other, rest)) = bytes.get(entry.start..).and_then(take_key) else { return Err(DAMAGED) };
-                order = other.suffix.cmp(key.suffix);
+                let order = other.suffix.cmp(key.suffix);
                 if order.is_eq() {
-                    return take_part(rest).map(|(value, _)| Ok((at, value.len()))).ok_or(DAMAGED);
+                    let Some((value, rest)) = take_part(rest) else { return Err(DAMAGED) };
+                    let end = bytes.len() - rest.len();
+                    return Ok(Ok((from + before.len(), end - value.len()..end)));
                 }
+                is_after = order.is_lt();
             }
-            if order == Ordering::Less {
-                from = at + 1
-            } else {
-                to = at
-            }
-            at = from.midpoint(to);
+            (from, candidates) = if is_after { (from + before.len() + 1, after) } else { (from, before) };
         }
         Ok(Err(from))
     }
@@ -245,6 +243,7 @@ impl PackedRows {
     /// Replaces the rows at some indexes by at most one other, with a value of so many zeros. Returns the offset of the
     /// next row.
     #[expect(clippy::indexing_slicing, reason = "the offsets are those of the rows")]
+    #[inline(never)]
     fn splice(&mut self, replaced: std::ops::Range<usize>, row: Option<(Key<'_>, usize)>) -> usize {
         let part_bytes = |length: usize| length_delimiter_len(length) + length;
         let (start, end) = (self.start(replaced.start), self.start(replaced.end));

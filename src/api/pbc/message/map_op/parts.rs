@@ -2,7 +2,7 @@
 //! and `MapUpdate`, which are slower.
 
 use bytes::Bytes;
-use prost::{DecodeError, Message};
+use prost::DecodeError;
 
 use super::wire::MapOp;
 use crate::api::pbc::message::fields::for_each;
@@ -54,10 +54,38 @@ impl<'a> UpdateParts<'a> {
             3 => merge_set(self.adds_and_removes.get_or_insert_default(), element, field.bytes()?),
             4 => field.bytes().map(|value| self.register = Some(value)),
             5 => field.varint().map(|number| self.flag = Some(number as i32)),
-            6 => self.map_op.get_or_insert_default().merge(element.slice_ref(field.bytes()?)),
+            6 => self.map_op.get_or_insert_default().merge_part(element, field.bytes()?),
             _ => Ok(()),
         })
     }
+}
+
+impl MapOp {
+    /// Adds the elements of `message`, which is a part of `frame`.
+    pub(in crate::api::pbc::message) fn merge_part(
+        &mut self,
+        frame: &Bytes,
+        message: &[u8],
+    ) -> Result<(), DecodeError> {
+        for_each(message, |field| {
+            let elements = match field.number {
+                1 => &mut self.first,
+                2 => &mut self.second,
+                3 => &mut self.third,
+                _ => return Ok(()),
+            };
+            field.bytes().map(|element| push(elements, frame.slice_ref(element)))
+        })
+    }
+}
+
+/// Allocating the first block directly takes half the instructions of growing an empty vector.
+#[inline(always)]
+fn push(list: &mut Vec<Bytes>, item: Bytes) {
+    if list.capacity() == 0 {
+        *list = Vec::with_capacity(4);
+    }
+    list.push(item);
 }
 
 fn merge_counter(increment: &mut Option<i64>, message: &[u8]) -> Result<(), DecodeError> {
@@ -73,8 +101,8 @@ fn merge_set(
     message: &[u8],
 ) -> Result<(), DecodeError> {
     for_each(message, |field| match field.number {
-        1 => field.bytes().map(|member| adds.push(element.slice_ref(member))),
-        2 => field.bytes().map(|member| removes.push(element.slice_ref(member))),
+        1 => field.bytes().map(|member| push(adds, element.slice_ref(member))),
+        2 => field.bytes().map(|member| push(removes, element.slice_ref(member))),
         _ => Ok(()),
     })
 }
@@ -83,6 +111,7 @@ fn merge_set(
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use prost::Message;
     use prost::encoding::{WireType, encode_key, encode_varint};
 
     use super::*;

@@ -26,7 +26,8 @@ impl Reader {
         if depth > self.depth_max {
             return Err(MapOpError::TooDeep { depth_max: self.depth_max });
         }
-        let mut operation = MapOperation::default();
+        let updates = Vec::with_capacity(map_op.second.len() + map_op.third.len());
+        let mut operation = MapOperation { updates, ..MapOperation::default() };
         for element in &map_op.first {
             let field = FieldParts::decode(element).map_err(|error| named::<MapField>(element, error))?;
             operation.adds.push(field_name(element, field)?);
@@ -64,6 +65,7 @@ impl Reader {
     }
 
     /// Parses the update of a field. Like Riak, it ignores operations for other types than the field's.
+    #[inline(always)]
     fn update(
         &mut self,
         element: &Bytes,
