@@ -8,6 +8,7 @@
 #   -K KEYS      a different number for the second server. Each turn then waits until both servers are idle
 #   -d DIR       a directory on the disk to use (default: target)
 #   -p PROGRAM   another Ombak binary, which replaces Valkey
+#   -c           also counts system calls and context switches, which slows both servers. It needs perf, and usually root
 #   -l           lists the cases. CASE is a name, or a pattern such as 'counter-*' (default: all)
 # OMBAK names the program; by default, the script builds target/release/ombak. It needs Linux, and valkey-server or
 # redis-server on the PATH.
@@ -22,8 +23,8 @@ usage() { sed -n '2,/^set/s/^# //p' "$0"; exit "$1"; }
 # A throughput case is named WORKLOAD-CONNECTIONS. `hset` compares a map update with a single HSET.
 all_cases=({map,hset,fetch-map,counter,put}-64{,-pipelined} {get,ping}-64 {map,counter,put}-256 latency-{map,fetch-map}
     p99-over-fsync writes-per-fsync)
-rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other=''
-while getopts n:s:k:K:d:p:lh option; do
+rounds=5 seconds=3 own_keys=10000 other_keys='' dir=$root/target other='' events=''
+while getopts n:s:k:K:d:p:clh option; do
     case $option in
         n) rounds=$OPTARG ;;
         s) seconds=$OPTARG ;;
@@ -31,6 +32,7 @@ while getopts n:s:k:K:d:p:lh option; do
         K) other_keys=$OPTARG ;;
         d) dir=$OPTARG ;;
         p) other=$OPTARG ;;
+        c) need_tools perf; events=raw_syscalls:sys_enter,syscalls:sys_enter_epoll_wait,syscalls:sys_enter_futex,context-switches ;;
         l) printf '%s\n' "${all_cases[@]}"; exit ;;
         h) usage 0 ;;
         *) usage 2 >&2 ;;
@@ -81,9 +83,11 @@ start_valkey() {
 
 # Sets requests, rate, p50, p99, p999 and cpu_us, which is the server's CPU time per request.
 load() { # server workload connections mode...
-    local ticks
+    local ticks counter=()
+    [ -z "$events" ] || counter=(perf stat -x , -o "$work/events" -e "$events" -p "${pid[$1]}" --)
     ticks=$(cpu_ticks "${pid[$1]}")
-    "$root/target/load/release/examples/load" "${protocol[$1]}" "127.0.0.1:${port[$1]}" "$2" "${keys[$1]}" "${@:3}" >"$work/run"
+    "${counter[@]}" "$root/target/load/release/examples/load" "${protocol[$1]}" "127.0.0.1:${port[$1]}" \
+        "$2" "${keys[$1]}" "${@:3}" >"$work/run"
     read -r requests rate p50 p99 p999 <"$work/run"
     cpu_us=$(ratio $((($(cpu_ticks "${pid[$1]}") - ticks) * 1000000 / $(getconf CLK_TCK))) "$requests")
     [ -z "$other_keys" ] || wait_until_idle "${pid[$1]}" 600
@@ -101,6 +105,9 @@ throughput() { # workload connections pipeline
         rates[$server]=$rate
         record "$server, requests/s" "$rate"
         record "$server, CPU us/request" "$cpu_us"
+        [ -z "$events" ] || grep '^[0-9]' "$work/events" | while IFS=, read -r count _ event _; do
+            record "$server, ${event#*:}/request" "$(ratio "$count" "$requests")"
+        done
     done
     record "ombak / $rival" "$(ratio "${rates[ombak]}" "${rates[$rival]}")"
 }
@@ -166,14 +173,14 @@ for round in $(seq "$rounds"); do
     echo "round $round is done" >&2
 done
 
-printf '%-50s %10s %10s %10s\n' '' min median max
+printf '%-60s %10s %10s %10s\n' '' min median max
 awk -F'\t' '!seen[$1]++ { print $1 }' "$work/results" | while read -r row; do
     awk -F'\t' -v row="$row" '$1 == row { print $2 }' "$work/results" | sort -g | awk -v row="$row" '
         { value[NR] = $1 }
         END {
             median = (value[int((NR + 1) / 2)] + value[int(NR / 2) + 1]) / 2
             format = median < 100 ? " %10.2f" : " %10.0f"
-            printf "%-50s" format format format "\n", row, value[1], median, value[NR]
+            printf "%-60s" format format format "\n", row, value[1], median, value[NR]
         }'
 done
 for server in ombak "$rival"; do

@@ -6,9 +6,10 @@
 #   CASES   workloads of `ombak bench`; a number after a colon is that of the members (default: get put counter map fetch-map fetch-map:200)
 #           `map-plain` and `map-keyed` are the same updates of maps through `ombak pbc call`, without and with idempotency keys
 #           `map-conditional` is `map-plain` with a condition on the counter
+#   PIPELINE   requests in flight, for the workloads of `ombak bench` (default: 1)
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-[ $# -gt 0 ] || { sed -n 2,8p "$0" >&2; exit 2; }
+[ $# -gt 0 ] || { sed -n 2,9p "$0" >&2; exit 2; }
 # shellcheck source=../tests/support/server.sh
 . "$root/tests/support/server.sh"
 need_program
@@ -36,7 +37,7 @@ updates() { # WORKLOAD FIRST LAST
 measure() { # DIR WORKLOAD [MEMBERS]
     local counts requests keys=1000 reads=$2
     [ -z "${3:-}" ] || keys=$((10000 / $3 + 1))
-    local bench=("$client" bench --host "127.0.0.1:$PORT" --connections 1 --keys "$keys" ${3:+--members "$3"} --warm-up-ms 0 --json)
+    local bench=("$client" bench --host "127.0.0.1:$PORT" --connections 1 --pipeline "${PIPELINE:-1}" --keys "$keys" ${3:+--members "$3"} --warm-up-ms 0 --json)
     # These workloads store their objects first. So an update finds all members there.
     case $2 in map | set) reads=fetch-$2 ;; esac
     if [[ $2 = map-* ]]; then

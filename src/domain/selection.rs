@@ -29,6 +29,7 @@ impl LiveCells {
     }
 
     /// The cells at one key. There is at most one of each actor.
+    #[inline]
     pub fn at(&self, key: &CellKey) -> &[Cell] {
         let skipped = if self.0.len() > FEW_CELLS_MAX { self.0.partition_point(|cell| cell.key < *key) } else { 0 };
         let cells = &self.0[skipped..];

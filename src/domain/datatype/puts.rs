@@ -14,7 +14,15 @@ const MANY_MEMBERS_MIN: usize = 1024;
 pub(super) struct Puts {
     dot: Dot,
     few: Vec<Cell>,
+    /// A Bloom filter of the inserted keys. Most keys are new, and need no search.
+    filter: u64,
     in_order: BTreeMap<CellKey, Payload>,
+}
+
+#[inline(always)]
+fn filter_bit(key: &CellKey) -> u64 {
+    let of_field = key.path.fields().last().map_or(0, |field| 5 * field.name.len() + field.kind as usize);
+    1 << ((2 * of_field + usize::from(matches!(key.element, Element::Presence))) % 64)
 }
 
 impl Puts {
@@ -22,7 +30,7 @@ impl Puts {
     pub(super) fn new(dot: Dot, expected: usize) -> Self {
         let mut few = Vec::with_capacity(FEW_MAX.min(1 + expected));
         few.push(Cell { key: CellKey { path: Path::root(), element: Element::Presence }, dot, payload: Payload::Mark });
-        Self { dot, few, in_order: BTreeMap::new() }
+        Self { dot, filter: filter_bit(&few[0].key), few, in_order: BTreeMap::new() }
     }
 
     pub(super) fn get(&self, key: &CellKey) -> Option<&Payload> {
@@ -31,7 +39,9 @@ impl Puts {
 
     #[inline(always)]
     pub(super) fn insert(&mut self, key: CellKey, payload: Payload) {
-        match self.position(&key) {
+        let position = self.position(&key);
+        self.filter |= filter_bit(&key);
+        match position {
             Some(at) => self.few[at].payload = payload,
             None if (1..FEW_MAX).contains(&self.few.len()) => self.few.push(Cell { key, dot: self.dot, payload }),
             None => self.insert_in_order(key, payload),
@@ -70,7 +80,7 @@ impl Puts {
 
     /// All cells. The presence of the root is the first.
     pub(super) fn into_cells(self) -> Vec<Cell> {
-        let Self { dot, few, in_order } = self;
+        let Self { dot, few, in_order, .. } = self;
         if in_order.is_empty() {
             few
         } else {
@@ -80,6 +90,9 @@ impl Puts {
 
     #[inline(always)]
     fn position(&self, key: &CellKey) -> Option<usize> {
+        if self.filter & filter_bit(key) == 0 {
+            return None;
+        }
         self.few.iter().position(|cell| cell.key.is_same(key))
     }
 

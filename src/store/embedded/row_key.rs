@@ -357,6 +357,7 @@ impl<'a> CellKeys<'a> {
         &self.buffer
     }
 
+    #[inline(always)]
     fn begin(&mut self, id: RowId, path: &'a Path) {
         if self.last.is_none_or(|(last, ..)| last != id) {
             self.buffer = Vec::with_capacity(CELL_KEY_BYTES);

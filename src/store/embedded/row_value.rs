@@ -25,6 +25,7 @@ const VERSION_WITH_KEY: u8 = 2;
 const VERSION_LACKING: u8 = 3;
 
 /// Begins a value with its version, and with the whole key if it was cut.
+#[inline]
 pub(super) fn begin(key: Option<&RowKey>, reserve: usize) -> Vec<u8> {
     let whole = key.and_then(|key| key.whole.as_ref());
     let mut out = Vec::with_capacity(1 + reserve + whole.map_or(0, |whole| 4 + whole.len()));
@@ -54,6 +55,7 @@ pub(super) fn open(row: &Bytes, value: Bytes) -> Result<(Bytes, Bytes), StoreErr
 ///
 /// # Errors
 /// The same as those of [`open`].
+#[inline]
 pub(super) fn content(mut value: Bytes) -> Result<Bytes, StoreError> {
     value.advance(value.len() - split(&value)?.1.len());
     Ok(value)

@@ -194,7 +194,7 @@ impl ValueEncoder {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes(&mut self, number: u32, value: &[u8]) -> Result<(), ValueTooLarge> {
         self.begin(number);
         self.varint(value.len());

@@ -3,10 +3,10 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
+use std::{io, mem};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
@@ -32,10 +32,15 @@ const KEPT_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Pipeline {
     /// Replies that wait for the disk, or follow such a reply, in order.
     held: VecDeque<Held>,
-    /// The bytes that may be written: large parts, and the collected small ones after them.
-    ready: VecDeque<(Bytes, Reservation)>,
+    ready: Ready,
+}
+
+/// The bytes that may be written: large parts, and the collected small ones after them.
+#[derive(Default)]
+struct Ready {
+    large: VecDeque<(Bytes, Reservation)>,
     gathered: BytesMut,
-    ready_bytes: usize,
+    size_bytes: usize,
 }
 
 struct Held {
@@ -58,6 +63,7 @@ pub(super) struct ReplyFrame {
 }
 
 impl ReplyFrame {
+    #[inline]
     pub(super) fn new(reply: &Reply) -> io::Result<Self> {
         let parts = reply.encode_parts();
         let header = frame::header(reply.code().number(), parts.iter().map(Bytes::len).sum());
@@ -86,11 +92,30 @@ impl ReplyFrame {
     }
 }
 
+impl Ready {
+    fn add(&mut self, frame: &mut ReplyFrame) {
+        self.size_bytes += frame.size_bytes();
+        self.gathered.extend_from_slice(&frame.header);
+        for part in frame.parts.iter_mut().filter(|part| !part.is_empty()) {
+            if part.len() <= GATHERED_BYTES_MAX {
+                self.gathered.extend_from_slice(part);
+                continue;
+            }
+            if !self.gathered.is_empty() {
+                self.large.push_back((self.gathered.split().freeze(), Reservation::default()));
+            }
+            // The value is the last part, and it has the frame's memory.
+            self.large.push_back((mem::take(part), mem::take(&mut frame.memory)));
+        }
+    }
+}
+
 impl Pipeline {
     /// Adds the reply to the next request.
+    #[inline(always)]
     pub(super) fn push(&mut self, mut frame: ReplyFrame, receipt: Receipt, request: Share) {
         if self.held.is_empty() && receipt.is_durable() {
-            self.make_ready(frame);
+            self.ready.add(&mut frame);
         } else {
             if let Some(answered) = &mut frame.answered {
                 answered.wait();
@@ -101,7 +126,7 @@ impl Pipeline {
 
     /// Whether all replies have been written.
     pub(super) fn is_empty(&self) -> bool {
-        self.held.is_empty() && self.ready_bytes == 0
+        self.held.is_empty() && self.ready.size_bytes == 0
     }
 
     /// The number of replies that may not be written yet.
@@ -111,18 +136,22 @@ impl Pipeline {
 
     /// Whether there are enough bytes for a system call.
     pub(super) fn is_worth_writing(&self) -> bool {
-        self.ready_bytes >= GATHERED_BYTES_MAX
+        self.ready.size_bytes >= GATHERED_BYTES_MAX
     }
 
     /// Releases the replies whose writes are durable by now.
     fn release(&mut self) {
         // All of them may leave at the same time.
-        let mut now = None;
-        while let Some(mut held) = self.held.pop_front_if(|held| held.receipt.is_durable()) {
+        let (mut now, mut released) = (None, 0);
+        for held in self.held.iter_mut().take_while(|held| held.receipt.is_durable()) {
             if let Some(answered) = held.frame.answered.take() {
                 answered.leave(*now.get_or_insert_with(Instant::now));
             }
-            self.make_ready(held.frame);
+            self.ready.add(&mut held.frame);
+            released += 1;
+        }
+        if released > 0 {
+            self.held.drain(..released);
         }
     }
 
@@ -134,27 +163,10 @@ impl Pipeline {
             if let Some(mut held) = self.held.pop_front() {
                 held.frame.trace.fail(|| refusal.error_text().unwrap_or_default());
             }
-            self.make_ready(ReplyFrame::new(&refusal)?);
+            self.ready.add(&mut ReplyFrame::new(&refusal)?);
         }
         self.release();
         Ok(())
-    }
-
-    fn make_ready(&mut self, frame: ReplyFrame) {
-        self.ready_bytes += frame.size_bytes();
-        self.gathered.extend_from_slice(&frame.header);
-        let mut memory = frame.memory;
-        for part in frame.parts {
-            if part.len() <= GATHERED_BYTES_MAX {
-                self.gathered.extend_from_slice(&part);
-                continue;
-            }
-            if !self.gathered.is_empty() {
-                self.ready.push_back((self.gathered.split().freeze(), Reservation::default()));
-            }
-            // The value is the last part, and it has the frame's memory.
-            self.ready.push_back((part, std::mem::take(&mut memory)));
-        }
     }
 
     /// Writes all replies that may be written. This is cancellation safe.
@@ -163,7 +175,7 @@ impl Pipeline {
     /// When the client accepts no bytes for as long as `patience`.
     pub(super) async fn write(&mut self, writer: &mut (impl AsyncWrite + Unpin), patience: Duration) -> io::Result<()> {
         self.release();
-        while self.ready_bytes > 0 {
+        while self.ready.size_bytes > 0 {
             let written = poll_fn(|context| Poll::Ready(self.poll_write(writer, context))).await;
             let count = match written {
                 Poll::Ready(written) => written?,
@@ -179,23 +191,23 @@ impl Pipeline {
 
     /// Tries to write the next bytes. Returns how many were written.
     fn poll_write(&self, writer: &mut (impl AsyncWrite + Unpin), context: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let next = self.ready.front().map_or(&self.gathered[..], |(part, _)| part);
+        let next = self.ready.large.front().map_or(&self.ready.gathered[..], |(part, _)| part);
         Pin::new(writer).poll_write(context, next)
     }
 
     /// Removes the bytes that were written.
     fn take_out(&mut self, count: usize) {
         Door::Pbc.note_sent(count);
-        self.ready_bytes -= count;
-        if let Some((part, _)) = self.ready.front_mut() {
+        self.ready.size_bytes -= count;
+        if let Some((part, _)) = self.ready.large.front_mut() {
             part.advance(count);
-            self.ready.pop_front_if(|(part, _)| part.is_empty());
-        } else if count < self.gathered.len() {
-            self.gathered.advance(count);
+            self.ready.large.pop_front_if(|(part, _)| part.is_empty());
+        } else if count < self.ready.gathered.len() {
+            self.ready.gathered.advance(count);
         } else {
-            self.gathered.clear();
-            if self.gathered.capacity() > KEPT_BYTES_MAX {
-                self.gathered = BytesMut::new();
+            self.ready.gathered.clear();
+            if self.ready.gathered.capacity() > KEPT_BYTES_MAX {
+                self.ready.gathered = BytesMut::new();
             }
         }
     }
@@ -219,12 +231,12 @@ impl Pipeline {
 
     /// Frees buffers above this size. This must only be called when no reply waits.
     pub(super) fn shrink(&mut self, kept_bytes_max: usize) {
-        self.ready = VecDeque::new();
+        self.ready.large = VecDeque::new();
         if self.held.capacity() * size_of::<Held>() > kept_bytes_max {
             self.held = VecDeque::new();
         }
-        if self.gathered.capacity() > kept_bytes_max {
-            self.gathered = BytesMut::new();
+        if self.ready.gathered.capacity() > kept_bytes_max {
+            self.ready.gathered = BytesMut::new();
         }
     }
 }

@@ -88,13 +88,17 @@ impl CellRows {
             } else if let Some(row) = self.ahead.take() {
                 self.open(row)?;
             } else {
-                let flow = self.source.visit(&mut self.gate, |key, value| {
-                    if key.len() > SUFFIX_BYTES_MAX {
-                        self.ahead = Some((key.to_bytes(), value.to_bytes()));
-                        return Ok(ControlFlow::Break(()));
-                    }
-                    visit(key, value.part(row_value::split(value.bytes())?.1))
-                })?;
+                let flow = self.source.visit(
+                    &mut self.gate,
+                    #[inline(always)]
+                    |key, value| {
+                        if key.len() > SUFFIX_BYTES_MAX {
+                            self.ahead = Some((key.to_bytes(), value.to_bytes()));
+                            return Ok(ControlFlow::Break(()));
+                        }
+                        visit(key, value.part(row_value::split(value.bytes())?.1))
+                    },
+                )?;
                 if self.ahead.is_none() {
                     return Ok(flow);
                 }

@@ -169,6 +169,7 @@ impl Header {
     ///
     /// # Errors
     /// When the value is damaged.
+    #[inline]
     pub(crate) fn of_row(value: &Bytes) -> Result<Self, StoreError> {
         Self::decode_part(value, row_value::split(value)?.1)
     }
@@ -183,6 +184,7 @@ impl Header {
         Ok(header)
     }
 
+    #[inline(always)]
     fn decode_part(whole: &Bytes, part: &[u8]) -> Result<Self, StoreError> {
         let Some((mut header, packed)) = Self::try_decode(part) else {
             return Err(StoreError::Damaged { what: "object header" });

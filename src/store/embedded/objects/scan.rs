@@ -249,16 +249,19 @@ impl CellPages for LivePages {
     ) -> StoreFuture<'a, Result<bool, Full>> {
         let (mut folded, mut page) = (Ok(()), self.begin_page());
         let LiveScan { rows, filter } = &mut self.scan;
-        let visited = rows.visit(|key, value| {
-            folded = match filter.plain_member(key.bytes(), &value) {
-                Some(member) => folder.push_member(&filter.at, member),
-                None => match filter.fold(key, value, folder)? {
-                    Some(folded) => folded,
-                    None => return Ok(ControlFlow::Continue(())),
-                },
-            };
-            Ok(if folded.is_ok() { page.add(key.len() + value.len()) } else { ControlFlow::Break(()) })
-        });
+        let visited = rows.visit(
+            #[inline(always)]
+            |key, value| {
+                folded = match filter.plain_member(key.bytes(), &value) {
+                    Some(member) => folder.push_member(&filter.at, member),
+                    None => match filter.fold(key, value, folder)? {
+                        Some(folded) => folded,
+                        None => return Ok(ControlFlow::Continue(())),
+                    },
+                };
+                Ok(if folded.is_ok() { page.add(key.len() + value.len()) } else { ControlFlow::Break(()) })
+            },
+        );
         Box::pin(ready(visited.map(|flow| folded.map(|()| flow.is_break()))))
     }
 

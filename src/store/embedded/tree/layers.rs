@@ -105,7 +105,7 @@ pub(super) fn write_rows(
         counters.note_bulk(&bulk.counts);
         active.link(bulk, sequence, position);
     }
-    for (key, value) in rows.into_iter().chain(last) {
+    let write = |(key, value): (Bytes, Option<Bytes>)| {
         match &value {
             Some(value) => {
                 counters.note_put(key.len() + value.len());
@@ -114,7 +114,11 @@ pub(super) fn write_rows(
             None => counters.note_deleted(),
         }
         active.write(key, value, sequence, position);
+    };
+    if !rows.is_empty() {
+        rows.into_iter().for_each(write);
     }
+    last.into_iter().for_each(write);
 }
 
 /// The rows as of one sequence number.

@@ -166,8 +166,8 @@ impl Memtable {
         &self.by_key[(hash >> 32) as usize % PARTS]
     }
 
-    fn row(&self, hash: u64, key: &[u8]) -> Option<Arc<Row>> {
-        self.part(hash).read().unwrap_or_else(PoisonError::into_inner).find(hash, |row| row.key == key).cloned()
+    fn with_row<T>(&self, hash: u64, key: &[u8], read: impl FnOnce(&Arc<Row>) -> T) -> Option<T> {
+        self.part(hash).read().unwrap_or_else(PoisonError::into_inner).find(hash, |row| row.key == key).map(read)
     }
 
     /// Puts or deletes a row. Sequence numbers and positions must never decrease.
@@ -179,7 +179,7 @@ impl Memtable {
         let version = Version { sequence, position, value };
         let version_bytes = version.size_bytes();
         let hash = self.hasher.hash_one(&key[..]);
-        match self.row(hash, &key) {
+        match self.with_row(hash, &key, Arc::clone) {
             Some(row) => {
                 row.write(version);
                 self.grow(version_bytes);
@@ -256,7 +256,7 @@ impl Memtable {
 
     /// The version of a row as of a sequence number, if this memtable has one.
     pub(crate) fn get(&self, key: &[u8], sequence: SequenceNumber) -> Option<Version> {
-        let version = self.row(self.hasher.hash_one(key), key).and_then(|row| row.at(sequence));
+        let version = self.with_row(self.hasher.hash_one(key), key, |row| row.at(sequence)).flatten();
         let newer = self.visit_bulks(sequence, |linked| {
             if version.as_ref().is_some_and(|version| version.sequence >= linked.sequence) {
                 return ControlFlow::Break(None);
@@ -271,7 +271,7 @@ impl Memtable {
 
     /// Whether a row was written after a sequence number.
     pub(crate) fn is_written_since(&self, key: &[u8], sequence: SequenceNumber) -> bool {
-        if self.row(self.hasher.hash_one(key), key).is_some_and(|row| row.last_written() > sequence) {
+        if self.with_row(self.hasher.hash_one(key), key, |row| row.last_written()) > Some(sequence) {
             return true;
         }
         let in_bulk = self.visit_bulks(SequenceNumber(u64::MAX), |linked| match linked.sequence > sequence {

@@ -48,15 +48,19 @@ impl<'a> UpdateParts<'a> {
     /// Adds the fields of an element. As always in protobuf, a nested message that comes twice is merged.
     #[inline]
     pub(super) fn merge(&mut self, element: &'a Bytes) -> Result<(), DecodeError> {
-        for_each(element, |field| match field.number {
-            1 => self.field.get_or_insert_default().merge(field.bytes()?),
-            2 => merge_counter(self.increment.get_or_insert_default(), field.bytes()?),
-            3 => merge_set(self.adds_and_removes.get_or_insert_default(), element, field.bytes()?),
-            4 => field.bytes().map(|value| self.register = Some(value)),
-            5 => field.varint().map(|number| self.flag = Some(number as i32)),
-            6 => self.map_op.get_or_insert_default().merge_part(element, field.bytes()?),
-            _ => Ok(()),
-        })
+        for_each(
+            element,
+            #[inline(always)]
+            |field| match field.number {
+                1 => self.field.get_or_insert_default().merge(field.bytes()?),
+                2 => merge_counter(self.increment.get_or_insert_default(), field.bytes()?),
+                3 => merge_set(self.adds_and_removes.get_or_insert_default(), element, field.bytes()?),
+                4 => field.bytes().map(|value| self.register = Some(value)),
+                5 => field.varint().map(|number| self.flag = Some(number as i32)),
+                6 => self.map_op.get_or_insert_default().merge_part(element, field.bytes()?),
+                _ => Ok(()),
+            },
+        )
     }
 }
 

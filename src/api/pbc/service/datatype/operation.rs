@@ -16,6 +16,7 @@ pub(super) struct LayoutHints {
 }
 
 /// If the message contains several operations, the first one in this order is used, as in Riak.
+#[inline(always)]
 pub(super) fn operation(
     service: &Service,
     state: &mut ClientState,
