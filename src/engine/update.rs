@@ -87,7 +87,7 @@ impl Engine {
         if reservation.is_repeated() {
             return update.answer_retry(sink, receipt).await;
         }
-        let context = update.decode_context(context, receipt).await?;
+        let context = if context.is_some() { update.decode_context(context, receipt).await? } else { None };
         if guarantees.replaces_value {
             Box::pin(update.prepare_edit()).await?;
         }
