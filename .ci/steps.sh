@@ -94,8 +94,8 @@ case $1 in
         echo 'skipped: the advisories, which need GitHub: .ci/run advisories' ;;
     advisories) .ci/deny.sh advisories ;;
     clippy)
-        # The tests that need a cluster, etcd or minutes are not among all targets.
-        cargo clippy --locked --all-targets --test '*' -- -D warnings
+        # --all-targets would override --test, and omit the tests that need a cluster, etcd or minutes.
+        cargo clippy --locked --lib --bins --examples --benches --test '*' -- -D warnings
         (cd tests/group/porcupine; go vet .; [ -z "$(gofmt -l .)" ]) ;;
     without-features) cargo clippy --locked --no-default-features -- -D warnings ;;
     # It runs rustdoc, and fails on its warnings too.

@@ -120,6 +120,7 @@ fn feeds_watches_and_search_see_only_the_changed_objects() {
 }
 
 #[test]
+#[cfg(debug_assertions)]
 fn a_crash_inside_a_large_object_is_repaired_from_a_later_base() {
     let site = Site::in_directory();
     let (primary, mut random) = start(&site, KEEPING);

@@ -21,10 +21,6 @@ pub fn write(server: &Server, name: &str, value: &str) {
     server.connect().ask(&update("maps", name, map(&[], &[in_register("r", value)])));
 }
 
-pub fn now(server: &Server) -> String {
-    Client::patient(server).get(&format!("{FEED}?since=now"))["next"].as_str().unwrap().to_owned()
-}
-
 pub fn status(server: &Server, token: &str) -> u16 {
     Client::of(server).text("GET", &format!("{FEED}?since={token}"), "").0
 }

@@ -10,7 +10,7 @@ use std::process::Stdio;
 use serde_json::{Value as Json, json};
 
 pub use self::any_store::retain;
-use self::any_store::{FEED, HOUR, Mirror, now, status, write};
+use self::any_store::{FEED, HOUR, Mirror, status, write};
 use crate::archives::{stop, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
 use crate::support::{PATIENCE, Server, many_sockets, ombak, reserved_address, text, wait_until};
@@ -18,6 +18,10 @@ use crate::v1::{Client, key};
 
 fn metric(server: &Server, name: &str) -> Option<f64> {
     serde_json::from_str::<Json>(&server.printed(&["status", "--json"])).unwrap()["metrics"][name].as_f64()
+}
+
+fn now(server: &Server) -> String {
+    Client::patient(server).get(&format!("{FEED}?since=now"))["next"].as_str().unwrap().to_owned()
 }
 
 #[test]

@@ -110,7 +110,7 @@ impl Cluster {
             return;
         }
         trace(format!("start node {index}"));
-        node.has_standby_key |= !is_primary && !(node.program.is_legacy && node.data_dir.exists());
+        node.has_standby_key |= !(is_primary || (node.program.is_legacy && node.data_dir.exists()));
         let mut env = [&[("OMBAK_ARCHIVE_URL", &self.archive.url[..])], extra].concat();
         if node.has_standby_key {
             env.push(("OMBAK_STANDBY_OF_ARCHIVE", &self.archive.url));

@@ -24,10 +24,6 @@ pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     // An import may read the keys that are there, and the monitor would show that.
     let key = format!("{value:016x}");
     let arguments = ["monitor", "--bucket", &format!("maps/{bucket}"), "--prefix", &key, "--count", "1"];
-    let mut monitor = place.command(&arguments).spawn().unwrap();
-    BufReader::new(monitor.stderr.as_mut().unwrap()).read_line(&mut String::new())?;
-    round.sleep(random.u32(..100) * TICK);
-
     let op = format!("op {{ map_op {{ updates {{ field {{ name: 'r' type: REGISTER }} register_op: '{value}' }} }} }}");
     let frame = place.run(&[
         "pbc",
@@ -36,12 +32,14 @@ pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
         &format!("type: 'maps' bucket: '{bucket}' key: '{key}' return_body: true {op}"),
     ])?;
     let line = text(&place.run_with_input(&["pbc", "decode"], &frame)?).replace('\n', " ");
+
+    let mut monitor = place.command(&arguments).spawn().unwrap();
+    BufReader::new(monitor.stderr.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    round.sleep(random.u32(..100) * TICK);
     let reply = place.run_with_input(&["pbc", "call", "-"], line.as_bytes()).inspect_err(|_| drop(monitor.kill()));
-    if reply.is_err() {
-        monitor.wait()?;
-    }
+    let shown = finish(monitor, &arguments);
     assert!(text(&reply?).contains(&format!("register_value: \"{value}\"")));
-    let shown = text(&finish(monitor, &arguments)?);
+    let shown = text(&shown?);
     if shown.contains(&format!("register_op:\"{value}\"")) {
         Ok(())
     } else {
