@@ -17,9 +17,10 @@ use crate::examples::{Block, blocks, expect_output};
 use crate::support::{Server, ombak, text, unconfigured};
 
 /// Begins commands that are not run here. `tests/cassandra/faults.sh` runs those of `nodetool`, and `tests/suites/grpc/run.sh` those of
-/// `grpcurl`. `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release.
+/// `grpcurl`. `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release with PGO.
 /// `pbc/published_layout.rs` runs the raw TCP example.
-const RUN_ELSEWHERE: [&str; 9] = [
+const RUN_ELSEWHERE: [&str; 10] = [
+    "deploy/pgo/build.sh",
     "deploy/release.sh",
     "nodetool ",
     "grpcurl ",

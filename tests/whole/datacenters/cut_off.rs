@@ -161,10 +161,12 @@ fn increments_with_unknown_outcomes_are_retried_during_a_partition() {
             for key in 0..48 {
                 scope.spawn(move || client(key));
             }
-            // The node hangs for longer than the write deadline.
-            for (seconds, action) in [(5, "stop"), (7, "cont")] {
-                thread::sleep(Duration::from_secs(seconds));
-                Side::East.control("node", &[action]);
+            // The node hangs for longer than the write deadline. All clients may be reading at that moment.
+            for _ in (0..5).take_while(|_| !was_uncertain.load(SeqCst)) {
+                for (seconds, action) in [(5, "stop"), (7, "cont")] {
+                    thread::sleep(Duration::from_secs(seconds));
+                    Side::East.control("node", &[action]);
+                }
             }
             is_over.store(true, SeqCst);
         });
