@@ -94,6 +94,7 @@ impl Floors {
     }
 
     /// All floors as a list, by place.
+    #[inline]
     pub fn into_list(self) -> Vec<Floor> {
         if self.is_empty() {
             return Vec::new();

@@ -128,6 +128,7 @@ impl WriteOptions {
 impl Inner {
     /// Like [`Level::meeting`], but `all` includes other datacenters. With fewer than three replicas, a store could not
     /// tell `all` from a majority.
+    #[inline(always)]
     fn level<const COUNT: usize>(&self, n_val: u32, quorums: [(Option<Quorum>, Quorum); COUNT]) -> Level {
         let is_all = |&(requested, bucket): &(Option<Quorum>, Quorum)| {
             requested.filter(|quorum| *quorum != Quorum::DEFAULT).unwrap_or(bucket) == Quorum::ALL

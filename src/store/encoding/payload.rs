@@ -17,7 +17,7 @@ const HLL_SPARSE: u8 = 1;
 const HLL_DENSE: u8 = 2;
 
 /// The size of an encoded payload, in bytes.
-#[inline]
+#[inline(always)]
 pub(crate) fn payload_bytes(payload: &Payload) -> usize {
     match payload {
         Payload::Mark => 0,
@@ -68,6 +68,7 @@ fn encode_any_payload(payload: &Payload, out: &mut impl BufMut) {
 ///
 /// # Errors
 /// When the bytes are not the payload of such an element.
+#[inline]
 pub(crate) fn decode_payload(element: &Element, value: Bytes) -> Result<Payload, StoreError> {
     try_decode_payload(element, value).ok_or(StoreError::Damaged { what: "cell payload" })
 }

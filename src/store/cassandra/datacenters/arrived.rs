@@ -9,7 +9,6 @@ use super::{Datacenters, OPTIONAL_READ_TIME};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::key::ObjectName;
-use crate::store::cassandra::database::{Partition, Slice};
 use crate::store::cassandra::read_context::Shown;
 use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
 use crate::store::cassandra::rows;
@@ -82,11 +81,7 @@ impl Datacenters {
 
     /// Reads an object from every datacenter, so that read repair copies it to this one. Chunks are not read.
     pub(super) async fn copy(&self, name: &ObjectName, effort: Effort) -> Result<(), StoreError> {
-        self.copy_rows(rows::partition(name), rows::sections_to(CONTENT), effort).await
-    }
-
-    pub(super) async fn copy_rows(&self, partition: Partition, rows: Slice, effort: Effort) -> Result<(), StoreError> {
-        let mut stream = Stream::new(partition, rows, PAGE_ROWS);
+        let mut stream = Stream::new(rows::partition(name), rows::sections_to(CONTENT), PAGE_ROWS);
         while !stream.is_ended {
             if self.now() >= effort.deadline {
                 return Err(StoreError::Unanswered { wanted: 1, had: 0 });

@@ -22,6 +22,7 @@ pub(crate) fn floor_at(path: Path, dot: Dot) -> Floor {
 ///
 /// # Errors
 /// When a row cannot be read.
+#[inline(always)]
 pub(crate) fn floors_above(
     view: &dyn View,
     header: &Header,

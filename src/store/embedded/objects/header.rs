@@ -245,6 +245,7 @@ impl Header {
     }
 
     /// The header without its packed rows, and their bytes.
+    #[inline(always)]
     fn try_decode(mut value: &[u8]) -> Option<(Self, Option<&[u8]>)> {
         let id = take_id(&mut value)?;
         let data_type = if take_bool(&mut value)? { Some(take_id(&mut value)?) } else { None };

@@ -40,9 +40,15 @@ impl StoredObject {
     pub(crate) fn find(view: &dyn View, name: &ObjectName) -> Result<Box<Self>, StoreError> {
         let name = row_key::name(name);
         let row = view.get(&name.row)?;
-        let header = row.as_ref().map(Header::of_row).transpose()?;
+        let header = row.as_ref().inspect(|row| prefetch(row)).map(Header::of_row).transpose()?;
         Ok(Box::new(Self { name, row, header }))
     }
+}
+
+/// Loads all cache lines of a row in parallel. Decoding would wait for them one at a time, because each length gives the
+/// position of the next.
+fn prefetch(row: &[u8]) {
+    std::hint::black_box(row.as_chunks::<64>().0.iter().fold(0, |sum, line| sum ^ line[63]));
 }
 
 /// An object and the view from which it was read.
