@@ -14,10 +14,6 @@ use crate::domain::floor::{Floor, FloorTarget};
 use crate::domain::object;
 use crate::domain::selection::LiveCells;
 
-/// A set that loses more members than this, and more than remain, is cleared and written again. That needs one floor
-/// instead of one for each member.
-const SEPARATE_REMOVALS_MAX: usize = 500;
-
 /// Whether the object is unchanged since the read that returned `context`. Another object's context is empty, so it
 /// allows a client to create a copy, but not to overwrite anything.
 pub(crate) fn is_unchanged(context: &CausalContext, seen: &LiveCells) -> bool {
@@ -69,13 +65,13 @@ fn difference(stored: Vec<(FieldName, FieldValue)>, replacement: &MapOperation) 
             },
             (Some(FieldValue::Set(old)), FieldOperation::Set(new)) => {
                 let (old, new) = (BTreeSet::from_iter(old), BTreeSet::from_iter(new.adds.clone()));
-                let [adds, removes] = [&new - &old, &old - &new].map(Vec::from_iter);
-                if removes.len() > SEPARATE_REMOVALS_MAX.max(new.len()) {
+                let [adds, mut removes] = [&new - &old, &old - &new].map(Vec::from_iter);
+                // If no member remains, one floor is enough. Otherwise the remaining members must keep their dots.
+                if !old.is_empty() && removes.len() == old.len() {
                     edit.removes.push(update.field());
-                    Some(update.operation.clone())
-                } else {
-                    (old != new).then_some(FieldOperation::Set(SetOperation { adds, removes }))
+                    removes.clear();
                 }
+                (old != new).then_some(FieldOperation::Set(SetOperation { adds, removes }))
             }
             (Some(FieldValue::Map(old)), FieldOperation::Map(new)) => {
                 Some(difference(old, new)).filter(|inner| *inner != MapOperation::default()).map(FieldOperation::Map)

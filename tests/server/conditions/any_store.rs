@@ -109,7 +109,7 @@ fn an_expired_map_counts_as_missing() {
 
 #[test]
 fn a_replacement_with_a_context_requires_an_unchanged_map() {
-    let (server, path, copy) = (Server::start(), &key("maps", "k"), &key("maps", "copy"));
+    let (mut server, path, copy) = (Server::start(), &key("maps", "k"), &key("maps", "copy"));
     let client = &mut Client::of(&server);
     let members: Vec<_> = (0..1500).collect();
     client.write("PUT", path, json!({ "value": { "n_counter": 5, "s_set": members, "f_flag": true } }));
@@ -135,6 +135,9 @@ fn a_replacement_with_a_context_requires_an_unchanged_map() {
     ] {
         assert_eq!(client.refused("PUT", path, body), "422 invalid");
     }
+    // As in an update, each removed member leaves a tombstone. Cassandra warns when a read passes 1,000 of them.
+    let warnings = server.warnings();
+    assert!(warnings.iter().all(|line| line.contains("tombstone_warn_threshold")), "{warnings:?}");
 }
 
 #[test]
@@ -190,15 +193,21 @@ fn a_batch_replaces_maps_checks_conditions_and_returns_objects() {
 fn an_edit_does_not_override_concurrent_removals_of_unchanged_values() {
     let (server, path) = (Server::start(), &key("maps", "k"));
     let client = &mut Client::of(&server);
-    let inner = json!({ "s_set": ["a", "b"], "f_flag": true, "gone_register": "x", "n_counter": i64::MIN });
+    let members: Vec<_> = (0..600).map(|number| number.to_string()).chain(["a".to_owned()]).collect();
+    let inner =
+        json!({ "s_set": members, "t_set": ["old"], "f_flag": true, "gone_register": "x", "n_counter": i64::MIN });
     client.write("PUT", path, json!({ "value": { "m_map": inner } }));
     let mut edited = client.get(path);
     edited["value"]["m_map"]["s_set"] = json!(["a", "c"]);
+    edited["value"]["m_map"]["t_set"] = json!([]);
     edited["value"]["m_map"]["n_counter"] = json!(7);
     client.write("PUT", path, edited.clone());
     let removals = json!({ "remove": "gone_register", "update": { "s_set": { "remove": "a" }, "f_flag": false } });
     client.write("POST", path, json!({ "update": { "m_map": removals }, "context": edited["context"] }));
-    assert_eq!(client.get(path)["value"]["m_map"], json!({ "s_set": ["c"], "f_flag": false, "n_counter": 7 }));
+    assert_eq!(
+        client.get(path)["value"]["m_map"],
+        json!({ "s_set": ["c"], "t_set": [], "f_flag": false, "n_counter": 7 })
+    );
 }
 
 #[test]

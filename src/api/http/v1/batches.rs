@@ -132,7 +132,8 @@ async fn push_object(
     let key = &request.0.key;
     json.pop();
     json.extend(b",\"object\":");
-    // The response cannot be discarded and built again, so a read fails rather than wait with memory of the reserve.
+    // Waiting while the response occupies the memory reserve would block smaller reads. In that case the read fails.
+    // It is not restarted, because the earlier results cannot be discarded.
     receipt.memory.begin_restartable();
     let read = async {
         if json.len() >= ANSWER_BYTES_MAX.min(shared.service.reply_size_bytes_max) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use quick_cache::sync::Cache;
+use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::journal::{self, DatacenterId, Journal, Shard};
@@ -20,7 +21,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
 use crate::store::ResolveRace;
 use crate::store::cassandra::change_rows::{minute_of, start_of};
-use crate::store::cassandra::check::whole_name;
+use crate::store::cassandra::check::{PAGE_ROWS, whole_name};
 use crate::store::cassandra::clock::{earlier, later};
 use crate::store::cassandra::database::{Slice, Table};
 use crate::store::cassandra::entries;
@@ -50,7 +51,7 @@ struct CatchUp<'a> {
     /// For recently relayed objects, the time up to which their entries need no more work.
     relayed: Cache<u128, Time>,
     /// Limits the memory for chunks.
-    large_value: tokio::sync::Mutex<()>,
+    large_value: Mutex<()>,
 }
 
 /// Runs until the store is closed. Returns immediately unless several datacenters accept writes independently.
@@ -278,8 +279,14 @@ impl CatchUp<'_> {
         loop {
             let (partitions, next) = self.retry(|| self.writer.partitions(Table::Terms, after.clone())).await?;
             for partition in partitions {
-                self.retry(|| self.datacenters.copy_rows(partition.clone(), Slice::of(Vec::new()), Effort::LISTING))
-                    .await?;
+                let stream = Mutex::new(Stream::new(partition, Slice::of(Vec::new()), PAGE_ROWS));
+                let copy_page = || async {
+                    let mut stream = stream.lock().await;
+                    stream.go_on(&self.datacenters.requests, self.everywhere()?).await?;
+                    stream.rows.clear();
+                    Ok(stream.is_ended)
+                };
+                while !self.retry(copy_page).await? {}
             }
             after = next;
             if after.is_none() {
