@@ -84,7 +84,7 @@ start_valkey() {
 # Sets requests, rate, p50, p99, p999 and cpu_us, which is the server's CPU time per request.
 load() { # server workload connections mode...
     local ticks counter=()
-    [ -z "$events" ] || counter=(perf stat -x , -o "$work/events" -e "$events" -p "${pid[$1]}" --)
+    [ -z "$events" ] || counter=(perf stat -x ',' -o "$work/events" -e "$events" -p "${pid[$1]}" --)
     ticks=$(cpu_ticks "${pid[$1]}")
     "${counter[@]}" "$root/target/load/release/examples/load" "${protocol[$1]}" "127.0.0.1:${port[$1]}" \
         "$2" "${keys[$1]}" "${@:3}" >"$work/run"
