@@ -185,7 +185,7 @@ impl Writer {
         let is_begun = match prepared {
             Ok(is_begun) => is_begun,
             Err(error) => {
-                self.tidy_up(name, traces, undone_after);
+                self.tidy_up(name.detached(), traces, undone_after);
                 return Err(error);
             }
         };
@@ -220,7 +220,7 @@ impl Writer {
                     self.append_again(feeds, name.detached(), delta.dot.time);
                 }
             }
-            self.tidy_up(name, traces, undone_after);
+            self.tidy_up(name.detached(), traces, undone_after);
             return Err(error);
         }
         if !takes(Precaution::NamesFirst) {
@@ -234,7 +234,7 @@ impl Writer {
         }
         let removed = self.remove_rows(&name, &entries.removed, elsewhere).await;
         if removed.is_err() {
-            self.try_on(name, delta.dot.time, entries.removed);
+            self.try_on(name.detached(), delta.dot.time, entries.removed);
         }
         removed.map_err(|error| in_doubt(error, true))
     }

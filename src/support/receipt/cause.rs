@@ -74,7 +74,8 @@ const DATACENTER_UNREACHABLE: &str =
     "nothing was written, because this request needs every datacenter and one is unreachable";
 const NOT_CLAIMED: &str =
     "nothing was written, because the object could not be locked for this conditional write in time: try again";
-const MAP_TOO_LARGE: &str = "nothing was written, because the stored map is too large to be replaced: change it with updates, or delete it first";
+const MAP_TOO_LARGE: &str = "nothing was written, because the stored map is too large to be replaced: change it \
+    with updates, or delete it first";
 
 impl Cause {
     pub(super) fn decode(reason: &str) -> Option<Self> {

@@ -6,6 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::domain::dot::Time;
+use crate::domain::feed::take_name;
 use crate::store::cassandra::database::{Change, Mutation, Part, Partition, Table};
 use crate::store::cassandra::milestones;
 
@@ -51,10 +52,7 @@ fn take_key(bytes: &mut Bytes) -> Option<Vec<Part>> {
     let count = bytes.try_get_u8().ok()?;
     let take_part = |_| match bytes.try_get_u8().ok()? {
         NUMBER => Some(Part::Number(bytes.try_get_i64().ok()?)),
-        BLOB => {
-            let length = bytes.try_get_u32().ok()? as usize;
-            (length <= bytes.len()).then(|| Part::Blob(bytes.split_to(length)))
-        }
+        BLOB => take_name(bytes).map(Part::Blob),
         _ => None,
     };
     (0..count).map(take_part).collect()
