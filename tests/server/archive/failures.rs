@@ -164,20 +164,24 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
     make(&server, 0..10);
     wait_until_shipped(&server);
     site.s3.set(Fault::HangsFor("PUT", ""));
+    let uploads = || site.s3.requests(&["PUT", "/log/"]).len();
+    let completed = uploads();
+    // If the backlog overflowed before an upload began, there would be no segment to retry.
+    make(&server, 10..11);
+    wait_until("an upload hangs", || uploads() > completed);
     let mut connection = server.connect();
     for key in 0..50 {
         done(&mut connection, &put("default", "large", &key.to_string(), &"v".repeat(100_000)));
         assert!(metric(&server, "backlog_bytes") <= Some(1024.0 * 1024.0));
     }
-    make(&server, 10..30);
+    make(&server, 11..30);
     let on_disk =
         || files(&site.path("data/backlog")).iter().flat_map(|file| file.metadata()).map(|it| it.len()).sum::<u64>();
     wait_until("the backlog is small", || on_disk() < 1100 * 1024);
     wait_for_problem(&server, "it has a gap until its next base backup is complete");
     assert!(metric(&server, "gaps_total") == Some(1.0) && metric(&server, "lag_seconds") > Some(0.0));
     assert!(server.warnings()[0].contains("it has reached archive_backlog_bytes_max"));
-    let puts = site.s3.requests(&["PUT", "/log/"]).len();
-    wait_until("the upload is given up, and tried again", || site.s3.requests(&["PUT", "/log/"]).len() > puts);
+    wait_until("the upload is given up, and tried again", || uploads() > completed + 1);
     site.s3.set(Fault::None);
     wait_until_shipped(&server);
     succeeded(site.restore("restored", &[]));
