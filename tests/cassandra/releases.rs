@@ -109,7 +109,7 @@ fn script(name: &str) -> String {
 
 #[test]
 fn a_released_standby_keeps_tokens_indexes_and_idempotency_keys_before_and_after_its_promotion() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     let node = ShiftedNode::start(&clock);
     for release in RELEASES_SINCE_0_3_0 {
         let check = |snapshot: &str, run: fn(&Deployment, Env)| {

@@ -10,7 +10,8 @@ use crate::support::{text, wait_until};
 
 #[test]
 fn writes_dated_in_the_future_are_reported_by_status_and_restores() {
-    let (site, clock) = (Site::in_directory(), ShiftedClock::new());
+    let Some(clock) = ShiftedClock::new() else { return };
+    let site = Site::in_directory();
     let shift_path = site.path("shift");
     let shift = File::create(&shift_path).unwrap();
     let mut env: Vec<_> = clock.env.iter().map(|(name, value)| (&name[..], &value[..])).collect();

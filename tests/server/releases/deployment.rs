@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::released::{Target, make_original, unpack};
 use crate::archives::wait_until_shipped;
 use crate::dumps::succeeded;
-use crate::support::{Env, Server, cluster_env, serve, wait_until};
+use crate::support::{Env, Server, cluster_env, ombak, serve, skip, wait_until};
 
 /// 2025-01-01T00:45:00Z, as in `failover.py`.
 const RECORDED_AT_SECONDS: i64 = 1_735_692_300;
@@ -25,7 +25,14 @@ pub struct ShiftedClock {
 }
 
 impl ShiftedClock {
-    pub fn new() -> Self {
+    /// Reports a skipped test and returns `None` if the program is statically linked.
+    pub fn new() -> Option<Self> {
+        // With this variable, the dynamic loader lists the libraries instead of running the program.
+        let version = ombak().env("LD_TRACE_LOADED_OBJECTS", "1").arg("--version").output().unwrap();
+        if version.stdout.starts_with(b"ombak ") {
+            skip("the clock of a statically linked program cannot be shifted with LD_PRELOAD");
+            return None;
+        }
         let dir = tempfile::tempdir().unwrap();
         let library = dir.path().join("shifted_clock.so").display().to_string();
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/shifted_clock.c");
@@ -33,7 +40,7 @@ impl ShiftedClock {
         succeeded(compiler.args(["-shared", "-fPIC", "-o", &library, source, "-ldl"]).output().expect("a C compiler"));
         let shift = RECORDED_AT_SECONDS + 30 * 60 - UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
         let env = vec![("LD_PRELOAD".into(), library), ("CLOCK_SHIFT_SECONDS".into(), shift.to_string())];
-        Self { env, _library_dir: dir }
+        Some(Self { env, _library_dir: dir })
     }
 }
 

@@ -31,7 +31,7 @@ fn check_histories(deployment: &Deployment, clock: &ShiftedClock, histories: [St
 
 #[test]
 fn a_released_primary_and_its_standby_keep_tokens_indexes_and_idempotency_keys_through_a_promotion() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     for deployment in deployments("following", Some(&clock)) {
         let promoted = deployment.fail_over(&deployment.archiving());
         wait_until_shipped(&promoted);
@@ -43,7 +43,7 @@ fn a_released_primary_and_its_standby_keep_tokens_indexes_and_idempotency_keys_t
 
 #[test]
 fn both_histories_of_a_released_archive_are_restored() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     for deployment in deployments("promoted", Some(&clock)) {
         check_histories(&deployment, &clock, histories(&deployment));
     }
@@ -51,7 +51,7 @@ fn both_histories_of_a_released_archive_are_restored() {
 
 #[test]
 fn a_released_dump_keeps_its_feeds_indexes_and_idempotency_keys() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     for deployment in deployments("promoted", Some(&clock)) {
         let dump = fixture(&deployment.fixtures, "promoted.dump");
         check_restore(&deployment, &clock, &["--from", dump.to_str().unwrap()], "second-history");
@@ -60,7 +60,7 @@ fn a_released_dump_keeps_its_feeds_indexes_and_idempotency_keys() {
 
 #[test]
 fn both_servers_keep_their_roles_after_a_promotion_by_a_release() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     for deployment in deployments("promoted", Some(&clock)) {
         let mut former_primary = deployment.start("primary", &deployment.archiving());
         deployment.play(&former_primary, "former-primary");
@@ -74,7 +74,7 @@ fn both_servers_keep_their_roles_after_a_promotion_by_a_release() {
 
 #[test]
 fn indexes_of_0_3_0_are_rebuilt_once_and_never_return_partial_results() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     let deployment = Deployment::unpack("0.3.0/standby".into(), "promoted", Some(&clock));
     // The second start appends to the same log.
     for _ in 0..2 {
@@ -93,7 +93,7 @@ fn indexes_of_0_3_0_are_rebuilt_once_and_never_return_partial_results() {
 
 #[test]
 fn a_token_of_0_3_0_is_valid_with_any_prefix() {
-    let clock = ShiftedClock::new();
+    let Some(clock) = ShiftedClock::new() else { return };
     let deployment = Deployment::unpack("0.3.0/standby".into(), "promoted", Some(&clock));
     let server = deployment.start("standby", &deployment.archiving());
     let steps = unzipped(&deployment.fixtures, "expired.steps.gz");
