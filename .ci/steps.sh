@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 tools() {
     local missing=() tool sudo=()
     for tool in openssl pkg-config g++ strace curl zstd /usr/bin/time:time shellcheck chromium pkill:procps flock:util-linux promtool:prometheus mvn:maven \
-        etcd:etcd-server etcdctl:etcd-client go:golang-go faketime protoc:protobuf-compiler nc:netcat-openbsd; do
+        etcd:etcd-server etcdctl:etcd-client go:golang-go faketime protoc:protobuf-compiler nc:netcat-openbsd h2load:nghttp2-client; do
         command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
     done
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
@@ -172,6 +172,7 @@ case $1 in
         install_from_conda valkey-server valkey-server
         benches/compare.sh -n 1 -s 1 -k 100 {map,hset,fetch-map,counter,put,get,ping}-64 latency-map
         TRAINING_KEYS=100 deploy/pgo/train.sh target/training
+        ROUNDS=1 KEYS=100 benches/untrained.sh "$OMBAK"
         benches/chart.py | cmp - docs/reference/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
