@@ -10,16 +10,16 @@ use crate::program::{Place, finish};
 use crate::round::{OWN, Round, TICK};
 use crate::support::text;
 
-struct Paused(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Paused {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
 
 pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
-    let _paused = Paused(place.command(&["monitor"]).spawn().unwrap());
+    let _paused = KillOnDrop(place.command(&["monitor"]).spawn().unwrap());
     let (bucket, value) = (format!("{OWN}monitored"), random.u64(..));
     // An import may read the keys that are there, and the monitor would show that.
     let key = format!("{value:016x}");
@@ -36,7 +36,12 @@ pub fn monitor(round: &Round, place: &Place, random: &mut Rng) -> Outcome {
     let mut monitor = place.command(&arguments).spawn().unwrap();
     BufReader::new(monitor.stderr.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
     round.sleep(random.u32(..100) * TICK);
-    let reply = place.run_with_input(&["pbc", "call", "-"], line.as_bytes()).inspect_err(|_| drop(monitor.kill()));
+    let reply = place.run_with_input(&["pbc", "call", "-"], line.as_bytes());
+    if reply.is_err() && monitor.try_wait().unwrap().is_none() {
+        // The monitor may never see the request, and `finish` would report this kill as a crash.
+        drop(KillOnDrop(monitor));
+        return reply.map(drop);
+    }
     let shown = finish(monitor, &arguments);
     assert!(text(&reply?).contains(&format!("register_value: \"{value}\"")));
     let shown = text(&shown?);
