@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # release.sh [root] : builds a release for this machine's architecture in target/artifacts: an archive with the static program, a Debian
 # package, an OCI image, an SBOM and their checksums. With `root`, it only puts the files of the image in target/stage, for the Dockerfile.
-# It needs Debian 12 or later with what pgo/build.sh needs, and ca-certificates, git, jq, umoci and xz-utils. It installs cargo-deb and
+# It needs Debian 12 or later with what pgo/build.sh needs, and ca-certificates, git, jq and xz-utils. It installs cargo-deb and
 # cargo-cyclonedx in target/tools.
 #   STATIC_OMBAK            a static program of this commit, built on this machine, that takes the place of the build
 #   DEBFULLNAME, DEBEMAIL   the maintainer of the package (default: git's user)
@@ -24,8 +24,13 @@ name=ombak-$version-${target%%-*}-linux
 fail() { echo "release.sh: $*" >&2; exit 1; }
 
 build() {
+    local flags="-C target-feature=+crt-static"
+    # These options need LLD, which Rust uses by default only on x86-64. The first two make the compressed program 6% smaller,
+    # and the third keeps the hot functions together.
+    [[ $target != x86_64-* ]] ||
+        flags+=" -C link-arg=-Wl,--bp-compression-sort=both,-z,pack-relative-relocs,-z,keep-text-section-prefix"
     if [ -z "$program" ]; then
-        program=$(OPENSSL_STATIC=1 RUSTFLAGS="-C target-feature=+crt-static" deploy/pgo/build.sh)
+        program=$(OPENSSL_STATIC=1 RUSTFLAGS=$flags deploy/pgo/build.sh)
     fi
     [[ $(readelf --dynamic "$program") != *NEEDED* ]] || fail "$program is not static"
     [ "$("$program" --version)" = "ombak $version" ] || fail "$program is not version $version"
@@ -113,44 +118,40 @@ package() {
     cargo deb --quiet --package ombak --no-build --no-strip --compress-system --maintainer "$maintainer" --output "$dist/"
 }
 
-blob_of() { echo "blobs/sha256/$(jq -r "$1.digest[7:]" "$2")"; } # path file
-
-# Stores standard input as a blob, and prints what refers to it.
-new_blob() {
+# Stores standard input as a blob of the image, and prints its descriptor.
+new_blob() { # media-type
     local hash
     cat >blob
     hash=$(sha256sum blob | cut -d' ' -f1)
-    echo "{\"digest\": \"sha256:$hash\", \"size\": $(wc -c <blob)}"
+    echo "{\"mediaType\": \"application/vnd.oci.image.$1\", \"digest\": \"sha256:$hash\", \"size\": $(wc -c <blob)}"
     mv blob "blobs/sha256/$hash"
 }
 
 image() (
-    local settings=$PWD/deploy/image/config.json created manifest config
-    created=$(date -u -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)
+    local settings=$PWD/deploy/image/config.json layer config manifest
     cd "$stage"
     pack -cf layer.tar -C root etc tmp usr var
     pack -rf layer.tar --owner 65532 --group 65532 --transform s,volume,var/lib/ombak, volume
-    umoci init --layout image
-    umoci new --image "image:$version"
-    umoci raw add-layer --image "image:$version" --history.created "$created" layer.tar
+    mkdir -p image/blobs/sha256
     cd image
-    # umoci cannot set a health check, which is Docker's addition to the format.
-    manifest=$(blob_of '.manifests[0]' index.json)
-    config=$(jq --slurpfile settings "$settings" --arg created "$created" '.config = $settings[0] | .created = $created' \
-        "$(blob_of .config "$manifest")" | new_blob)
-    manifest=$(jq ".config += $config" "$manifest" | new_blob)
-    jq ".manifests[0] += $manifest | .manifests[0].annotations[\"io.containerd.image.name\"] = \"docker.io/library/ombak:$version\"" \
-        index.json >../index.json
-    mv ../index.json .
-    umoci gc --layout .
+    layer=$(gzip -9n <../layer.tar | new_blob layer.v1.tar+gzip)
+    config=$(jq --arg created "$(date -u -d "@$SOURCE_DATE_EPOCH" +%FT%TZ)" --arg hash "$(sha256sum <../layer.tar | cut -d' ' -f1)" \
+        --arg architecture "$(dpkg --print-architecture | sed s/ppc64el/ppc64le/)" '
+        {$created, $architecture, os: "linux", config: ., rootfs: {type: "layers", diff_ids: ["sha256:\($hash)"]}, history: [{$created}]}' \
+        "$settings" | new_blob config.v1+json)
+    manifest=$(jq -n "{schemaVersion: 2, config: $config, layers: [$layer]}" | new_blob manifest.v1+json)
+    jq --arg version "$version" '
+        .annotations = {"org.opencontainers.image.ref.name": $version, "io.containerd.image.name": "docker.io/library/ombak:\($version)"}
+        | {schemaVersion: 2, manifests: [.]}' <<<"$manifest" >index.json
+    echo '{"imageLayoutVersion": "1.0.0"}' >oci-layout
     # Docker without containerd's store reads this file instead of the index.
-    jq --arg tag "ombak:$version" 'def path: "blobs/sha256/" + .digest[7:];
-        [{Config: (.config | path), RepoTags: [$tag], Layers: (.layers | map(path))}]' "$(blob_of '.manifests[0]' index.json)" >manifest.json
+    jq --arg tag "ombak:$version" 'map("blobs/sha256/" + .digest[7:]) | [{Config: .[0], RepoTags: [$tag], Layers: .[1:]}]' \
+        <<<"[$config, $layer]" >manifest.json
     pack --mode a+rX -cf "$dist/$name.oci.tar" -- *
 )
 
 if [ $# = 0 ]; then
-    need_tools git umoci xz
+    need_tools git xz
     maintainer="${DEBFULLNAME:-$(git config user.name)} <${DEBEMAIL:-$(git config user.email)}>" || true
     [[ $maintainer = ?*' <'?*'>' ]] || fail "set DEBFULLNAME and DEBEMAIL to the maintainer of the package"
     export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)} PATH=$tools/bin:$PATH

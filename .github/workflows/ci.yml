@@ -68,7 +68,7 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - name: Check that the tag matches the crate's version
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: apt-get update && apt-get install -y --no-install-recommends gh jq umoci xz-utils
+      - run: apt-get update && apt-get install -y --no-install-recommends gh jq xz-utils
       - run: rustup component add llvm-tools
       - name: Build the packages
         run: DEBFULLNAME=$(git log -1 --format=%an) DEBEMAIL=$(git log -1 --format=%ae) deploy/release.sh
