@@ -172,7 +172,7 @@ case $1 in
         install_from_conda valkey-server valkey-server
         benches/compare.sh -n 1 -s 1 -k 100 {map,hset,fetch-map,counter,put,get,ping}-64 latency-map
         TRAINING_KEYS=100 deploy/pgo/train.sh target/training
-        ROUNDS=1 KEYS=100 benches/untrained.sh "$OMBAK"
+        ROUNDS=1 KEYS=100 benches/untrained.sh "$OMBAK" "$OMBAK"
         benches/chart.py | cmp - docs/reference/performance.svg
         FACTORS=1 benches/import.sh 1000
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000

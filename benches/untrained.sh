@@ -1,17 +1,16 @@
 #!/usr/bin/env bash
-# untrained.sh PROGRAM : compares two builds on workloads that deploy/pgo/train.sh does not run. For each workload, it prints the speed
-# of OMBAK divided by that of PROGRAM, by elapsed time and by the server's CPU time, as medians of the rounds. It needs Linux.
-#   OMBAK    the profile-guided program      ROUNDS   default: 5      KEYS   objects in each bucket, at least 100 (default: 20000)
+# untrained.sh BASELINE PROGRAM : compares two builds on workloads that deploy/pgo/train.sh does not run. For each workload, it prints
+# the speed of PROGRAM divided by that of BASELINE, by elapsed time and by the server's CPU time over all rounds. It needs Linux.
+#   ROUNDS   default: 6      KEYS   objects in each bucket, at least 100 (default: 20000)
 set -euo pipefail
-[[ $# = 1 && -x $1 ]] || { sed -n '2,/^set/s/^# //p' "$0" >&2; exit 2; }
+[[ $# = 2 && -x $1 && -x $2 ]] || { sed -n '2,/^set/s/^# //p' "$0" >&2; exit 2; }
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # shellcheck source=tests/support/server.sh
 . "$root/tests/support/server.sh"
 # shellcheck source=benches/measure.sh
 . "$root/benches/measure.sh"
-need_program
 need_tools h2load openssl
-programs=("$(realpath "$1")" "$(realpath "$OMBAK")") rounds=${ROUNDS:-5} keys=${KEYS:-20000} work=$(mktemp -d)
+programs=("$(realpath "$1")" "$(realpath "$2")") rounds=${ROUNDS:-6} keys=${KEYS:-20000} work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
 cd "$work"
 # The user's own configuration could point the server at a real store or archive.
@@ -73,9 +72,9 @@ measure() { # index-of-program
     rm -r server
 }
 
-median_ratio() { # workload column
-    paste "$1".{0,1} | awk -v column="$2" '{ if ($(column + 2)) printf "%.2f\n", $column / $(column + 2); else print "unknown" }' |
-        sort -n | sed -n "$(((rounds + 1) / 2))p"
+ratio() { # workload column
+    paste "$1".{0,1} | awk -v column="$2" '{ baseline += $column; program += $(column + 2) }
+        END { if (program) printf "%.2f", baseline / program; else printf "unknown" }'
 }
 
 for ((round = 0; round < rounds; round++)); do
@@ -83,5 +82,5 @@ for ((round = 0; round < rounds; round++)); do
     measure $((1 - round % 2))
 done
 for workload in "${workloads[@]}"; do
-    echo "$workload: $(median_ratio "$workload" 1) by elapsed time, $(median_ratio "$workload" 2) by CPU time"
+    echo "$workload: $(ratio "$workload" 1) by elapsed time, $(ratio "$workload" 2) by CPU time"
 done

@@ -139,10 +139,11 @@ image() (
         --arg architecture "$(dpkg --print-architecture | sed s/ppc64el/ppc64le/)" '
         {$created, $architecture, os: "linux", config: ., rootfs: {type: "layers", diff_ids: ["sha256:\($hash)"]}, history: [{$created}]}' \
         "$settings" | new_blob config.v1+json)
-    manifest=$(jq -n "{schemaVersion: 2, config: $config, layers: [$layer]}" | new_blob manifest.v1+json)
+    manifest=$(jq '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", config: .[0], layers: .[1:]}' \
+        <<<"[$config, $layer]" | new_blob manifest.v1+json)
     jq --arg version "$version" '
         .annotations = {"org.opencontainers.image.ref.name": $version, "io.containerd.image.name": "docker.io/library/ombak:\($version)"}
-        | {schemaVersion: 2, manifests: [.]}' <<<"$manifest" >index.json
+        | {schemaVersion: 2, mediaType: "application/vnd.oci.image.index.v1+json", manifests: [.]}' <<<"$manifest" >index.json
     echo '{"imageLayoutVersion": "1.0.0"}' >oci-layout
     # Docker without containerd's store reads this file instead of the index.
     jq --arg tag "ombak:$version" 'map("blobs/sha256/" + .digest[7:]) | [{Config: .[0], RepoTags: [$tag], Layers: .[1:]}]' \

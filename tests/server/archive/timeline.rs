@@ -22,7 +22,7 @@ fn a_forced_side_branch_is_restored_for_its_whole_period() {
     let other = site.primary("other", &[]);
     make(&other, 11..13);
     let (during, side) = (now(), history_of(&other));
-    // Writes that are still in the backlog at the promotion are archived in the new history.
+    // Archive these writes in the side branch. Otherwise, the promotion could move them to the new history.
     wait_until_shipped(&other);
     make(&other, 13..15);
     let after = now();
