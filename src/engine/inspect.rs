@@ -14,7 +14,8 @@ use crate::domain::datatype::value::{Folder, Kind, ValueSink};
 use crate::domain::dot::Dot;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
-use crate::store::{CellPages, Demand, Layout, ObjectState, Seen};
+use crate::store::{CellPages, Demand, Layout, ObjectState, OpenObject, Seen};
+use crate::support::budget::Allowance;
 use crate::support::receipt::{Receipt, StoreError};
 
 /// Why a part of an object cannot be read.
@@ -94,6 +95,23 @@ pub struct SiblingState {
     pub size_bytes: usize,
 }
 
+/// The cells of a part of an object.
+pub(super) struct PartPages {
+    /// A page that was read in advance, to check that the part exists.
+    first: Option<Vec<Cell>>,
+    rest: Box<dyn CellPages>,
+}
+
+impl PartPages {
+    pub(super) async fn next(&mut self, memory: &mut Allowance) -> Result<Option<Vec<Cell>>, StoreError> {
+        if self.first.is_some() { Ok(self.first.take()) } else { next_page(&mut *self.rest, memory).await }
+    }
+
+    pub(super) fn seen(&self) -> CausalContext {
+        self.rest.seen()
+    }
+}
+
 impl Engine {
     /// Whether the set at a path has a member.
     ///
@@ -129,7 +147,7 @@ impl Engine {
         let mut pages = self.open_part(name, path, None, receipt).await?;
         let mut count = 0;
         let mut last: Option<CellKey> = None;
-        while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
+        while let Some(page) = pages.next(&mut receipt.memory).await? {
             for cell in page.into_iter().filter(counts) {
                 // Several actors may have written the same thing.
                 if last.as_ref() != Some(&cell.key) {
@@ -171,7 +189,7 @@ impl Engine {
         let mut pages = self.open_part(name, path, from, receipt).await?;
         let mut found = Members::default();
         let mut size_bytes = 0;
-        while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
+        while let Some(page) = pages.next(&mut receipt.memory).await? {
             for cell in page {
                 let Element::Member(member) = cell.key.element else { continue };
                 if found.members.last() == Some(&member) {
@@ -214,26 +232,35 @@ impl Engine {
     ) -> Result<(Kind, CausalContext), InspectError> {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         let mut pages = self.open_part(name, path, None, receipt).await?;
-        let first = pages.next().await?;
-        if first.is_empty() && !path.fields().is_empty() {
-            // It was removed just now.
-            return Err(InspectError::NoSuchField);
-        }
         let mut folder = Folder::at(path, kind, sink);
-        first.iter().try_for_each(|cell| folder.push(cell)).map_err(|_| EngineError::ValueTooLarge)?;
-        fold(&mut *pages, folder, &mut receipt.memory).await?;
+        pages.first.iter().flatten().try_for_each(|cell| folder.push(cell)).map_err(|_| EngineError::ValueTooLarge)?;
+        fold(&mut *pages.rest, folder, &mut receipt.memory).await?;
         Ok((kind, pages.seen()))
     }
 
     /// Opens the cells at and under a path, without those before `from`.
+    ///
+    /// # Errors
+    /// When the object or the field was removed after [`find`](Self::find), or the store fails. With `from`, a removed
+    /// field only has no further cells.
     pub(super) async fn open_part(
         &self,
         name: &ObjectName,
         path: &Path,
         from: Option<CellKey>,
         receipt: &mut Receipt,
-    ) -> Result<Box<dyn CellPages>, EngineError> {
-        Ok(self.inner.open_object(name, (path.clone(), from), self.demand_of_part(name)?, receipt).await?.pages)
+    ) -> Result<PartPages, InspectError> {
+        let starts_with_presence = from.is_none() && !path.fields().is_empty();
+        let OpenObject { values, mut pages } =
+            self.inner.open_object(name, (path.clone(), from), self.demand_of_part(name)?, receipt).await?;
+        if values.data_type_clock().is_empty() {
+            return Err(InspectError::NotFound);
+        }
+        let mut first = None;
+        if starts_with_presence {
+            first = Some(next_page(&mut *pages, &mut receipt.memory).await?.ok_or(InspectError::NoSuchField)?);
+        }
+        Ok(PartPages { first, rest: pages })
     }
 
     /// Returns the causal state of an object, whatever it holds.
@@ -263,7 +290,7 @@ impl Engine {
     }
 
     /// The demand on the replicas. These requests have no quorum of their own.
-    fn demand_of_part(&self, name: &ObjectName) -> Result<Demand, EngineError> {
+    pub(super) fn demand_of_part(&self, name: &ObjectName) -> Result<Demand, EngineError> {
         let props = self.inner.buckets.props(&name.bucket).ok_or(EngineError::NoSuchType)?;
         Ok(self.inner.majority_of(&props))
     }

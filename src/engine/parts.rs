@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::datatypes::timed_fetch;
-use super::reads::{next_page, send_value};
+use super::reads::send_value;
 use super::{Engine, EngineError, InspectError, MemberRange, Members, ObjectView, UpdatedObject};
 use crate::domain::cell::{CellKey, Element, FieldName, Path};
 use crate::domain::datatype::value::{Folder, Full, ValueBuilder, ValueSink};
@@ -162,7 +162,8 @@ impl Engine {
         receipt: &mut Receipt,
     ) -> Result<Option<PartContext>, InspectError> {
         // The context comes first, so that it covers nothing that the answer lacks.
-        let seen = self.open_part(name, &path, None, receipt).await?.seen();
+        let demand = self.demand_of_part(name)?;
+        let seen = self.inner.open_object(name, (path.clone(), None), demand, receipt).await?.pages.seen();
         let is_member = self.is_member(name, &path, &member, receipt).await?;
         let shown = Shown::Members(Span { until: Some(name_after(&member)), from: member });
         Ok(is_member.then_some(PartContext { path, shown, seen }))
@@ -207,13 +208,13 @@ impl Engine {
         let depth = path.fields().len();
         let from = after.as_ref().map_or_else(first_field, field_after);
         let key_of = |field| Some(CellKey { path: path.child(field), element: Element::Presence });
-        let mut pages = self.open_part(name, &path, key_of(from.clone()), receipt).await?;
+        let mut pages = self.open_part(name, &path, after.and_then(|_| key_of(from.clone())), receipt).await?;
         let mut builder = ValueBuilder::new(DataType::Map);
         let mut folder = Folder::at(&path, kind, &mut builder);
         let too_large = |Full| EngineError::ValueTooLarge;
         let (mut count, mut size_bytes) = (0, 0);
         let (mut last, mut until, mut first_seen) = (None::<FieldName>, None, None);
-        'pages: while let Some(page) = next_page(&mut *pages, &mut receipt.memory).await? {
+        'pages: while let Some(page) = pages.next(&mut receipt.memory).await? {
             let mut is_inside = false;
             for cell in &page {
                 let Some(field) = cell.key.path.fields().get(depth) else { continue };

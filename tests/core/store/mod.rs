@@ -1,5 +1,6 @@
 //! The stores against their contract, against the model, and against crashes.
 
+mod concurrent_removals;
 mod contract;
 mod crash_points;
 mod data_types;
