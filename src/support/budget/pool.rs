@@ -3,7 +3,7 @@
 //! The size of an answer is known only when it is complete. If all who hold a part of the pool waited for more, none
 //! would ever get it. So the pool grants everything until it is *overdrawn*. From then on only the reservation that has
 //! overdrawn it can grow, and the others wait in the order of their arrival. So a pool exceeds its size by one
-//! reservation at most, and that one never waits.
+//! reservation at most, and that one waits only while the pool is [closed](Closure).
 //!
 //! Reservations of a modest size have a *lane* beside the pool, so that they do not wait behind very large ones.
 //! *Bulk* reservations, for pages and batches, may use only half of the lane. The rest stays free for single objects.
@@ -33,7 +33,7 @@ struct Inner {
     state: Mutex<State>,
     /// Whoever waits holds its only permit, or queues for that. It is never closed.
     queue: Semaphore,
-    /// Tells the first in the queue that the pool is no longer overdrawn or closed.
+    /// Tells waiters that the pool is no longer overdrawn or closed.
     repaid: Notify,
     lane_freed: Notify,
     /// Bulk reservations wait separately, so that they cannot consume a wakeup for memory that they may not use.
@@ -191,7 +191,8 @@ impl Reservation {
             tokio::select! {
                 biased;
                 permit = &mut turn, if first.is_none() => first = Some(permit),
-                () = repaid, if first.is_some() => {}
+                // A closure can put the overdrawing reservation in the queue, behind others that wait for it to end.
+                () = repaid, if first.is_some() || self.overdraft > 0 => {}
                 () = lane_freed, if MODEST.contains(&bytes) => {}
             }
         }
@@ -300,6 +301,19 @@ mod tests {
         assert!(poll!(&mut last).is_pending());
         drop(first);
         assert_eq!(last.await.bytes(), 1);
+    }
+
+    #[tokio::test]
+    async fn the_overdrawing_reservation_passes_the_queue_when_a_closure_ends() {
+        let pool = Pool::new(100);
+        let (mut overdrawing, closure) = (pool.reserve(101).await, pool.close());
+        let (mut first, mut growing) = (Box::pin(pool.reserve(1)), Box::pin(overdrawing.resize(200)));
+        assert!(poll!(&mut first).is_pending() && poll!(&mut growing).is_pending());
+        drop(closure);
+        assert!(poll!(&mut first).is_pending());
+        assert!(poll!(growing).is_ready());
+        drop(overdrawing);
+        assert!(poll!(first).is_ready());
     }
 
     #[tokio::test(start_paused = true)]
