@@ -167,14 +167,14 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
     let uploads = || site.s3.requests(&["PUT", "/log/"]).len();
     let completed = uploads();
     // If the backlog overflowed before an upload began, there would be no segment to retry.
-    make(&server, 10..11);
+    make(&server, 10..12);
     wait_until("an upload hangs", || uploads() > completed);
     let mut connection = server.connect();
     for key in 0..50 {
         done(&mut connection, &put("default", "large", &key.to_string(), &"v".repeat(100_000)));
         assert!(metric(&server, "backlog_bytes") <= Some(1024.0 * 1024.0));
     }
-    make(&server, 11..30);
+    make(&server, 12..30);
     let on_disk =
         || files(&site.path("data/backlog")).iter().flat_map(|file| file.metadata()).map(|it| it.len()).sum::<u64>();
     wait_until("the backlog is small", || on_disk() < 1100 * 1024);
