@@ -241,8 +241,8 @@ impl Engine {
     /// Opens the cells at and under a path, without those before `from`.
     ///
     /// # Errors
-    /// When the object or the field was removed after [`find`](Self::find), or the store fails. With `from`, a removed
-    /// field only has no further cells.
+    /// When the object or the field was removed after [`find`](Self::find), or the store fails. If `from` is given,
+    /// a removed field yields no cells instead of an error.
     pub(super) async fn open_part(
         &self,
         name: &ObjectName,

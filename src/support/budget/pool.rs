@@ -191,7 +191,8 @@ impl Reservation {
             tokio::select! {
                 biased;
                 permit = &mut turn, if first.is_none() => first = Some(permit),
-                // A closure can put the overdrawing reservation in the queue, behind others that wait for it to end.
+                // While the pool is closed, the overdrawing reservation queues too. It must not wait for its turn,
+                // because the waiters ahead of it need its memory.
                 () = repaid, if first.is_some() || self.overdraft > 0 => {}
                 () = lane_freed, if MODEST.contains(&bytes) => {}
             }
