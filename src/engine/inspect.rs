@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::reads::{fold, next_page};
 use super::{Engine, EngineError};
-use crate::domain::cell::{Cell, CellKey, Element, FieldKind, Path};
+use crate::domain::cell::{Cell, CellKey, Element, FieldKind, FieldName, Path};
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
@@ -233,7 +233,13 @@ impl Engine {
         let (kind, _) = self.find(name, path, None, receipt).await?;
         let mut pages = self.open_part(name, path, None, receipt).await?;
         let mut folder = Folder::at(path, kind, sink);
-        pages.first.iter().flatten().try_for_each(|cell| folder.push(cell)).map_err(|_| EngineError::ValueTooLarge)?;
+        pages
+            .first
+            .take()
+            .into_iter()
+            .flatten()
+            .try_for_each(|cell| folder.push(&cell))
+            .map_err(|_| EngineError::ValueTooLarge)?;
         fold(&mut *pages.rest, folder, &mut receipt.memory).await?;
         Ok((kind, pages.seen()))
     }
@@ -241,8 +247,7 @@ impl Engine {
     /// Opens the cells at and under a path, without those before `from`.
     ///
     /// # Errors
-    /// When the object or the field was removed after [`find`](Self::find), or the store fails. If `from` is given,
-    /// a removed field yields no cells instead of an error.
+    /// When the object or the field was removed after [`find`](Self::find), or the store fails.
     pub(super) async fn open_part(
         &self,
         name: &ObjectName,
@@ -250,17 +255,49 @@ impl Engine {
         from: Option<CellKey>,
         receipt: &mut Receipt,
     ) -> Result<PartPages, InspectError> {
-        let starts_with_presence = from.is_none() && !path.fields().is_empty();
-        let OpenObject { values, mut pages } =
+        let is_from_start = from.is_none();
+        let OpenObject { values, pages } =
             self.inner.open_object(name, (path.clone(), from), self.demand_of_part(name)?, receipt).await?;
         if values.data_type_clock().is_empty() {
             return Err(InspectError::NotFound);
         }
-        let mut first = None;
-        if starts_with_presence {
-            first = Some(next_page(&mut *pages, &mut receipt.memory).await?.ok_or(InspectError::NoSuchField)?);
+        if is_from_start && path.fields().is_empty() {
+            return Ok(PartPages { first: None, rest: pages });
         }
-        Ok(PartPages { first, rest: pages })
+        let pages = self.read_ahead_in_part(name, path, pages, receipt).await?;
+        // A field starts with its presence cell.
+        if is_from_start && pages.first.is_none() { Err(InspectError::NoSuchField) } else { Ok(pages) }
+    }
+
+    /// Skips to a later field of the map at `path`. See [`CellPages::skip_to`].
+    ///
+    /// # Errors
+    /// Those of [`open_part`](Self::open_part).
+    pub(super) async fn skip_in_part(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        field: FieldName,
+        PartPages { mut rest, .. }: PartPages,
+        receipt: &mut Receipt,
+    ) -> Result<PartPages, InspectError> {
+        rest.skip_to(&path.child(field))?;
+        self.read_ahead_in_part(name, path, rest, receipt).await
+    }
+
+    /// Reads one page in advance. If there is none, this checks whether the part has ended or has been removed.
+    async fn read_ahead_in_part(
+        &self,
+        name: &ObjectName,
+        path: &Path,
+        mut rest: Box<dyn CellPages>,
+        receipt: &mut Receipt,
+    ) -> Result<PartPages, InspectError> {
+        let first = next_page(&mut *rest, &mut receipt.memory).await?;
+        if first.is_none() {
+            self.find(name, path, None, receipt).await?;
+        }
+        Ok(PartPages { first, rest })
     }
 
     /// Returns the causal state of an object, whatever it holds.
@@ -342,7 +379,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::domain::cell::{FieldName, Payload};
+    use crate::domain::cell::Payload;
     use crate::domain::datatype::value::{Value, ValueBuilder};
     use crate::domain::delta::Delta;
     use crate::domain::dot::{ActorId, Time};

@@ -485,24 +485,22 @@ impl Engine {
         &self,
         name: &ObjectName,
         props: &BucketProps,
-        mut seen: Seen,
-        mut sink: Option<&mut (dyn ValueSink + Send)>,
+        seen: Seen,
+        sink: Option<&mut (dyn ValueSink + Send)>,
         demand: Demand,
         receipt: &mut Receipt,
     ) -> Result<ObjectView, EngineError> {
-        loop {
-            let view = self.view_of(name, props, &seen.cells, seen.context);
-            let (Some(typed), Some(sink)) = (view.typed, &mut sink) else { return Ok(view) };
-            // The value is read after the context. It may be newer, but never older, so the context covers nothing
-            // unseen.
-            let content = self.inner.open_whole(name, demand, receipt).await?;
-            if !content.values.data_type_clock().is_empty() {
-                send_value(typed.data_type, content.pages, *sink, &mut receipt.memory).await?;
-                return Ok(view);
-            }
+        let view = self.view_of(name, props, &seen.cells, seen.context);
+        let (Some(typed), Some(sink)) = (view.typed, sink) else { return Ok(view) };
+        // The value is read after the context. It may be newer, but never older, so the context covers nothing
+        // unseen.
+        let content = self.inner.open_whole(name, demand, receipt).await?;
+        if content.values.data_type_clock().is_empty() {
             // The data type was deleted between the two reads.
-            seen = self.inner.unexpired(props, self.inner.read_values(name, demand, receipt).await?);
+            return Ok(self.view_of(name, props, &content.values, content.pages.seen()));
         }
+        send_value(typed.data_type, content.pages, sink, &mut receipt.memory).await?;
+        Ok(view)
     }
 
     pub(super) fn view_of(

@@ -207,13 +207,13 @@ impl Engine {
         }
         let depth = path.fields().len();
         let from = after.as_ref().map_or_else(first_field, field_after);
-        let key_of = |field| Some(CellKey { path: path.child(field), element: Element::Presence });
-        let mut pages = self.open_part(name, &path, after.and_then(|_| key_of(from.clone())), receipt).await?;
+        let start = after.map(|_| CellKey { path: path.child(from.clone()), element: Element::Presence });
+        let mut pages = self.open_part(name, &path, start, receipt).await?;
         let mut builder = ValueBuilder::new(DataType::Map);
         let mut folder = Folder::at(&path, kind, &mut builder);
         let too_large = |Full| EngineError::ValueTooLarge;
         let (mut count, mut size_bytes) = (0, 0);
-        let (mut last, mut until, mut first_seen) = (None::<FieldName>, None, None);
+        let (mut last, mut until) = (None::<FieldName>, None);
         'pages: while let Some(page) = pages.next(&mut receipt.memory).await? {
             let mut is_inside = false;
             for cell in &page {
@@ -234,16 +234,100 @@ impl Engine {
             }
             receipt.memory.take(folder.new_bytes()).await.map_err(EngineError::from)?;
             if let Some(collection) = last.as_ref().filter(|_| is_inside) {
-                // What follows is read at a later moment. The first context covers nothing that it lacks.
-                first_seen.get_or_insert_with(|| pages.seen());
-                pages = self.open_part(name, &path, key_of(field_after(collection)), receipt).await?;
+                pages = self.skip_in_part(name, &path, field_after(collection), pages, receipt).await?;
             }
         }
         folder.close().map_err(too_large)?;
         folder.check_exact().map_err(EngineError::from)?;
         let fields = if let Value::Map(fields) = builder.finish() { fields } else { Vec::new() };
         let fields = Fields { fields, next_after: last.filter(|_| until.is_some()) };
-        let seen = first_seen.unwrap_or_else(|| pages.seen());
-        Ok((fields, PartContext { path, shown: Shown::Fields(Span { from, until }), seen }))
+        Ok((fields, PartContext { path, shown: Shown::Fields(Span { from, until }), seen: pages.seen() }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::domain::cell::FieldKind;
+    use crate::domain::datatype::{self, FieldOperation, FieldUpdate, MapOperation, SetOperation};
+    use crate::domain::dot::ActorId;
+    use crate::domain::key::BucketName;
+    use crate::engine::{EngineOptions, Update, WriteOptions};
+    use crate::store::embedded::{EmbeddedOptions, EmbeddedStore};
+
+    fn name() -> ObjectName {
+        ObjectName { bucket: BucketName::new(Some("maps".into()), "b".into()), key: "k".into() }
+    }
+
+    fn nested_map() -> FieldName {
+        FieldName { name: "m".into(), kind: FieldKind::Map }
+    }
+
+    fn updating(updates: Vec<(&'static str, FieldOperation)>) -> MapOperation {
+        let updates = updates.into_iter().map(|(name, operation)| FieldUpdate { name: name.into(), operation });
+        MapOperation { updates: updates.collect(), ..MapOperation::default() }
+    }
+
+    /// Increments the counters on both sides of a set in the nested map, and adds members to that set.
+    fn increment_and_add(member_count: usize) -> MapOperation {
+        let adds = (0..member_count).map(|number| number.to_string().into()).collect();
+        let set = FieldOperation::Set(SetOperation { adds, removes: Vec::new() });
+        let fields = vec![("a", FieldOperation::Counter(1)), ("s", set), ("z", FieldOperation::Counter(1))];
+        updating(vec![("m", FieldOperation::Map(updating(fields)))])
+    }
+
+    async fn update(engine: &Engine, operation: MapOperation) {
+        let bucket = engine.data_type_bucket(&name().bucket).unwrap();
+        let operation = datatype::Operation::Map(operation);
+        let update = Update { operation, context: None, options: WriteOptions::default() };
+        engine.update(&name(), &bucket, update, None, &mut Receipt::default()).await.unwrap();
+    }
+
+    async fn read_fields(engine: &Engine) -> String {
+        let page = PageRequest { after: None, count_max: 10, size_bytes_max: 10_000 };
+        let read = engine.part_fields(&name(), Path::root().child(nested_map()), page, &mut Receipt::default()).await;
+        format!("{:?}", read.map(|(fields, _)| fields))
+    }
+
+    async fn start(dir: &tempfile::TempDir) -> (Engine, Arc<EmbeddedStore>) {
+        let store = Arc::new(EmbeddedStore::open(EmbeddedOptions::new(dir.path().join("data"), ActorId(1))).unwrap());
+        let options = EngineOptions { create_default_types: true, ..EngineOptions::default() };
+        (Engine::start(store.clone(), options).await.unwrap(), store)
+    }
+
+    #[tokio::test]
+    async fn a_page_of_fields_does_not_scan_a_large_set() {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, store) = start(&dir).await;
+        update(&engine, increment_and_add(10_000)).await;
+        let before = store.counts().scanned;
+        assert!(read_fields(&engine).await.contains("\"z\""));
+        assert!(store.counts().scanned - before < 1000);
+    }
+
+    #[tokio::test]
+    async fn a_page_of_fields_is_a_snapshot_even_if_it_skips_a_large_set() {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = start(&dir).await;
+        let removal = MapOperation { removes: vec![nested_map()], ..MapOperation::default() };
+        for change in [increment_and_add(1), removal] {
+            for polls in 0.. {
+                update(&engine, increment_and_add(1000)).await;
+                let before = read_fields(&engine).await;
+                let mut reading = pin!(read_fields(&engine));
+                if (0..polls).any(|_| reading.as_mut().now_or_never().is_some()) {
+                    assert!(polls > 2, "the read never waited");
+                    break;
+                }
+                update(&engine, change.clone()).await;
+                let (during, after) = (reading.await, read_fields(&engine).await);
+                assert!(during == before || during == after, "{during} is neither {before} nor {after}");
+            }
+        }
     }
 }

@@ -528,6 +528,16 @@ pub trait CellPages: Send {
         Ahead { bytes: 0 }
     }
 
+    /// Continues at `field`. The last page must have ended inside an earlier field of the same map. By default this does
+    /// nothing, so the caller must ignore any cells before `field`.
+    ///
+    /// # Errors
+    /// When the cells cannot be read.
+    #[doc(hidden)]
+    fn skip_to(&mut self, _field: &Path) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     /// Gives the next cells to a folder instead. Returns whether more may follow. A store can do this without making
     /// the cells.
     ///

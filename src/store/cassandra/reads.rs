@@ -488,26 +488,33 @@ impl Look {
         patience: Duration,
     ) -> (LiveCells, Box<dyn CellPages>) {
         let Self { at, shown, arrived, values, content, context } = self;
-        let is_asked_for =
-            |cell: &Cell| cell.key.path.is_within(path) && from.as_ref().is_none_or(|from| cell.key >= *from);
+        // Without writers there is no content to read, and the context of this read is final.
+        let content = content.or_else(|| shown.writers_of_content().next().is_none().then(Vec::new));
         let pages: Box<dyn CellPages> = match content {
             Some(mut cells) => {
-                cells.retain(is_asked_for);
+                cells.retain(|cell| is_in_part(cell, path, from.as_ref()));
                 let cells = LiveCells::new(cells).all().to_vec();
                 Box::new(OnePage { cells, context })
             }
             None => {
-                let partition = rows::partition(name);
-                let of_writer =
-                    |actor| Stream::new(partition.clone(), rows::content_rows(actor, path, from.as_ref()), PAGE_ROWS);
-                let streams = shown.writers_of_content().map(of_writer).collect();
-                let rows = Merged::new(streams, rows::place_of);
-                let (name, shown) = (name.clone(), shown.without_counts());
-                Box::new(ContentPages { reader, name, rows, from, at, shown, arrived, patience })
+                let rows = merged_content(name, &shown, path, from.as_ref());
+                let (name, path, shown) = (name.clone(), path.clone(), shown.without_counts());
+                Box::new(ContentPages { reader, name, path, rows, from, at, shown, arrived, patience })
             }
         };
         (LiveCells::new(values), pages)
     }
+}
+
+fn is_in_part(cell: &Cell, path: &Path, from: Option<&CellKey>) -> bool {
+    cell.key.path.is_within(path) && from.is_none_or(|from| cell.key >= *from)
+}
+
+/// The content rows of all writers at or below a path, from `from` on.
+fn merged_content(name: &ObjectName, shown: &Shown, path: &Path, from: Option<&CellKey>) -> Merged<Bytes> {
+    let partition = rows::partition(name);
+    let of_writer = |actor| Stream::new(partition.clone(), rows::content_rows(actor, path, from), PAGE_ROWS);
+    Merged::new(shown.writers_of_content().map(of_writer).collect(), rows::place_of)
 }
 
 /// The content of a small object.
@@ -531,6 +538,7 @@ impl CellPages for OnePage {
 struct ContentPages {
     reader: Arc<Reader>,
     name: ObjectName,
+    path: Path,
     rows: Merged<Bytes>,
     from: Option<CellKey>,
     /// The state of this server when the heads were read, and their writes.
@@ -551,16 +559,22 @@ impl CellPages for ContentPages {
                 }
                 let mut cells = Vec::with_capacity(rows.len());
                 for row in rows {
-                    let row = ObjectRow::read(row)?;
-                    self.shown.count(row.dot());
-                    cells.push(rows::cell(&row)?);
+                    cells.push(rows::cell(&ObjectRow::read(row)?)?);
                 }
-                cells.retain(|cell| self.from.as_ref().is_none_or(|from| cell.key >= *from));
+                // Count after filtering, because a skip can reread rows that were already counted.
+                cells.retain(|cell| is_in_part(cell, &self.path, self.from.as_ref()));
+                cells.iter().for_each(|cell| self.shown.count(cell.dot));
                 if !cells.is_empty() {
                     return Ok(LiveCells::new(cells).all().to_vec());
                 }
             }
         })
+    }
+
+    fn skip_to(&mut self, field: &Path) -> Result<(), StoreError> {
+        self.from = Some(CellKey { path: field.clone(), element: Element::Presence });
+        self.rows = merged_content(&self.name, &self.shown, &self.path, self.from.as_ref());
+        Ok(())
     }
 
     fn seen(&self) -> CausalContext {

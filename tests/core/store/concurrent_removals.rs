@@ -10,6 +10,7 @@ use ombak::domain::datatype::{DataType, FieldOperation, FieldUpdate, MapOperatio
 use ombak::domain::key::{BucketName, ObjectName};
 use ombak::engine::{DeleteRequest, Engine, MemberRange, ReadOptions, Update, WriteOptions};
 use ombak::receipt::Receipt;
+use ombak::store::Store;
 
 use super::slow::SlowStore;
 use super::support::*;
@@ -24,39 +25,46 @@ async fn update(engine: &Engine, operation: MapOperation) {
     engine.update(&name(), &bucket, update, None, &mut Receipt::default()).await.unwrap();
 }
 
-async fn engine_with_map() -> Engine {
-    let engine = Engine::start(Arc::new(SlowStore::new(ACTOR)), engine_options()).await.unwrap();
-    let operation = FieldOperation::Set(SetOperation { adds: vec![bytes("a")], removes: Vec::new() });
+async fn write_map(engine: &Engine) {
+    let operation = FieldOperation::Set(SetOperation { adds: vec![bytes("a"), bytes("b")], removes: Vec::new() });
     let updates = vec![FieldUpdate { name: bytes("s"), operation }];
-    update(&engine, MapOperation { updates, ..MapOperation::default() }).await;
-    engine
+    update(engine, MapOperation { updates, ..MapOperation::default() }).await;
 }
 
 /// Runs `remove` at each point at which `read` waits for the store.
-async fn check_interleavings(read: impl AsyncFn(&Engine) -> String, remove: impl AsyncFn(&Engine)) {
+async fn check_interleavings(engine: &Engine, read: impl AsyncFn(&Engine) -> String, remove: impl AsyncFn(&Engine)) {
     for polls in 0.. {
-        let engine = engine_with_map().await;
-        let before = read(&engine).await;
-        let mut reading = pin!(read(&engine));
+        write_map(engine).await;
+        let before = read(engine).await;
+        let mut reading = pin!(read(engine));
         if (0..polls).any(|_| reading.as_mut().now_or_never().is_some()) {
             return assert!(polls > 2, "the read never waited");
         }
-        remove(&engine).await;
-        let (during, after) = (reading.await, read(&engine).await);
+        remove(engine).await;
+        let (during, after) = (reading.await, read(engine).await);
         assert_ne!(before, after);
         assert!(during == before || during == after, "after {polls} polls: {during} is neither {before} nor {after}");
     }
 }
 
 async fn check(read: impl AsyncFn(&Engine) -> String) {
-    check_interleavings(&read, async |engine| {
+    let delete = async |engine: &Engine| {
         let (read, write) = Default::default();
         let request = DeleteRequest { context: None, rw: None, read, write };
         engine.delete(&name(), request, &mut Receipt::default()).await.unwrap();
-    })
-    .await;
+    };
     let removal = || MapOperation { removes: set("s").fields().to_vec(), ..MapOperation::default() };
-    check_interleavings(&read, async |engine| update(engine, removal()).await).await;
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let stores: [Arc<dyn Store>; 3] = [
+        Arc::new(SlowStore::new(ACTOR)),
+        Arc::new(SlowStore::over(open(dirs[0].path()))),
+        Arc::new(SlowStore::over(open_packed(dirs[1].path()))),
+    ];
+    for store in stores {
+        let engine = Engine::start(store, engine_options()).await.unwrap();
+        check_interleavings(&engine, &read, &delete).await;
+        check_interleavings(&engine, &read, async |engine| update(engine, removal()).await).await;
+    }
 }
 
 #[tokio::test]
@@ -88,9 +96,11 @@ async fn a_removed_collection_is_not_counted_as_zero() {
 
 #[tokio::test]
 async fn a_removed_set_is_not_listed_as_empty() {
-    check(async |engine| {
-        let range = MemberRange { from: None, count_max: 10, size_bytes_max: 100 };
-        format!("{:?}", engine.members(&name(), &set("s"), range, &mut Receipt::default()).await)
-    })
-    .await;
+    for from in [None, Some(bytes("b"))] {
+        check(async |engine| {
+            let range = MemberRange { from: from.clone(), count_max: 10, size_bytes_max: 100 };
+            format!("{:?}", engine.members(&name(), &set("s"), range, &mut Receipt::default()).await)
+        })
+        .await;
+    }
 }

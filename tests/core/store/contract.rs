@@ -61,6 +61,8 @@ macro_rules! every_store {
             terms_and_keys_may_be_long
             an_update_rests_on_what_it_reads
             content_is_opened_in_the_middle
+            a_field_is_not_mixed_with_others_that_share_a_long_prefix
+            a_skip_keeps_the_later_fields_and_their_floors
             what_others_have_written_is_merged
             what_was_seen_is_durable_when_its_receipt_says_so
             writers_get_permits
@@ -818,6 +820,39 @@ async fn content_is_opened_in_the_middle(store: &dyn Store) {
     }
     let mut content = open_object(store, &object("other"), &Path::root(), None).await;
     assert_eq!((content.values.all().len(), keys_on(&mut *content.pages).await.len()), (0, 0));
+}
+
+async fn a_field_is_not_mixed_with_others_that_share_a_long_prefix(store: &dyn Store) {
+    let mut writer = Writer::new(store);
+    let name = object("k");
+    let paths = ["a", "b", "c", "d"].map(|suffix| set("x".repeat(300) + suffix));
+    writer.update(&name, vec![], paths.iter().flat_map(|path| members(path, 0..100)).collect()).await;
+    for path in &paths {
+        let mut content = open_object(store, &name, path, Some(member(path, "000098"))).await;
+        assert!(keys_on(&mut *content.pages).await == members(path, 98..100)[1..]);
+    }
+}
+
+async fn a_skip_keeps_the_later_fields_and_their_floors(store: &dyn Store) {
+    let mut writer = Writer::new(store);
+    let long = |suffix| "a".repeat(9_000) + suffix;
+    let cases = [["a".into(), "b".into()], [long("a"), long("b")], [long("a"), "b".into()], ["a".into(), long("b")]];
+    for (number, fields) in cases.into_iter().enumerate() {
+        let (name, [skipped, target], last) = (object(number.to_string()), fields.map(set), set("c"));
+        let dot = writer.update(&name, vec![], members(&target, 0..300)).await;
+        writer.update(&name, vec![], members(&skipped, 0..300)).await;
+        let expected = [members(&target, 7..9), members(&last, 0..2)].concat();
+        writer.update(&name, vec![subtree(&target, &context(&[dot]))], expected.clone()).await;
+
+        let mut pages = open_object(store, &name, &Path::root(), None).await.pages;
+        let mut keys: Vec<_> = pages.next().await.unwrap().into_iter().map(|cell| cell.key).collect();
+        if keys.last().unwrap().path == skipped {
+            pages.skip_to(&target).unwrap();
+        }
+        keys.retain(|key| key.path != skipped);
+        keys.extend(keys_on(&mut *pages).await);
+        assert!(keys == expected, "case {number}");
+    }
 }
 
 async fn a_snapshot_shows_one_moment(store: &dyn Store) {

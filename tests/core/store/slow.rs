@@ -25,10 +25,10 @@ use tokio::task::yield_now;
 /// The budget for all writes together, in bytes.
 pub const WRITE_BUDGET_BYTES: usize = 64 * 1024 * 1024;
 
-/// A store in memory that suspends before and after each operation. A write runs in a task of its own. So it is
+/// A store that suspends before and after each operation. A write runs in a task of its own. So it is
 /// completed even if nobody waits for it.
-pub struct SlowStore {
-    store: Arc<MemoryStore>,
+pub struct SlowStore<S = MemoryStore> {
+    store: Arc<S>,
     budget: WriteBudget,
     /// It is locked from the read that a write is based on until the write is made.
     writing: Arc<Mutex<()>>,
@@ -48,11 +48,13 @@ macro_rules! slowly {
 
 impl SlowStore {
     pub fn new(actor: ActorId) -> Self {
-        Self {
-            store: Arc::new(MemoryStore::new(actor)),
-            budget: WriteBudget::new(WRITE_BUDGET_BYTES),
-            writing: Arc::default(),
-        }
+        Self::over(MemoryStore::new(actor))
+    }
+}
+
+impl<S: Store> SlowStore<S> {
+    pub fn over(store: S) -> Self {
+        Self { store: Arc::new(store), budget: WriteBudget::new(WRITE_BUDGET_BYTES), writing: Arc::default() }
     }
 
     /// Whether nobody holds a permit.
@@ -71,7 +73,7 @@ impl SlowStore {
         &self,
         turn: OwnedMutexGuard<()>,
         receipt: &mut Receipt,
-        write: impl for<'a> FnOnce(&'a MemoryStore, &'a mut Receipt) -> StoreFuture<'a, T> + Send + 'static,
+        write: impl for<'a> FnOnce(&'a S, &'a mut Receipt) -> StoreFuture<'a, T> + Send + 'static,
     ) -> Result<T, StoreError> {
         let store = self.store.clone();
         let writing = tokio::spawn(async move {
@@ -95,12 +97,16 @@ impl CellPages for SlowPages {
         slowly!(self.0.next())
     }
 
+    fn skip_to(&mut self, field: &Path) -> Result<(), StoreError> {
+        self.0.skip_to(field)
+    }
+
     fn seen(&self) -> CausalContext {
         self.0.seen()
     }
 }
 
-impl StoreBase for SlowStore {
+impl<S: Store> StoreBase for SlowStore<S> {
     fn identity(&self) -> u64 {
         self.store.identity()
     }
@@ -151,7 +157,7 @@ impl StoreBase for SlowStore {
     }
 }
 
-impl Store for SlowStore {
+impl<S: Store> Store for SlowStore<S> {
     fn grant(&self, needed: Time) -> Result<Grant, StoreError> {
         self.store.grant(needed)
     }

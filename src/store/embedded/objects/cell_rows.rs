@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::header::Header;
 use super::packed::PackedCells;
 use crate::domain::cell::{CellKey, Path};
-use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES};
+use crate::store::embedded::row_key::{self, DAMAGED_CELL, KEY_BYTES_MAX, PREFIX_BYTES, RowId};
 use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::{Gate, RestingRows, TreeView};
 use crate::store::embedded::tree::view::{Borrowed, Flow, Range};
@@ -31,7 +31,7 @@ enum Source {
     /// The header of a packed object.
     Packed(PackedCells),
     /// The tree, for a spread object.
-    Stored(RestingRows),
+    Stored(RestingRows, RowId),
     /// There are no rows, since the object has no data type.
     None,
 }
@@ -40,7 +40,7 @@ impl Source {
     fn visit(&mut self, gate: &mut Gate, mut visit: impl FnMut(Borrowed<'_>, Borrowed<'_>) -> Flow) -> Flow {
         match self {
             Self::Packed(rows) => rows.visit(visit),
-            Self::Stored(rows) => rows.visit(gate, |key, value| visit(suffix(key)?, value)),
+            Self::Stored(rows, _) => rows.visit(gate, |key, value| visit(suffix(key)?, value)),
             Self::None => Ok(ControlFlow::Continue(())),
         }
     }
@@ -67,10 +67,17 @@ impl CellRows {
                         range.start = Bound::Included(start.to_vec());
                     }
                 }
-                Source::Stored(view.iter_resting(range))
+                Source::Stored(view.iter_resting(range), data_type)
             }
         };
         Self { source, ahead: None, opened: VecDeque::new(), gate: Gate::OPEN }
+    }
+
+    /// Skips rows before the floors and cells of `field`. Rows that are already in memory may remain.
+    pub(super) fn skip_to(&mut self, field: &Path) -> Result<(), StoreError> {
+        let Source::Stored(rows, data_type) = &mut self.source else { return Ok(()) };
+        self.gate.stopped_bytes = 0;
+        rows.skip_to(row_key::scan_prefix(&row_key::subtree(*data_type, field)))
     }
 
     /// The size of the rows that were read ahead, in bytes.

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use super::cell_rows::CellRows;
 use super::floors::{floor_at, floors_above};
 use super::header::Header;
-use crate::domain::cell::{Cell, CellKey, Path};
+use crate::domain::cell::{Cell, CellKey, Element, Path};
 use crate::domain::context::CausalContext;
 use crate::domain::datatype::value::{Folder, Full, ValueSink};
 use crate::domain::dot::{Dot, Time};
@@ -241,6 +241,11 @@ impl CellPages for LivePages {
 
     fn ahead(&self) -> Ahead {
         Ahead { bytes: self.scan.rows.gate.stopped_bytes + self.scan.rows.opened_bytes() }
+    }
+
+    fn skip_to(&mut self, field: &Path) -> Result<(), StoreError> {
+        self.scan.filter.from = Some(CellKey { path: field.clone(), element: Element::Presence });
+        self.scan.rows.skip_to(field)
     }
 
     fn fold<'a>(

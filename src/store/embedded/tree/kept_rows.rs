@@ -155,7 +155,13 @@ mod tests {
                     assert!(!tree.free_unread_memtables());
                 }
             }
-            for (first, mut scan, expected) in scans {
+            for (first, mut scan, mut expected) in scans {
+                // The key may also precede the scan's position, or its range.
+                let skipped_to = [9, 9, random.u8(..2), random.u8(..3), random.u8(..)];
+                if random.bool() {
+                    scan.skip_to(&skipped_to).unwrap();
+                    expected.retain(|row| row.0[..] >= skipped_to[..] || first.last().is_some_and(|last| row <= last));
+                }
                 assert!([first, read(&mut scan, usize::MAX)].concat() == expected);
             }
         }

@@ -288,11 +288,16 @@ impl RestingRows {
         *gate = rows.gate;
         flow
     }
+
+    /// See [`TreeRows::skip_to`].
+    pub(crate) fn skip_to(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        self.wake().skip_to(key)
+    }
 }
 
 impl Drop for TreeRows {
     fn drop(&mut self) {
-        self.layers.garbage.add(self.stored.delete_marks * DELETE_MARK_BYTES);
+        self.count_garbage();
     }
 }
 
@@ -322,6 +327,28 @@ impl TreeRows {
         });
         self.layers.counters.note_scanned(count);
         visited
+    }
+
+    /// Skips the unread rows before `key`. The scan never moves backwards, because a [detached](Self::detach) scan no
+    /// longer has the earlier rows.
+    fn skip_to(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        let start = Bound::Included(key.to_vec());
+        if let Some(from) = self.in_memory_from.as_mut().filter(|from| bound_key(from) < Some(key)) {
+            from.clone_from(&start);
+        }
+        if self.next_stored.is_none() && !self.is_stored_read {
+            self.next_stored = self.stored.next()?;
+        }
+        if self.next_stored.take_if(|(next, _)| **next < *key).is_some() {
+            self.count_garbage();
+            self.stored = self.layers.stored.range(&Range { start, end: self.end.clone() });
+        }
+        Ok(())
+    }
+
+    /// Reports the deleted rows that the scan of the tables has stepped over.
+    fn count_garbage(&self) {
+        self.layers.garbage.add(self.stored.delete_marks * DELETE_MARK_BYTES);
     }
 
     fn holds(&self, memtable: &Arc<Memtable>) -> bool {
