@@ -9,7 +9,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 . "$root/tests/support/server.sh"
 # shellcheck source=benches/measure.sh
 . "$root/benches/measure.sh"
-need_tools h2load openssl
+need_tools curl h2load openssl
 programs=("$(realpath "$1")" "$(realpath "$2")") rounds=${ROUNDS:-6} keys=${KEYS:-20000} work=$(mktemp -d)
 trap 'kill_server; rm -rf "$work"' EXIT
 cd "$work"
@@ -37,8 +37,10 @@ grpc() {
     printf '\0\0\0\0\x08\x12\x01k\x1a\x03\x0a\x01v' >body
     load $((keys * 2)) "http://127.0.0.1:$GRPC_PORT/atomix.pb.map.MapService/Put" --clients 8 --max-concurrent-streams 8 \
         --header 'Content-Type: application/grpc' --data body
-    # A failed call has the HTTP status 200 too, but no message.
-    ! grep -F '(0) data' load.log >&2
+    # A failed call has the HTTP status 200 too, so the server must confirm that all calls succeeded.
+    curl --disable --noproxy '*' --silent --fail --output metrics.txt "http://127.0.0.1:$HTTP_PORT/metrics"
+    grep -q "^ombak_request_duration_seconds_count{door=\"grpc\",.*/Put\",outcome=\"ok\"} $((keys * 2))$" metrics.txt ||
+        { echo "untrained.sh: some gRPC calls failed" >&2; return 1; }
 }
 mapreduce() {
     post 10 /mapred '{"inputs": "bench", "query": [
