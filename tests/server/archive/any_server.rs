@@ -152,8 +152,12 @@ fn the_retention_keeps_the_archive_bounded_and_each_moment_within_it() {
     let site = Site::at_any_server();
     let server =
         site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "2000"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
+    // The other data keeps growing, so only the deletion of this value reliably shrinks the archive.
+    put_bytes(&server, ("default", "b", "replaced"), noise(0, 200_000));
     wait_until_shipped(&server);
-    let (first, mut count, mut largest) = (now(), 0, 0);
+    let (first, mut count) = (now(), 0);
+    let size_before = site.histories()[0]["size_bytes"].as_u64().unwrap();
+    put_bytes(&server, ("default", "b", "replaced"), noise(0, 1));
     wait_until("old segments are deleted", || {
         make(&server, count..count + 5);
         count += 5;
@@ -161,9 +165,7 @@ fn the_retention_keeps_the_archive_bounded_and_each_moment_within_it() {
         let from = history["restorable"][0]["from"].as_str().unwrap();
         let limit = humantime::format_rfc3339_micros(SystemTime::now() - Duration::from_secs(2)).to_string();
         assert!(from < &first[..] || from <= &limit[..], "{from} is after {limit}");
-        let size = history["size_bytes"].as_u64().unwrap();
-        largest = size.max(largest);
-        from > &first[..] && size + 2000 < largest
+        from > &first[..] && history["size_bytes"].as_u64().unwrap() + 100_000 < size_before
     });
     stop(server);
     let from = site.histories()[0]["restorable"][0]["from"].as_str().unwrap().to_owned();
