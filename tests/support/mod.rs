@@ -11,6 +11,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use ombak::message::{Reply, Request};
@@ -145,7 +146,7 @@ impl Server {
                 }
             }
         });
-        let began = Instant::now();
+        let (mut began, mut progress) = (Instant::now(), None);
         let (mut address, mut http, mut https, mut report, mut grpc, mut listens) =
             (None, None, None, None, None, false);
         let ended = loop {
@@ -167,6 +168,10 @@ impl Server {
                         grpc = Some(bound.parse().unwrap());
                     }
                     listens |= line.starts_with("data in ");
+                }
+                // A start can include a restore of any size, so only a restore that stalls is a failure.
+                Err(RecvTimeoutError::Timeout) if restore_progress(log) != progress => {
+                    (began, progress) = (Instant::now(), restore_progress(log));
                 }
                 Err(end) => break end,
             }
@@ -327,6 +332,12 @@ pub fn make_certificates(dir: &Path) {
     std::fs::create_dir(dir).unwrap();
     let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().unwrap();
     assert!(output.status.success(), "this test needs openssl: {output:?}");
+}
+
+/// The remaining work that a restore from an archive last reported in a server's log.
+fn restore_progress(log: &Path) -> Option<String> {
+    let log = std::fs::read_to_string(log).unwrap();
+    log.lines().rev().find_map(|line| Some(line.split_once("restoring from the archive")?.1.to_owned()))
 }
 
 /// The log file of the servers on a data directory.
