@@ -37,7 +37,7 @@ grpc() {
     printf '\0\0\0\0\x08\x12\x01k\x1a\x03\x0a\x01v' >body
     load $((keys * 2)) "http://127.0.0.1:$GRPC_PORT/atomix.pb.map.MapService/Put" --clients 8 --max-concurrent-streams 8 \
         --header 'Content-Type: application/grpc' --data body
-    # A failed call has the HTTP status 200 too, so the server must confirm that all calls succeeded.
+    # Failed gRPC calls also return HTTP 200, so check the server's metrics.
     curl --disable --noproxy '*' --silent --fail --output metrics.txt "http://127.0.0.1:$HTTP_PORT/metrics"
     grep -q "^ombak_request_duration_seconds_count{door=\"grpc\",.*/Put\",outcome=\"ok\"} $((keys * 2))$" metrics.txt ||
         { echo "untrained.sh: some gRPC calls failed" >&2; return 1; }

@@ -169,7 +169,7 @@ impl Server {
                     }
                     listens |= line.starts_with("data in ");
                 }
-                // A start can include a restore of any size, so only a restore that stalls is a failure.
+                // Startup may include a long restore, so reset the timeout while the restore makes progress.
                 Err(RecvTimeoutError::Timeout) if restore_progress(log) != progress => {
                     (began, progress) = (Instant::now(), restore_progress(log));
                 }

@@ -152,7 +152,7 @@ fn the_retention_keeps_the_archive_bounded_and_each_moment_within_it() {
     let site = Site::at_any_server();
     let server =
         site.primary("data", &[("OMBAK_ARCHIVE_RETENTION_MS", "2000"), ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
-    // The other data keeps growing, so only the deletion of this value reliably shrinks the archive.
+    // Overwrite a large value, so that retention shrinks the archive even though the other data keeps growing.
     put_bytes(&server, ("default", "b", "replaced"), noise(0, 200_000));
     wait_until_shipped(&server);
     let (first, mut count) = (now(), 0);
