@@ -41,7 +41,8 @@ fn check_incomplete_map(round: &Round, value: u64) {
     insist(round, |place| {
         let get = |path: &str| -> Outcome<Json> { Http::open(place)?.get(path)?.json() };
         let found = get(&format!("/v1/search/all?consistent=true&q=latest_register:{value}"))?;
-        assert!(found["total"] == 1 && found["incomplete"].as_u64() >= Some(1), "{found}");
+        assert!(found["total"] == 1, "the index differs from the latest write: {found}");
+        assert!(found["incomplete"].as_u64() >= Some(1), "the map is not counted as incomplete: {found}");
         let mut page = get("/v1/search/all/problems")?;
         while page["objects"].as_array().unwrap().iter().all(|object| object["bucket"] != format!("{OWN}incomplete")) {
             page =
