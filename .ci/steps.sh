@@ -128,7 +128,7 @@ case $1 in
     whole) whole 60 --skip failover:: --skip datacenters:: ;;
     # The last episode runs to its end, so this takes about 40 s. tests/long.sh has the upgrade from earlier releases.
     failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback} ;;
-    failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole failover::random_schedules ;;
+    failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole -- failover::{random_schedules,a_restore_that_misses} ;;
     failover-minio)
         install_from_conda minio minio-server
         OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-3} tests/support/with_minio.sh \

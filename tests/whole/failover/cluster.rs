@@ -41,6 +41,8 @@ pub struct Episode {
     pub may_be_destroyed: Vec<Period>,
     pub may_have_gap: bool,
     pub has_new_history: bool,
+    /// The primary was restored to a new path, and the restore may have missed a segment that was still in flight.
+    pub may_be_side_branch: bool,
     /// After a failed promotion, the operator repairs the cluster before doing anything else.
     pub has_failed_promotion: bool,
 }
@@ -148,6 +150,18 @@ impl Cluster {
             let period = Period { node: index, from: self.archived_until[index], until: Some(Instant::now()) };
             self.episode.may_be_destroyed.push(period);
         }
+    }
+
+    /// Replaces the data directory of the primary, which is not running, with a restore from the archive.
+    pub fn restore_primary(&mut self, changes_path: bool) {
+        self.delete_directory(self.primary);
+        if changes_path {
+            trace("change the primary's path");
+            self.nodes[self.primary].change_path();
+            self.episode.may_be_side_branch = self.primary().link.has_segment_in_flight();
+        }
+        trace("restore the primary");
+        self.primary().run(&["restore", "--from-archive", &self.archive.url]);
     }
 
     /// Ends all faults, and starts the servers that are not running.

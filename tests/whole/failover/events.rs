@@ -46,8 +46,9 @@ pub fn run_episode(cluster: &mut Cluster, random: &mut Rng) {
         random.choice(events).unwrap()(cluster, &mut random.fork());
         let episode = &mut cluster.episode;
         episode.may_have_gap |= cluster.nodes.iter().any(|node| node.is_disk_full() && node.link.was_faulty());
+        let needs_operator = episode.has_failed_promotion || episode.may_be_side_branch;
         // Standbys of release 0.3.0 must be rebuilt for each new history.
-        if episode.has_failed_promotion || episode.has_new_history && cluster.has_legacy_node() {
+        if needs_operator || episode.has_new_history && cluster.has_legacy_node() {
             break;
         }
     }
@@ -202,16 +203,9 @@ fn replace_primary_with_restore(cluster: &mut Cluster, random: &mut Rng) {
     if !is_restorable(cluster) {
         return;
     }
-    let index = cluster.primary;
-    cluster.end(index, any_end(random));
-    cluster.delete_directory(index);
-    if random.bool() {
-        trace("change the primary's path");
-        cluster.nodes[index].change_path();
-    }
-    trace("restore the primary");
-    cluster.primary().run(&["restore", "--from-archive", &cluster.archive.url]);
-    cluster.start(index);
+    cluster.end(cluster.primary, any_end(random));
+    cluster.restore_primary(random.bool());
+    cluster.start(cluster.primary);
 }
 
 /// Runs a restored copy with the primary's configuration. Its write must never reach a standby or a later restore.

@@ -13,6 +13,7 @@ use crate::support::{http_get, wait_until};
 pub fn check(cluster: &mut Cluster) {
     trace("end all faults and check");
     cluster.heal();
+    resolve_permitted_side_branch(cluster);
     only_the_primary_accepts_writes(cluster);
     cluster.load.pause();
     let writes = cluster.load.writes_in(cluster.primary().place());
@@ -30,6 +31,17 @@ pub fn check(cluster: &mut Cluster) {
     }
     (cluster.replicated, cluster.episode) = (writes, Episode::default());
     cluster.load.resume();
+}
+
+/// A restore to a new path must not replace the primary by itself if it lacks archived writes. The operator decides.
+fn resolve_permitted_side_branch(cluster: &mut Cluster) {
+    if cluster.episode.may_be_side_branch {
+        cluster.wait_until_archived();
+        if cluster.primary().status().has_side_branch() {
+            trace("force the promotion of the side branch");
+            cluster.primary().run(&["promote", "--force"]);
+        }
+    }
 }
 
 fn only_the_primary_accepts_writes(cluster: &Cluster) {

@@ -13,7 +13,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
 
@@ -46,6 +46,7 @@ struct State(Arc<Mutex<Option<ActiveFault>>>);
 pub struct Link {
     pub address: SocketAddr,
     state: State,
+    segment_uploads: TaskTracker,
     _listener: AbortOnDropHandle<()>,
 }
 
@@ -55,12 +56,15 @@ impl Link {
     pub fn to(s3: SocketAddr) -> Self {
         let listener = RUNTIME.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let (address, state) = (listener.local_addr().unwrap(), State::default());
-        let shared = state.clone();
+        let segment_uploads = TaskTracker::new();
+        let shared = (state.clone(), segment_uploads.clone());
         let task = RUNTIME.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let state = shared.clone();
-                let service = hyper::service::service_fn(move |request| {
-                    let task = tokio::spawn(handle(s3, state.clone(), request));
+                let (state, segment_uploads) = shared.clone();
+                let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+                    let is_segment = request.method() == "PUT" && request.uri().path().contains("/log/");
+                    let handling = handle(s3, state.clone(), request);
+                    let task = if is_segment { segment_uploads.spawn(handling) } else { tokio::spawn(handling) };
                     async { task.await.unwrap() }
                 });
                 stream.set_nodelay(true).unwrap();
@@ -68,7 +72,7 @@ impl Link {
                 tokio::spawn(builder.serve_connection(TokioIo::new(stream), service));
             }
         });
-        Self { address, state, _listener: AbortOnDropHandle::new(task) }
+        Self { address, state, segment_uploads, _listener: AbortOnDropHandle::new(task) }
     }
 
     pub fn inject(&self, fault: Fault, duration: Duration) {
@@ -86,6 +90,11 @@ impl Link {
     /// Whether a fault was injected since the last [`Self::heal`]. The server may still be waiting to retry a request.
     pub fn was_faulty(&self) -> bool {
         self.state.0.lock().unwrap().is_some()
+    }
+
+    /// Whether a log segment is on its way to the archive. It can arrive after its server has exited.
+    pub fn has_segment_in_flight(&self) -> bool {
+        !self.segment_uploads.is_empty()
     }
 }
 

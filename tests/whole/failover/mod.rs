@@ -1,7 +1,7 @@
 //! Failovers between a primary and two standbys that share an S3 archive, under a light write [`load`].
 //!
 //! A round starts a new cluster and runs a few episodes. In each episode, the seed selects some [`events`]. Then all
-//! faults end, and the [`invariants`] are checked. No promotion uses `--force`.
+//! faults end, and the [`invariants`] are checked. Only a restore that missed a delayed segment needs `promote --force`.
 
 mod cluster;
 mod events;
@@ -21,11 +21,12 @@ use fastrand::Rng;
 
 pub use self::cluster::trace;
 use self::cluster::{Cluster, Failover};
+use self::link::Fault;
 use self::node::Program;
 use crate::conductor::End;
 use crate::disk;
 use crate::settings::SETTINGS;
-use crate::support::{ombak, skip};
+use crate::support::{PATIENCE, ombak, skip, wait_until};
 
 /// The commands and routes that only these tests use, as [`crate::coverage`] names them.
 pub const USES: &str = "ombak archive log, ombak archive dismiss, route writez";
@@ -88,6 +89,25 @@ fn failover_and_failback_lose_nothing() {
     with_cluster(&tested_program(), 3, |cluster| {
         planned_failover(cluster, 1);
         planned_failover(cluster, 0);
+    });
+}
+
+#[test]
+fn a_restore_that_misses_a_delayed_segment_is_reported_as_a_side_branch() {
+    with_cluster(&tested_program(), 3, |cluster| {
+        let primary = cluster.primary();
+        wait_until("a segment is delayed", || {
+            // The fault may hit another upload first, so it is injected repeatedly.
+            primary.link.inject(Fault::DelayOne("PUT"), PATIENCE);
+            primary.metric("lag_seconds") > Some(2.0) && primary.link.has_segment_in_flight()
+        });
+        cluster.end(cluster.primary, End::Kill);
+        cluster.restore_primary(true);
+        cluster.primary().link.heal();
+        wait_until("the segment has arrived", || !cluster.primary().link.has_segment_in_flight());
+        cluster.start(cluster.primary);
+        wait_until("the side branch is reported", || cluster.primary().status().has_side_branch());
+        invariants::check(cluster);
     });
 }
 

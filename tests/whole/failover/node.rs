@@ -77,6 +77,10 @@ impl Report {
     pub fn has_problem(&self) -> bool {
         !self.is_success || self.stdout.contains("PROBLEM")
     }
+
+    pub fn has_side_branch(&self) -> bool {
+        self.stdout.contains("PROBLEM: this server writes a side branch")
+    }
 }
 
 pub struct Node {
