@@ -236,13 +236,20 @@ fn undo(cluster: &mut Cluster, random: &mut Rng) {
     let keys = ["deleted", "rewritten"].map(|name| format!("{name}-{}", random.u32(..)));
     let mut client = Pbc::open(cluster.primary().place()).unwrap();
     let mut send = |request| drop(client.call(&request).unwrap());
+    let now = || humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+    let began = now();
     keys.iter().for_each(|key| send(put("default", "b", key, "old")));
-    let before = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+    let before = now();
     keys.iter().for_each(|key| send(delete("default", key)));
     send(put("default", "b", &keys[1], "new"));
     cluster.wait_until_archived();
 
-    let log = cluster.primary().run(&["archive", "log", "default/b", "--url", &cluster.archive.url]);
+    let mut arguments = vec!["archive", "log", "default/b", "--url", &cluster.archive.url];
+    if !cluster.known_gaps.is_empty() {
+        // The command fails if the listed period includes a gap from an earlier episode.
+        arguments.extend(["--since", &began]);
+    }
+    let log = cluster.primary().run(&arguments);
     let counts = |key| ["put", "delete"].map(|kind| log.matches(&format!("\t{kind}\t{key}\t")).count());
     assert_eq!(keys.each_ref().map(counts), [[1, 1], [2, 1]], "the archive log is wrong:\n{log}");
     let copy = cluster.restore(&["--at", &before]);
