@@ -86,8 +86,8 @@ fn a_search_index_that_skips_entries_is_found() {
     expect_found("search_skips_entries", "search");
 }
 
-/// Only a debug build has planted faults. Any of the activity's checks for a missing write may fail first, so each of
-/// their messages must contain "differs".
+/// Only a debug build has planted faults. Every assertion that the fault can trigger must include "differs" in its
+/// message.
 #[cfg(debug_assertions)]
 fn expect_found(fault: &str, activity: &str) {
     let mut round = std::process::Command::new(std::env::current_exe().unwrap());

@@ -190,13 +190,15 @@ impl Cluster {
         });
     }
 
+    pub fn primary_history(&self) -> String {
+        let status = self.primary().status().stdout;
+        let line = status.lines().find(|line| line.starts_with("archive: ")).expect(&status);
+        line.split_once(", history ").expect(line).1[..16].to_owned()
+    }
+
     /// The primary's history, if the operator has to name it because a server runs release 0.3.0.
     pub fn legacy_history(&self) -> Option<String> {
-        self.has_legacy_node().then(|| {
-            let status = self.primary().status().stdout;
-            let line = status.lines().find(|line| line.starts_with("archive: ")).expect(&status);
-            line.split_once(", history ").expect(line).1[..16].to_owned()
-        })
+        self.has_legacy_node().then(|| self.primary_history())
     }
 
     /// A machine outside the cluster, whose link has no faults.

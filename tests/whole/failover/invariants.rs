@@ -33,14 +33,21 @@ pub fn check(cluster: &mut Cluster) {
     cluster.load.resume();
 }
 
-/// A restore to a new path must not replace the primary by itself if it lacks archived writes. The operator decides.
+/// Runs `promote --force` if the restored primary is a side branch because it missed a delayed segment.
 fn resolve_permitted_side_branch(cluster: &mut Cluster) {
-    if cluster.episode.may_be_side_branch {
-        cluster.wait_until_archived();
-        if cluster.primary().status().has_side_branch() {
-            trace("force the promotion of the side branch");
-            cluster.primary().run(&["promote", "--force"]);
-        }
+    if !cluster.episode.may_be_side_branch {
+        return;
+    }
+    cluster.wait_until_archived();
+    // The archive records a side branch before its first upload, but the server's own report may come later.
+    let (primary, heading) = (cluster.primary(), format!("history {}", cluster.primary_history()));
+    let histories = primary.try_run(&["archive", "status", "--url", &cluster.archive.url]).stdout;
+    let state = histories.lines().skip_while(|line| !line.starts_with(&heading)).nth(1).expect(&histories);
+    if state.contains("side branch") {
+        wait_until("the side branch is reported", || primary.status().has_side_branch());
+        trace("force the promotion of the side branch");
+        primary.run(&["promote", "--force"]);
+        wait_until("the missed writes are reported as stranded", || !stranded_histories(primary).is_empty());
     }
 }
 
