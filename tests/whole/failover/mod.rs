@@ -1,7 +1,7 @@
 //! Failovers between a primary and two standbys that share an S3 archive, under a light write [`load`].
 //!
 //! A round starts a new cluster and runs a few episodes. In each episode, the seed selects some [`events`]. Then all
-//! faults end, and the [`invariants`] are checked. Only a restore that missed a delayed segment needs `promote --force`.
+//! faults end, and the [`invariants`] are checked. Only a restore that missed a delayed segment needs `--force`.
 
 mod cluster;
 mod events;
