@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(super) legs: Vec<Leg>,
     /// The time up to which the history is known, whether it had writes or not.
     known_until: Moment,
+    /// Whether the user chose an earlier state than the latest one in the archive.
+    pub(super) is_rollback: bool,
     /// Why the result may not be what the user expects.
     pub(crate) warnings: Vec<String>,
 }
@@ -75,6 +77,7 @@ impl Plan {
         let chosen = choose(storage, &tree, choice, at).await?;
         let (node, time) = (tree.last_archived(chosen), at.unwrap_or(Moment::MAX));
         let mut plan = Self::of_node(storage, &tree, node, time).await?;
+        plan.is_rollback = time <= plan.known_until || !tree.is_current(chosen);
         let is_complete = matches!(choice, Choice::Command(None)) && is_continued(&tree, node, plan.end());
         if !chosen.is_archived() {
             plan.warnings.push(format!("the database continues in {chosen}, whose writes are not in this archive"));
@@ -124,6 +127,7 @@ impl Plan {
                     manifest,
                     legs,
                     known_until,
+                    is_rollback: false,
                     warnings,
                 });
             }

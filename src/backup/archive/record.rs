@@ -91,6 +91,8 @@ pub(super) struct Claim {
     pub(super) record: Record,
     /// Set unless this is a promotion. Any later activity shows that the predecessor is still in use.
     pub(super) silent_since: Option<Activity>,
+    /// Up to this position, the predecessor's writes are either in the successor or were deliberately discarded.
+    pub(super) accounted_until: Option<u64>,
 }
 
 /// What a server knows about the source of its data, before its history has a [`Record`].
@@ -105,13 +107,22 @@ pub(super) struct Source {
     pub(super) continues: Option<u64>,
     /// Whether a repair may have dropped data.
     pub(super) is_damaged: bool,
+    /// Whether an operator chose to restore an earlier state than the latest one in the archive.
+    #[serde(default)]
+    pub(super) is_rollback: bool,
     /// Set if a promotion has already decided it.
     pub(super) place: Option<Place>,
 }
 
 impl Source {
     pub(super) fn new(reason: Reason) -> Self {
-        Self { reason, began: None, parent: None, start: None, continues: None, is_damaged: false, place: None }
+        let (began, parent, start, continues, place) = Default::default();
+        Self { reason, began, parent, start, continues, is_damaged: false, is_rollback: false, place }
+    }
+
+    /// Whether an operator chose this data instead of the archived data: a rollback, dump, checkpoint or empty store.
+    pub(super) fn discards_archived_writes(&self) -> bool {
+        self.is_rollback || matches!(self.reason, Reason::Existing | Reason::New)
     }
 }
 

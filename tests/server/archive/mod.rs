@@ -18,6 +18,7 @@ mod runbooks;
 mod s3;
 mod standby;
 mod storage;
+mod takeover;
 mod timeline;
 mod undo;
 

@@ -92,21 +92,34 @@ fn failover_and_failback_lose_nothing() {
     });
 }
 
+fn restore_before_a_segment_arrives(cluster: &mut Cluster, changes_path: bool) {
+    let primary = cluster.primary();
+    wait_until("a segment is delayed", || {
+        // The fault may hit another upload first, so it is injected repeatedly.
+        primary.link.inject(Fault::DelayOne("PUT"), PATIENCE);
+        primary.metric("lag_seconds") > Some(2.0) && primary.link.has_segment_in_flight()
+    });
+    cluster.end(cluster.primary, End::Kill);
+    cluster.restore_primary(changes_path);
+    cluster.primary().link.heal();
+    wait_until("the segment has arrived", || !cluster.primary().link.has_segment_in_flight());
+    cluster.start(cluster.primary);
+}
+
 #[test]
 fn a_restore_that_misses_a_delayed_segment_is_reported_as_a_side_branch() {
     with_cluster(&tested_program(), 3, |cluster| {
-        let primary = cluster.primary();
-        wait_until("a segment is delayed", || {
-            // The fault may hit another upload first, so it is injected repeatedly.
-            primary.link.inject(Fault::DelayOne("PUT"), PATIENCE);
-            primary.metric("lag_seconds") > Some(2.0) && primary.link.has_segment_in_flight()
-        });
-        cluster.end(cluster.primary, End::Kill);
-        cluster.restore_primary(true);
-        cluster.primary().link.heal();
-        wait_until("the segment has arrived", || !cluster.primary().link.has_segment_in_flight());
-        cluster.start(cluster.primary);
+        restore_before_a_segment_arrives(cluster, true);
         wait_until("the side branch is reported", || cluster.primary().status().has_side_branch());
+        invariants::check(cluster);
+    });
+}
+
+#[test]
+fn a_restore_that_misses_a_delayed_segment_on_the_same_path_reports_stranded_writes() {
+    with_cluster(&tested_program(), 3, |cluster| {
+        restore_before_a_segment_arrives(cluster, false);
+        wait_until("the missed writes are reported", || cluster.primary().metric("stranded_writes") > Some(0.0));
         invariants::check(cluster);
     });
 }

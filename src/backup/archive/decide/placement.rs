@@ -34,6 +34,8 @@ pub(in crate::backup::archive) enum Step {
 #[derive(Clone, Copy, Default)]
 pub(in crate::backup::archive) struct Comparison {
     pub(crate) has_all_writes: bool,
+    /// The position up to which the store has inherited that log, if the incumbent is its parent.
+    pub(crate) inherited_until: Option<u64>,
     pub(crate) log_end: u64,
 }
 
@@ -112,7 +114,10 @@ impl Placement {
         let is_claimable = incumbent.folder.claim.is_none() && tree.current(place.line).len() == 1;
         if is_replacement && is_claimable {
             let record = self.record(tree, place.next_step());
-            return Step::Claim(history, Claim { history: self.id, record, silent_since: Some(activity) });
+            let strands_nothing = comparison.has_all_writes || self.source.discards_archived_writes();
+            let accounted_until = if strands_nothing { Some(comparison.log_end) } else { comparison.inherited_until };
+            let claim = Claim { history: self.id, record, silent_since: Some(activity), accounted_until };
+            return Step::Claim(history, claim);
         }
         Step::Record(Record { challenge: Some(Challenge { history, activity }), ..separate })
     }

@@ -63,9 +63,9 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
 fn kept_or_given_up(tree: &Tree, own: &Node) -> BTreeMap<u64, u64> {
     let (mut positions, mut unvisited) = (BTreeMap::new(), vec![own]);
     while let Some(node) = unvisited.pop() {
-        let overwritten = tree.nodes().filter(|_| node.record.reason != Reason::Recovery).filter_map(|other| {
+        let overwritten = tree.nodes().filter_map(|other| {
             let claim = other.folder.claim.as_ref().filter(|claim| claim.history == node.id)?;
-            Some((other.id, claim.silent_since?.position))
+            Some((other.id, claim.accounted_until?))
         });
         for (id, position) in overwritten.chain(node.record.parent.map(|it| (it.history, it.point.position))) {
             unvisited.extend(tree.node(id).filter(|_| !positions.contains_key(&id)));

@@ -133,7 +133,8 @@ async fn step(
         Step::Ping(marks) => history.mark(Mark::Ping(marks.pongs + 1)).await?,
         Step::Claim(place) => {
             let record = Record::new(Reason::Promotion, &standby.server.options.origin, time, place);
-            history.create_json(SUCCESSOR, &Claim { history: id, record, silent_since: None }).await?;
+            let claim = Claim { history: id, record, silent_since: None, accounted_until: None };
+            history.create_json(SUCCESSOR, &claim).await?;
         }
         Step::Fence => _ = history.create_json(PROMOTED, &Promotion { standby: id, time }).await?,
         Step::Wait | Step::Finish(..) => {}

@@ -35,7 +35,8 @@ pub(super) async fn register(
             let own_until = own_until.filter(|_| source.parent.is_some_and(|it| it.history == incumbent.id));
             let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
             let is_complete = own_until.is_some() && source.parent.is_some_and(|parent| parent.is_complete);
-            comparison = Comparison { has_all_writes: is_complete && written.count == 0, log_end: written.end };
+            let has_all_writes = is_complete && written.count == 0;
+            comparison = Comparison { has_all_writes, inherited_until: own_until, log_end: written.end };
         }
         match placement.next(read_at, &tree, comparison) {
             Step::Ping { history: other, number } => {

@@ -123,9 +123,10 @@ impl Cluster {
         let Ok(plan) = Plan::of(&self.storage, Choice::Command(None), at).await else { return false };
         host.replace_disk(host.restored(&plan, Some(Reason::Restore)));
         let ledger = &mut *self.ledger.lock();
-        match is_in_place {
-            true => ledger.given_up |= ledger.deleted & !host.data(),
-            false => host.relocate(),
+        if !is_in_place {
+            host.relocate();
+        } else if at.is_some() {
+            ledger.given_up |= ledger.deleted & !host.data();
         }
         self.world.count("restores");
         true

@@ -72,6 +72,11 @@ fn a_replaced_side_branch_does_not_become_its_own_standby() {
 }
 
 #[test]
+fn a_restore_in_place_reports_the_writes_that_it_missed() {
+    assert_eq!(play(370, false).violation, None);
+}
+
+#[test]
 fn a_seed_determines_its_schedule() {
     for seed in 0..4 {
         assert_eq!(play(seed, true).trace.unwrap(), play(seed, true).trace.unwrap());
