@@ -8,6 +8,7 @@ use super::choice::{Choice, choose};
 use super::error::ArchiveError;
 use super::history::History;
 use super::names::{NO_RUN, Point, Segment};
+use super::record::Rollback;
 use super::storage::Storage;
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
@@ -24,8 +25,7 @@ pub(crate) struct Plan {
     pub(super) legs: Vec<Leg>,
     /// The time up to which the history is known, whether it had writes or not.
     known_until: Moment,
-    /// Whether the user chose an earlier state than the latest one in the archive.
-    pub(super) is_rollback: bool,
+    pub(super) rollback: Option<Rollback>,
     /// Why the result may not be what the user expects.
     pub(crate) warnings: Vec<String>,
 }
@@ -76,8 +76,12 @@ impl Plan {
         let tree = TreeReader::new(storage).read_all().await?;
         let chosen = choose(storage, &tree, choice, at).await?;
         let (node, time) = (tree.last_archived(chosen), at.unwrap_or(Moment::MAX));
-        let mut plan = Self::of_node(storage, &tree, node, time).await?;
-        plan.is_rollback = time <= plan.known_until || !tree.is_current(chosen);
+        // This listing comes first, so that a segment that the plan misses cannot count as discarded.
+        let rollback = match at.and(tree.top(chosen.place().line)) {
+            Some(current) => Some(rollback_of(storage, current).await?),
+            None => None,
+        };
+        let mut plan = Self { rollback, ..Self::of_node(storage, &tree, node, time).await? };
         let is_complete = matches!(choice, Choice::Command(None)) && is_continued(&tree, node, plan.end());
         if !chosen.is_archived() {
             plan.warnings.push(format!("the database continues in {chosen}, whose writes are not in this archive"));
@@ -127,7 +131,7 @@ impl Plan {
                     manifest,
                     legs,
                     known_until,
-                    is_rollback: false,
+                    rollback: None,
                     warnings,
                 });
             }
@@ -173,6 +177,12 @@ impl Plan {
     pub(crate) fn writes(&self) -> u64 {
         self.legs.iter().map(|leg| leg.end().position - leg.from.position).sum()
     }
+}
+
+async fn rollback_of(storage: &Storage, current: &Node) -> Result<Rollback, ArchiveError> {
+    let segments = History::new(storage.clone(), current.id).segments(current.known_end()).await?;
+    let log_end = segments.iter().map(|segment| segment.end.position).fold(current.known_end(), u64::max);
+    Ok(Rollback { history: current.id, log_end })
 }
 
 /// Whether the log of a later primary continues that of `node` from `end`, without a gap.

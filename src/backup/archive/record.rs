@@ -95,6 +95,13 @@ pub(super) struct Claim {
     pub(super) accounted_until: Option<u64>,
 }
 
+/// The current history and the end of its log when `restore --at` ran. The operator has not discarded later uploads.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Rollback {
+    pub(super) history: u64,
+    pub(super) log_end: u64,
+}
+
 /// What a server knows about the source of its data, before its history has a [`Record`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Source {
@@ -107,22 +114,15 @@ pub(super) struct Source {
     pub(super) continues: Option<u64>,
     /// Whether a repair may have dropped data.
     pub(super) is_damaged: bool,
-    /// Whether an operator chose to restore an earlier state than the latest one in the archive.
-    #[serde(default)]
-    pub(super) is_rollback: bool,
+    pub(super) rollback: Option<Rollback>,
     /// Set if a promotion has already decided it.
     pub(super) place: Option<Place>,
 }
 
 impl Source {
     pub(super) fn new(reason: Reason) -> Self {
-        let (began, parent, start, continues, place) = Default::default();
-        Self { reason, began, parent, start, continues, is_damaged: false, is_rollback: false, place }
-    }
-
-    /// Whether an operator chose this data instead of the archived data: a rollback, dump, checkpoint or empty store.
-    pub(super) fn discards_archived_writes(&self) -> bool {
-        self.is_rollback || matches!(self.reason, Reason::Existing | Reason::New)
+        let (began, parent, start, continues, rollback, place) = Default::default();
+        Self { reason, began, parent, start, continues, is_damaged: false, rollback, place }
     }
 }
 

@@ -114,7 +114,7 @@ impl Plan {
         let source = Source {
             parent: Some(Branch { history: self.history.id, point: at, is_complete }),
             start: Some(Point { position, time: at.time, run: now.0 }),
-            is_rollback: self.is_rollback,
+            rollback: self.rollback,
             ..Source::new(if is_automatic { Reason::Recovery } else { Reason::Restore })
         };
         let mut lineage = Lineage::new(actor, random()?, now, source);

@@ -114,12 +114,21 @@ impl Placement {
         let is_claimable = incumbent.folder.claim.is_none() && tree.current(place.line).len() == 1;
         if is_replacement && is_claimable {
             let record = self.record(tree, place.next_step());
-            let strands_nothing = comparison.has_all_writes || self.source.discards_archived_writes();
-            let accounted_until = if strands_nothing { Some(comparison.log_end) } else { comparison.inherited_until };
+            let accounted_until = self.accounted_until(history, comparison);
             let claim = Claim { history: self.id, record, silent_since: Some(activity), accounted_until };
             return Step::Claim(history, claim);
         }
         Step::Record(Record { challenge: Some(Challenge { history, activity }), ..separate })
+    }
+
+    /// The position after which the incumbent's writes are stranded if the new history replaces it.
+    fn accounted_until(&self, incumbent: u64, comparison: Comparison) -> Option<u64> {
+        // A store without a parent, such as a dump, has no branch point from which writes could be counted.
+        if comparison.has_all_writes || self.source.parent.is_none() {
+            return Some(comparison.log_end);
+        }
+        let rollback = self.source.rollback.filter(|rollback| rollback.history == incumbent);
+        comparison.inherited_until.max(rollback.map(|rollback| rollback.log_end))
     }
 
     /// Starts the wait for a response once the ping is in the archive.

@@ -10,7 +10,7 @@ use crate::backup::archive::history::{History, RECORD, SUCCESSOR};
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
-use crate::backup::archive::record::{Branch, Record, Source};
+use crate::backup::archive::record::{Branch, Reason, Record, Source};
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::WriteCounter;
 
@@ -45,11 +45,28 @@ pub(super) async fn register(
             }
             Step::Wait => sleep(WAIT_INTERVAL).await,
             Step::Claim(other, claim) => drop(history.sibling(other).create_json(SUCCESSOR, &claim).await?),
-            Step::Record(record) => return history.create_json(RECORD, &record).await,
+            Step::Record(record) => {
+                warn_of_uncounted_writes(&tree, history.id, &record);
+                return history.create_json(RECORD, &record).await;
+            }
         }
         let incumbent = incumbent.map(|node| node.id);
         read_at = began.elapsed();
         tree = reader.read(|node| Some(node.id) == incumbent).await?;
+    }
+}
+
+/// Warns if data without a branch point has replaced a primary, because its missing writes cannot be counted.
+fn warn_of_uncounted_writes(tree: &Tree, id: u64, record: &Record) {
+    let replaced = tree.nodes().find(|node| node.folder.claim.as_ref().is_some_and(|claim| claim.history == id));
+    if let Some(replaced) = replaced.filter(|_| record.parent.is_none() && record.reason != Reason::New) {
+        tracing::warn!(
+            target: "ombak::archive::failover",
+            "this server has replaced {replaced}, and may lack some of its writes. They cannot be counted, because \
+             the source of this server's data is not recorded. To recover them, restore the archive into another \
+             directory with `--history {:016x}`",
+            replaced.id
+        );
     }
 }
 

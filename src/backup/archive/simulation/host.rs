@@ -185,7 +185,7 @@ impl Host {
         if let Some(reason) = reason {
             let parent = Some(Branch { history, point, is_complete: true });
             let start = Some(Point { position: disk.position(), time: point.time, run: now.0 });
-            let source = Source { parent, start, is_rollback: plan.is_rollback, ..Source::new(reason) };
+            let source = Source { parent, start, rollback: plan.rollback, ..Source::new(reason) };
             disk.lineage = Some(Lineage::new(disk.actor, world.id(), now, source));
         } else {
             disk.following = Some(Following::new(world.id(), history, point));
