@@ -226,6 +226,7 @@ impl Cluster {
         if self.promote(candidates, kind) {
             return;
         }
+        let must_succeed = must_succeed && !self.is_new_history_blocked_by_full_disk();
         if must_succeed && self.episode.has_new_history {
             // A standby that does not follow the new primary yet cannot tell this from a concurrent promotion.
             return wait_until("a second failover succeeds", || self.promote(candidates, kind));
@@ -236,6 +237,12 @@ impl Cluster {
         wait_until("a server accepts writes after a failed promotion", || {
             candidates.iter().any(|&index| self.promote(&[index], kind)) || self.accepts_write(self.primary)
         });
+    }
+
+    /// A server that was promoted with a full disk cannot archive its writes, so standbys must refuse to replace it.
+    fn is_new_history_blocked_by_full_disk(&self) -> bool {
+        let histories = || self.spare_node().try_run(&["archive", "status", "--url", &self.archive.url]).stdout;
+        self.episode.has_new_history && self.primary().is_disk_full() && !histories().contains("\n  current;")
     }
 
     pub fn has_crashed_primary(&self) -> bool {
