@@ -180,8 +180,10 @@ impl Plan {
 }
 
 async fn rollback_of(storage: &Storage, current: &Node) -> Result<Rollback, ArchiveError> {
-    let segments = History::new(storage.clone(), current.id).segments(current.known_end()).await?;
-    let log_end = segments.iter().map(|segment| segment.end.position).fold(current.known_end(), u64::max);
+    // A stop mark does not count, because the segments before it may be missing.
+    let last_base = current.folder.bases.iter().map(|base| base.position).max().unwrap_or(0);
+    let segments = History::new(storage.clone(), current.id).segments(last_base).await?;
+    let log_end = segments.iter().map(|segment| segment.end.position).fold(last_base, u64::max);
     Ok(Rollback { history: current.id, log_end })
 }
 

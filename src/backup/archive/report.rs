@@ -79,9 +79,9 @@ fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<Stri
     let stranded = status.stranded.iter().map(|(id, count)| {
         let stranded = describe_stranded(*count);
         format!(
-            "{stranded} in history {id:016x}, and missing from this server. Recover the data with \
-             `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, then run \
-             `ombak archive dismiss --history {id:016x}`"
+            "{stranded} in history {id:016x}, and missing from this server. Restore that history with \
+             `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, export the missing \
+             data from it, import that data here, and then run `ombak archive dismiss --history {id:016x}`"
         )
     });
     status.conflict.clone().into_iter().chain(stranded).chain(unverified).reduce(|all, next| format!("{all}; {next}"))

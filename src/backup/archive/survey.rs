@@ -29,6 +29,7 @@ pub(crate) struct Survey {
     standing: &'static str,
     /// The number of its writes that the current history lacks.
     stranded: u64,
+    stranded_since: Option<Moment>,
     bases: Vec<(Point, Manifest)>,
     /// All bases that are listed, also those that lack a piece.
     listed_bases: Vec<Point>,
@@ -63,7 +64,8 @@ impl Survey {
         for node in nodes {
             let mut survey = Self::of(&History::new(storage.clone(), node.id), tree, node).await?;
             if let Some(&(_, cut)) = cuts.iter().find(|(superseded, _)| superseded.id == node.id) {
-                survey.stranded = WriteCounter::default().after(storage, node, cut).await?.count;
+                let written = WriteCounter::default().after(storage, node, cut).await?;
+                (survey.stranded, survey.stranded_since) = (written.count, written.since.filter(|_| written.count > 0));
             }
             surveys.push(survey);
         }
@@ -83,6 +85,7 @@ impl Survey {
                 (false, None) => "superseded",
             },
             stranded: 0,
+            stranded_since: None,
             bases,
             listed_bases: listed_bases.clone(),
             segments,
@@ -192,6 +195,7 @@ impl Survey {
             "parent": self.record.parent.map(|parent| format!("{:016x}", parent.history)),
             "branch_position": self.record.parent.map(|parent| parent.point.position),
             "stranded_writes": self.stranded,
+            "stranded_since": self.stranded_since.map(|time| time.to_string()),
             "restorable": self.spans.iter().map(span).collect::<Json>(),
             "gaps_after": self.gaps.iter().map(Moment::to_string).collect::<Json>(),
             "bases": self.bases.iter().map(|(base, _)| base.time.to_string()).collect::<Json>(),
@@ -227,6 +231,9 @@ impl fmt::Display for Survey {
         }
         if self.stranded > 0 {
             writeln!(f, "  {}, and missing from the current history", describe_stranded(self.stranded))?;
+        }
+        if let Some(time) = self.stranded_since {
+            writeln!(f, "  the stranded writes begin at {time}")?;
         }
         self.write_faults(f)
     }

@@ -10,11 +10,12 @@ use super::history::History;
 use super::marks::Mark;
 use super::segment::{SegmentReader, download};
 use super::storage::Storage;
+use super::time::Moment;
 use super::tree::{Node, TreeReader};
 use crate::store::embedded::LogEntry;
 use crate::store::records;
 
-/// A longer log is not read.
+/// Of a longer log, only the first segment is read.
 const SEGMENTS_MAX: usize = 256;
 
 #[derive(Clone, Copy)]
@@ -22,6 +23,8 @@ pub(super) struct Written {
     /// An upper bound: every entry that was not read counts as a write.
     pub(super) count: u64,
     pub(super) end: u64,
+    /// The time at which the counted writes begin, unless that part of the log is missing.
+    pub(super) since: Option<Moment>,
 }
 
 /// Remembers, for each history, the position that it counts from and the segments that it has counted.
@@ -39,11 +42,11 @@ impl WriteCounter {
     pub(super) async fn after(&mut self, storage: &Storage, node: &Node, after: u64) -> Result<Written, ArchiveError> {
         let history = History::new(storage.clone(), node.id);
         let known = self.0.get(&node.id).filter(|(from, _)| *from == after);
-        let mut written = known.map_or(Written { count: 0, end: after }, |(_, written)| *written);
+        let mut written = known.map_or(Written { count: 0, end: after, since: None }, |(_, written)| *written);
         let mut segments = history.segments(written.end).await?;
         segments.sort();
         let mut downloads =
-            download(&history, if segments.len() > SEGMENTS_MAX { Vec::new() } else { segments.clone() });
+            download(&history, if segments.len() > SEGMENTS_MAX { segments[..1].to_vec() } else { segments.clone() });
         for segment in segments {
             written.extend_to(segment.first - 1);
             if let Some(reader) = downloads.next().await {
@@ -76,9 +79,10 @@ pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<(), ArchiveErr
 fn count(mut reader: SegmentReader, written: &mut Written) -> Result<(), ArchiveError> {
     let mut writes = Vec::new();
     while reader.read(&mut writes)?.is_some() {
-        for (position, _, entry) in writes.drain(..) {
+        for (position, time, entry) in writes.drain(..) {
             if position > written.end {
-                *written = Written { count: written.count + u64::from(is_data(&entry)), end: position };
+                let since = if written.count == 0 { Some(time) } else { written.since };
+                *written = Written { count: written.count + u64::from(is_data(&entry)), end: position, since };
             }
         }
     }

@@ -8,25 +8,35 @@ use crate::archives::*;
 use crate::dumps::succeeded;
 use crate::support::Server;
 
-/// Stops the primary, moves another directory to its path, and returns the primary's history.
-fn replace_directory(site: &Site, primary: Server, replacement: &str) -> String {
-    let history = history_of(&primary);
-    stop(primary);
-    fs::remove_dir_all(site.path("primary")).unwrap();
-    fs::rename(site.path(replacement), site.path("primary")).unwrap();
-    history
-}
-
 /// Starts the replacement, which has `kept` of the old history's four writes. The last two must be reported.
 #[track_caller]
 fn expect_stranded_writes(site: &Site, old: &str, kept: u64) {
     let server = site.primary("primary", &[]);
     wait_for_status(&server, &format!("up to 2 writes are stranded in history {old}"));
-    assert_eq!(site.histories()[0]["stranded_writes"], 2);
+    let history = site.histories().remove(0);
+    assert_eq!(history["stranded_writes"], 2);
+    let since = history["stranded_since"].as_str().unwrap();
+    assert!(succeeded(site.archive(&["status"])).contains(&format!("the stranded writes begin at {since}")));
+    assert_eq!(site.restored(&["--history", old, "--at", since]), State::after(3));
     assert_eq!([site.restored(&["--history", old]), site.restored(&[])], [4, kept].map(State::after));
     succeeded(site.archive(&["dismiss", "--history", old]));
     wait_until_healthy_with(&server, kept);
     ignore_warnings([server]);
+}
+
+/// Makes the last two writes, ends the primary and deletes its directory. The returned function delivers their segments.
+fn delay_last_uploads(site: &Site, primary: Server, end: fn(Server)) -> impl FnOnce() {
+    wait_until_shipped(&primary);
+    let log = site.pieces.join(history_of(&primary)).join("log");
+    let earlier = files(&log);
+    make(&primary, 2..4);
+    wait_until_shipped(&primary);
+    end(primary);
+    fs::remove_dir_all(site.path("primary")).unwrap();
+    let delayed = files(&log).into_iter().filter(|path| !earlier.contains(path));
+    let delayed: Vec<_> = delayed.map(|path| (fs::read(&path).unwrap(), path)).collect();
+    delayed.iter().for_each(|(_, path)| fs::remove_file(path).unwrap());
+    move || delayed.iter().for_each(|(content, path)| fs::write(path, content).unwrap())
 }
 
 #[test]
@@ -35,21 +45,11 @@ fn uploads_that_arrive_after_a_restore_are_reported_as_stranded() {
         let site = Site::in_directory();
         let primary = site.primary("primary", &[]);
         make(&primary, 0..2);
-        wait_until_shipped(&primary);
         let old = history_of(&primary);
-        let log = site.pieces.join(&old).join("log");
-        let earlier = files(&log);
-        make(&primary, 2..4);
-        wait_until_shipped(&primary);
-        drop(primary);
-        fs::remove_dir_all(site.path("primary")).unwrap();
-
-        let delayed = files(&log).into_iter().filter(|path| !earlier.contains(path));
-        let delayed: Vec<_> = delayed.map(|path| (fs::read(&path).unwrap(), path)).collect();
-        delayed.iter().for_each(|(_, path)| fs::remove_file(path).unwrap());
+        let deliver = delay_last_uploads(&site, primary, drop);
         let value = if option == Some("--at") { now() } else { old.clone() };
         succeeded(site.restore("primary", &option.map_or(Vec::new(), |option| vec![option, &value])));
-        delayed.iter().for_each(|(content, path)| fs::write(path, content).unwrap());
+        deliver();
         expect_stranded_writes(&site, &old, 2);
     }
 }
@@ -63,7 +63,10 @@ fn writes_that_an_outdated_copy_lacks_are_reported_as_stranded() {
     copy(&site, "primary", "copy");
     let primary = site.primary("primary", &[]);
     make(&primary, 2..4);
-    let old = replace_directory(&site, primary, "copy");
+    let old = history_of(&primary);
+    stop(primary);
+    fs::remove_dir_all(site.path("primary")).unwrap();
+    fs::rename(site.path("copy"), site.path("primary")).unwrap();
     expect_stranded_writes(&site, &old, 2);
 }
 
@@ -99,24 +102,27 @@ fn a_rollback_discards_only_the_writes_that_were_archived_when_it_ran() {
     wait_until_shipped(&primary);
     let before = now();
     make(&primary, 1..2);
-    wait_until_shipped(&primary);
-    succeeded(site.restore("rollback", &["--at", &before]));
-    make(&primary, 2..4);
-    let old = replace_directory(&site, primary, "rollback");
+    let old = history_of(&primary);
+    let deliver = delay_last_uploads(&site, primary, stop);
+    succeeded(site.restore("primary", &["--at", &before]));
+    deliver();
     expect_stranded_writes(&site, &old, 1);
 }
 
 #[test]
-fn a_checkpoint_warns_that_it_may_lack_writes() {
+fn a_checkpoint_warns_that_it_may_lack_writes_and_reports_later_uploads() {
     let site = Site::in_directory();
     let primary = site.primary("primary", &[]);
     make(&primary, 0..2);
     primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
-    make(&primary, 2..4);
-    let old = replace_directory(&site, primary, "checkpoint");
+    let old = history_of(&primary);
+    let deliver = delay_last_uploads(&site, primary, drop);
+    fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
     let mut server = site.primary("primary", &[]);
     wait_until_shipped(&server);
     let warnings = server.warnings().concat();
     assert!(warnings.contains("may lack some of its writes") && warnings.contains(&old), "{warnings}");
-    assert_eq!([site.restored(&["--history", &old]), site.restored(&[])], [4, 2].map(State::after));
+    stop(server);
+    deliver();
+    expect_stranded_writes(&site, &old, 2);
 }

@@ -50,12 +50,15 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
         let accepted = given_up.get(&node.id).copied().max(node.folder.marks.dismissed);
         (node, inherited.map(|point| point.position).max(accepted).unwrap_or(0))
     };
-    // A dump or checkpoint that was forced into the line lacks at least the writes that arrived after its first start.
-    let challenged = ancestry.last().and_then(|oldest| oldest.record.challenge).and_then(|challenge| {
-        let node = tree.members(own.place().line).find(|node| node.id == challenge.history)?;
-        Some((node, challenge.activity.position.max(node.folder.marks.dismissed.unwrap_or(0))))
+    // A dump or checkpoint that replaced a primary lacks at least the writes that arrived after its first start.
+    let oldest = ancestry.last().unwrap_or(&own);
+    let replaced = tree.members(own.place().line).find_map(|node| {
+        let challenge = oldest.record.challenge.filter(|challenge| challenge.history == node.id);
+        let claim = node.folder.claim.as_ref().filter(|claim| claim.history == oldest.id && !tree.is_current(node));
+        let position = challenge.map(|it| it.activity.position).or(claim.and_then(|it| it.accounted_until))?;
+        Some((node, position.max(node.folder.marks.dismissed.unwrap_or(0))))
     });
-    superseded.map(with_cut).chain(challenged).collect()
+    superseded.map(with_cut).chain(replaced).collect()
 }
 
 /// For each history, the position up to which `own` has inherited its writes or an operator has discarded them.
