@@ -45,8 +45,8 @@ impl WriteCounter {
         let mut written = known.map_or(Written { count: 0, end: after, since: None }, |(_, written)| *written);
         let mut segments = history.segments(written.end).await?;
         segments.sort();
-        let mut downloads =
-            download(&history, if segments.len() > SEGMENTS_MAX { segments[..1].to_vec() } else { segments.clone() });
+        let read_count = if segments.len() > SEGMENTS_MAX { 1 } else { segments.len() };
+        let mut downloads = download(&history, segments.iter().copied().take(read_count).collect());
         for segment in segments {
             written.extend_to(segment.first - 1);
             if let Some(reader) = downloads.next().await {
