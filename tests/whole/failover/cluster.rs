@@ -241,8 +241,11 @@ impl Cluster {
 
     /// A server that was promoted with a full disk cannot archive its writes, so standbys must refuse to replace it.
     fn is_new_history_blocked_by_full_disk(&self) -> bool {
-        let histories = || self.spare_node().try_run(&["archive", "status", "--url", &self.archive.url]).stdout;
-        self.episode.has_new_history && self.primary().is_disk_full() && !histories().contains("\n  current;")
+        if !self.episode.has_new_history || !self.primary().is_disk_full() {
+            return false;
+        }
+        let histories = self.spare_node().try_run(&["archive", "status", "--url", &self.archive.url]).stdout;
+        histories.contains("\n  superseded;") && !histories.contains("\n  current;")
     }
 
     pub fn has_crashed_primary(&self) -> bool {
