@@ -12,6 +12,7 @@ use super::record::Rollback;
 use super::storage::Storage;
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
+use super::write_count::archived_end;
 
 /// What a restore reads.
 pub(crate) struct Plan {
@@ -78,7 +79,7 @@ impl Plan {
         let (node, time) = (tree.last_archived(chosen), at.unwrap_or(Moment::MAX));
         // This listing comes first, so that a segment that the plan misses cannot count as discarded.
         let rollback = match at.and(tree.top(chosen.place().line)) {
-            Some(current) => Some(rollback_of(storage, current).await?),
+            Some(current) => Some(Rollback { history: current.id, log_end: archived_end(storage, current).await? }),
             None => None,
         };
         let mut plan = Self { rollback, ..Self::of_node(storage, &tree, node, time).await? };
@@ -177,14 +178,6 @@ impl Plan {
     pub(crate) fn writes(&self) -> u64 {
         self.legs.iter().map(|leg| leg.end().position - leg.from.position).sum()
     }
-}
-
-async fn rollback_of(storage: &Storage, current: &Node) -> Result<Rollback, ArchiveError> {
-    // A stop mark does not count, because the segments before it may be missing.
-    let last_base = current.folder.bases.iter().map(|base| base.position).max().unwrap_or(0);
-    let segments = History::new(storage.clone(), current.id).segments(last_base).await?;
-    let log_end = segments.iter().map(|segment| segment.end.position).fold(last_base, u64::max);
-    Ok(Rollback { history: current.id, log_end })
 }
 
 /// Whether the log of a later primary continues that of `node` from `end`, without a gap.

@@ -60,6 +60,14 @@ impl WriteCounter {
     }
 }
 
+/// The last position in a history's base backups and segments. A stop mark does not count, because the segments before
+/// it may still arrive.
+pub(super) async fn archived_end(storage: &Storage, node: &Node) -> Result<u64, ArchiveError> {
+    let last_base = node.folder.bases.iter().map(|base| base.position).max().unwrap_or(0);
+    let segments = History::new(storage.clone(), node.id).segments(last_base).await?;
+    Ok(segments.iter().map(|segment| segment.end.position).fold(last_base, u64::max))
+}
+
 pub(super) fn describe_stranded(count: u64) -> String {
     if count == 1 { "1 write may be stranded".to_owned() } else { format!("up to {count} writes are stranded") }
 }

@@ -111,18 +111,48 @@ fn a_rollback_discards_only_the_writes_that_were_archived_when_it_ran() {
 
 #[test]
 fn a_checkpoint_warns_that_it_may_lack_writes_and_reports_later_uploads() {
+    for end in [drop, stop] {
+        let site = Site::in_directory();
+        let primary = site.primary("primary", &[]);
+        make(&primary, 0..2);
+        primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+        let old = history_of(&primary);
+        let deliver = delay_last_uploads(&site, primary, end);
+        fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
+        let mut server = site.primary("primary", &[]);
+        wait_until_shipped(&server);
+        let warnings = server.warnings().concat();
+        assert!(warnings.contains("may lack some of its writes") && warnings.contains(&old), "{warnings}");
+        stop(server);
+        deliver();
+        expect_stranded_writes(&site, &old, 2);
+    }
+}
+
+#[test]
+fn the_start_of_stranded_writes_is_shown_for_a_log_that_is_too_long_to_count() {
     let site = Site::in_directory();
-    let primary = site.primary("primary", &[]);
+    let primary = site.primary("primary", &[("OMBAK_ARCHIVE_INTERVAL_MS", "50")]);
     make(&primary, 0..2);
-    primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    wait_until_shipped(&primary);
+    succeeded(site.restore("restored", &[]));
     let old = history_of(&primary);
-    let deliver = delay_last_uploads(&site, primary, drop);
-    fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
-    let mut server = site.primary("primary", &[]);
-    wait_until_shipped(&server);
-    let warnings = server.warnings().concat();
-    assert!(warnings.contains("may lack some of its writes") && warnings.contains(&old), "{warnings}");
-    stop(server);
-    deliver();
-    expect_stranded_writes(&site, &old, 2);
+    let log = site.pieces.join(&old).join("log");
+    let earlier = files(&log).len();
+    for number in 2..262 {
+        make(&primary, number..number + 1);
+        wait_until_shipped(&primary);
+    }
+    stop(primary);
+    assert!(files(&log).len() - earlier > 256);
+    fs::remove_dir_all(site.path("primary")).unwrap();
+    fs::rename(site.path("restored"), site.path("primary")).unwrap();
+
+    let server = site.primary("primary", &[]);
+    wait_for_status(&server, &format!("writes are stranded in history {old}"));
+    let history = site.histories().remove(0);
+    assert!(history["stranded_writes"].as_u64().unwrap() >= 260, "{history}");
+    let since = history["stranded_since"].as_str().unwrap();
+    assert_eq!(site.restored(&["--history", &old, "--at", since]), State::after(3));
+    ignore_warnings([server]);
 }

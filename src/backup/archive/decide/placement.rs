@@ -85,8 +85,8 @@ impl Placement {
     }
 
     pub(crate) fn next(&mut self, now: Duration, tree: &Tree, comparison: Comparison) -> Step {
-        let mut claims = tree.nodes().filter_map(|node| node.folder.claim.as_ref());
-        if let Some(won) = claims.find(|claim| claim.history == self.id && claim.silent_since.is_some()) {
+        let mut claims = tree.nodes().filter_map(|node| node.claim_by(self.id));
+        if let Some(won) = claims.find(|claim| claim.silent_since.is_some()) {
             return Step::Record(won.record.clone());
         }
         let Some(incumbent) = self.incumbent(tree) else {

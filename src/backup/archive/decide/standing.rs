@@ -54,7 +54,7 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
     let oldest = ancestry.last().unwrap_or(&own);
     let replaced = tree.members(own.place().line).find_map(|node| {
         let challenge = oldest.record.challenge.filter(|challenge| challenge.history == node.id);
-        let claim = node.folder.claim.as_ref().filter(|claim| claim.history == oldest.id && !tree.is_current(node));
+        let claim = node.claim_by(oldest.id).filter(|_| !tree.is_current(node));
         let position = challenge.map(|it| it.activity.position).or(claim.and_then(|it| it.accounted_until))?;
         Some((node, position.max(node.folder.marks.dismissed.unwrap_or(0))))
     });
@@ -66,10 +66,7 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
 fn kept_or_given_up(tree: &Tree, own: &Node) -> BTreeMap<u64, u64> {
     let (mut positions, mut unvisited) = (BTreeMap::new(), vec![own]);
     while let Some(node) = unvisited.pop() {
-        let overwritten = tree.nodes().filter_map(|other| {
-            let claim = other.folder.claim.as_ref().filter(|claim| claim.history == node.id)?;
-            Some((other.id, claim.accounted_until?))
-        });
+        let overwritten = tree.nodes().filter_map(|other| Some((other.id, other.claim_by(node.id)?.accounted_until?)));
         for (id, position) in overwritten.chain(node.record.parent.map(|it| (it.history, it.point.position))) {
             unvisited.extend(tree.node(id).filter(|_| !positions.contains_key(&id)));
             positions.entry(id).and_modify(|known| *known = position.max(*known)).or_insert(position);

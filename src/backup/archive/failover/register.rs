@@ -12,7 +12,7 @@ use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
 use crate::backup::archive::record::{Branch, Reason, Record, Source};
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
-use crate::backup::archive::write_count::WriteCounter;
+use crate::backup::archive::write_count::{WriteCounter, archived_end};
 
 /// Places a history in the tree. It can be repeated after a failure or a crash.
 pub(super) async fn register(
@@ -30,14 +30,19 @@ pub(super) async fn register(
     let (began, mut counter) = (Instant::now(), WriteCounter::default());
     let mut read_at = began.elapsed();
     loop {
-        let (incumbent, mut comparison) = (placement.incumbent(&tree), Comparison::default());
-        if let Some(incumbent) = incumbent {
-            let own_until = own_until.filter(|_| source.parent.is_some_and(|it| it.history == incumbent.id));
-            let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
-            let is_complete = own_until.is_some() && source.parent.is_some_and(|parent| parent.is_complete);
-            let has_all_writes = is_complete && written.count == 0;
-            comparison = Comparison { has_all_writes, inherited_until: own_until, log_end: written.end };
-        }
+        let incumbent = placement.incumbent(&tree);
+        let comparison = match (incumbent, source.parent) {
+            (Some(incumbent), Some(parent)) => {
+                let own_until = own_until.filter(|_| parent.history == incumbent.id);
+                let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
+                let has_all_writes = own_until.is_some() && parent.is_complete && written.count == 0;
+                Comparison { has_all_writes, inherited_until: own_until, log_end: written.end }
+            }
+            (Some(incumbent), None) => {
+                Comparison { log_end: archived_end(storage, incumbent).await?, ..Comparison::default() }
+            }
+            (None, _) => Comparison::default(),
+        };
         match placement.next(read_at, &tree, comparison) {
             Step::Ping { history: other, number } => {
                 history.sibling(other).mark(Mark::Ping(number)).await?;
@@ -58,7 +63,7 @@ pub(super) async fn register(
 
 /// Warns if data without a branch point has replaced a primary, because its missing writes cannot be counted.
 fn warn_of_uncounted_writes(tree: &Tree, id: u64, record: &Record) {
-    let replaced = tree.nodes().find(|node| node.folder.claim.as_ref().is_some_and(|claim| claim.history == id));
+    let replaced = tree.nodes().find(|node| node.claim_by(id).is_some());
     if let Some(replaced) = replaced.filter(|_| record.parent.is_none() && record.reason != Reason::New) {
         tracing::warn!(
             target: "ombak::archive::failover",

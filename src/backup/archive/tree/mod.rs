@@ -84,6 +84,11 @@ impl Node {
         ends.chain(marks.stopped_at()).max().unwrap_or(0)
     }
 
+    /// The claim to succeed this history, if `successor` has made it.
+    pub(super) fn claim_by(&self, successor: u64) -> Option<&Claim> {
+        self.folder.claim.as_ref().filter(|claim| claim.history == successor)
+    }
+
     fn is_active_since(&self, activity: Activity) -> bool {
         let Folder { marks, unrecorded_position, .. } = self.folder;
         marks.starts > activity.starts || marks.pongs > activity.pongs || unrecorded_position > activity.position
@@ -195,7 +200,7 @@ impl Tree {
         // A copy of a replaced directory outranks the original, but the successor does not continue that copy.
         let is_predecessor = |it: &Node| match node.record.parent {
             Some(parent) => parent.history == it.id,
-            None => it.folder.claim.as_ref().is_some_and(|claim| claim.history == node.id),
+            None => it.claim_by(node.id).is_some(),
         };
         let last = earlier.filter(|it| it.is_archived()).max_by_key(|it| (is_predecessor(it), it.place().rank));
         last.filter(|_| !node.is_archived()).unwrap_or(node)
