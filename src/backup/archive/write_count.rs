@@ -15,7 +15,7 @@ use super::tree::{Node, TreeReader};
 use crate::store::embedded::LogEntry;
 use crate::store::records;
 
-/// Of a longer log, only the first segment is read.
+/// If a log has more segments than this, only the first is read.
 const SEGMENTS_MAX: usize = 256;
 
 #[derive(Clone, Copy)]
@@ -60,12 +60,12 @@ impl WriteCounter {
     }
 }
 
-/// The last position in a history's base backups and segments. A stop mark does not count, because the segments before
-/// it may still arrive.
+/// The last position that a history has inherited or uploaded. A stop mark does not count, because the archive may lack
+/// the writes before it.
 pub(super) async fn archived_end(storage: &Storage, node: &Node) -> Result<u64, ArchiveError> {
-    let last_base = node.folder.bases.iter().map(|base| base.position).max().unwrap_or(0);
-    let segments = History::new(storage.clone(), node.id).segments(last_base).await?;
-    Ok(segments.iter().map(|segment| segment.end.position).fold(last_base, u64::max))
+    let from = node.folder.bases.iter().chain(&node.record.start).map(|point| point.position).max().unwrap_or(0);
+    let segments = History::new(storage.clone(), node.id).segments(from).await?;
+    Ok(segments.iter().map(|segment| segment.end.position).fold(from, u64::max))
 }
 
 pub(super) fn describe_stranded(count: u64) -> String {

@@ -130,6 +130,49 @@ fn a_checkpoint_warns_that_it_may_lack_writes_and_reports_later_uploads() {
 }
 
 #[test]
+fn a_restore_from_another_archive_reports_later_uploads() {
+    let [site, other] = [Site::in_directory(), Site::in_directory()];
+    let [primary, source] = [&site, &other].map(|site| site.primary("primary", &[]));
+    make(&primary, 0..2);
+    make(&source, 0..1);
+    stop(source);
+    succeeded(other.restore("restored", &[]));
+    let old = history_of(&primary);
+    let deliver = delay_last_uploads(&site, primary, drop);
+    fs::rename(other.path("restored"), site.path("primary")).unwrap();
+    let server = site.primary("primary", &[]);
+    wait_until_shipped(&server);
+    ignore_warnings([server]);
+    deliver();
+    expect_stranded_writes(&site, &old, 1);
+}
+
+#[test]
+fn a_checkpoint_does_not_report_the_inherited_writes_of_a_history_without_a_base_backup() {
+    let site = Site::in_directory();
+    let first = site.primary("first", &[]);
+    make(&first, 0..2);
+    first.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    stop(first);
+    succeeded(site.restore("primary", &[]));
+    let primary = site.primary("primary", &[]);
+    wait_until_shipped(&primary);
+    let old = site.pieces.join(history_of(&primary));
+    stop(primary);
+    // This is the state of a history whose server stops before it has uploaded any data.
+    for path in ["bases", "parts", "log"].iter().flat_map(|folder| files(&old.join(folder))) {
+        fs::remove_file(path).unwrap();
+    }
+    fs::remove_dir_all(site.path("primary")).unwrap();
+    fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
+
+    let server = site.primary("primary", &[]);
+    wait_until_shipped(&server);
+    assert_eq!(site.histories().iter().map(|it| &it["stranded_writes"]).collect::<Vec<_>>(), [0, 0, 0]);
+    ignore_warnings([server]);
+}
+
+#[test]
 fn the_start_of_stranded_writes_is_shown_for_a_log_that_is_too_long_to_count() {
     let site = Site::in_directory();
     let primary = site.primary("primary", &[("OMBAK_ARCHIVE_INTERVAL_MS", "50")]);
@@ -139,19 +182,18 @@ fn the_start_of_stranded_writes_is_shown_for_a_log_that_is_too_long_to_count() {
     let old = history_of(&primary);
     let log = site.pieces.join(&old).join("log");
     let earlier = files(&log).len();
-    for number in 2..262 {
+    for number in (2..).take_while(|_| files(&log).len() - earlier <= 256) {
         make(&primary, number..number + 1);
         wait_until_shipped(&primary);
     }
     stop(primary);
-    assert!(files(&log).len() - earlier > 256);
     fs::remove_dir_all(site.path("primary")).unwrap();
     fs::rename(site.path("restored"), site.path("primary")).unwrap();
 
     let server = site.primary("primary", &[]);
     wait_for_status(&server, &format!("writes are stranded in history {old}"));
     let history = site.histories().remove(0);
-    assert!(history["stranded_writes"].as_u64().unwrap() >= 260, "{history}");
+    assert!(history["stranded_writes"].as_u64().unwrap() > 256, "{history}");
     let since = history["stranded_since"].as_str().unwrap();
     assert_eq!(site.restored(&["--history", &old, "--at", since]), State::after(3));
     ignore_warnings([server]);

@@ -114,7 +114,7 @@ impl Placement {
         let is_claimable = incumbent.folder.claim.is_none() && tree.current(place.line).len() == 1;
         if is_replacement && is_claimable {
             let record = self.record(tree, place.next_step());
-            let accounted_until = self.accounted_until(history, comparison);
+            let accounted_until = self.accounted_until(tree, history, comparison);
             let claim = Claim { history: self.id, record, silent_since: Some(activity), accounted_until };
             return Step::Claim(history, claim);
         }
@@ -122,9 +122,9 @@ impl Placement {
     }
 
     /// The position after which the incumbent's writes are stranded if the new history replaces it.
-    fn accounted_until(&self, incumbent: u64, comparison: Comparison) -> Option<u64> {
-        // A store without a parent, such as a dump, has no branch point from which writes could be counted.
-        if comparison.has_all_writes || self.source.parent.is_none() {
+    fn accounted_until(&self, tree: &Tree, incumbent: u64, comparison: Comparison) -> Option<u64> {
+        // A store without a parent in this archive, such as a dump, has no branch point to count writes from.
+        if comparison.has_all_writes || self.parent(tree).is_none() {
             return Some(comparison.log_end);
         }
         let rollback = self.source.rollback.filter(|rollback| rollback.history == incumbent);

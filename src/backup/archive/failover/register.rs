@@ -31,7 +31,7 @@ pub(super) async fn register(
     let mut read_at = began.elapsed();
     loop {
         let incumbent = placement.incumbent(&tree);
-        let comparison = match (incumbent, source.parent) {
+        let comparison = match (incumbent, source.parent.filter(|parent| tree.node(parent.history).is_some())) {
             (Some(incumbent), Some(parent)) => {
                 let own_until = own_until.filter(|_| parent.history == incumbent.id);
                 let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
