@@ -38,7 +38,8 @@ fn many_readers_of_large_objects_wait_for_their_memory() {
     let scale = setting("OMBAK_TEST_READERS_SCALE", sized(1, 4)) as usize;
     let dir = tempfile::tempdir().unwrap();
     let budget = (scale * 24 * MIB).to_string();
-    let server = capped_with(dir.path(), &[("OMBAK_BUFFERED_BYTES_MAX", &budget), ("OMBAK_WORKER_THREADS", "2")]);
+    let limits = [("OMBAK_BUFFERED_BYTES_MAX", budget.as_str()), ("OMBAK_WORKER_THREADS", "2")];
+    let server = capped_with(dir.path(), &[limits, LONG_TIMEOUTS].concat());
     let idle = server.memory("VmHWM").unwrap();
     put_bytes(&server, ("default", "b", "k"), noise(0, scale * 5 * MIB));
     let members: Vec<_> = (0..scale * 60).map(|member| format!("{member:04}").repeat(25_000)).collect();
@@ -51,7 +52,7 @@ fn many_readers_of_large_objects_wait_for_their_memory() {
             for _ in 0..16 {
                 scope.spawn(|| {
                     let (status, body) = Client::patient(&server).text("GET", &key(bucket_type, "k"), "");
-                    assert!((status == 200 && body.len() > size_bytes) || status == 503, "{status}");
+                    assert!(status == 200 && body.len() > size_bytes, "{status}");
                 });
             }
         });
