@@ -15,7 +15,8 @@ pub(super) enum Mark {
     /// Another server asks whether the primary is running.
     Ping(u64),
     Pong(u64),
-    /// An operator has dismissed the reports about this history, up to a position.
+    /// An operator has dismissed the reports about this history, including its stranded writes up to a position.
+    /// Position 0 dismisses no writes.
     Dismissed(u64),
     /// An operator has confirmed that this history's line is a separate database.
     Separate,
@@ -62,6 +63,11 @@ impl Mark {
 }
 
 impl Marks {
+    /// The position up to which an operator has dismissed this history's stranded writes.
+    pub(super) fn dismissed_writes(self) -> Option<u64> {
+        self.dismissed.filter(|position| *position > 0)
+    }
+
     pub(super) fn of(all: &[Mark]) -> Self {
         let mut marks = Self::default();
         for mark in all {

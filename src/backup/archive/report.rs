@@ -4,7 +4,6 @@ use super::failover::{Local, Server, Status};
 use super::replica::Replica;
 use super::shipper::lag_max;
 use super::storage::Storage;
-use super::write_count::describe_stranded;
 use crate::support::receipt::Cause;
 use crate::support::telemetry::health::Notice;
 use crate::support::telemetry::measure::Measure;
@@ -39,7 +38,7 @@ pub(super) fn measures(server: &Server<Replica>) -> Vec<Measure> {
     } else {
         measures.extend(server.local.shipper.iter().flat_map(|shipper| shipper.measures()));
         measures.extend([
-            Measure::new(&metrics::ARCHIVE_STRANDED_WRITES, status.stranded.values().sum::<u64>()),
+            Measure::new(&metrics::ARCHIVE_STRANDED_WRITES, status.stranded.values().map(|it| it.count).sum::<u64>()),
             Measure::new(&metrics::ARCHIVE_CONFLICT, status.conflict.is_some()),
         ]);
     }
@@ -76,10 +75,10 @@ fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<Stri
          promoted. Do not promote a standby until you have stopped this server or it reaches the archive"
             .to_owned()
     });
-    let stranded = status.stranded.iter().map(|(id, count)| {
-        let stranded = describe_stranded(*count);
+    let stranded = status.stranded.iter().map(|(id, stranded)| {
+        let stranded = stranded.describe(&format!("history {id:016x}"), "this server");
         format!(
-            "{stranded} in history {id:016x}, and missing from this server. Restore that history with \
+            "{stranded}. Restore that history with \
              `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, export the missing \
              data from it, import that data here, and then run `ombak archive dismiss --history {id:016x}`"
         )

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use super::base::Manifest;
 use super::chain::{Chain, Clones, Interruption};
-use super::decide::standing::cut_off;
+use super::decide::losses::cut_off;
 use super::error::{ArchiveError, collect_fault};
 use super::history::History;
 use super::names::{Point, Segment};
@@ -18,7 +18,7 @@ use super::segment::download;
 use super::storage::{Storage, blocking};
 use super::time::Moment;
 use super::tree::{Node, Tree, TreeReader};
-use super::write_count::{WriteCounter, describe_stranded};
+use super::write_count::{Stranded, WriteCounter};
 use crate::backup::dump;
 use crate::domain::printable;
 
@@ -27,9 +27,7 @@ pub(crate) struct Survey {
     history: History,
     record: Record,
     standing: &'static str,
-    /// The number of its writes that the current history lacks.
-    stranded: u64,
-    stranded_since: Option<Moment>,
+    stranded: Option<Stranded>,
     bases: Vec<(Point, Manifest)>,
     /// All bases that are listed, also those that lack a piece.
     listed_bases: Vec<Point>,
@@ -64,8 +62,7 @@ impl Survey {
         for node in nodes {
             let mut survey = Self::of(&History::new(storage.clone(), node.id), tree, node).await?;
             if let Some(&(_, cut)) = cuts.iter().find(|(superseded, _)| superseded.id == node.id) {
-                let written = WriteCounter::default().after(storage, node, cut).await?;
-                (survey.stranded, survey.stranded_since) = (written.count, written.since.filter(|_| written.count > 0));
+                survey.stranded = WriteCounter::default().stranded(storage, node, cut).await?;
             }
             surveys.push(survey);
         }
@@ -84,8 +81,7 @@ impl Survey {
                 (true, None) => "current",
                 (false, None) => "superseded",
             },
-            stranded: 0,
-            stranded_since: None,
+            stranded: None,
             bases,
             listed_bases: listed_bases.clone(),
             segments,
@@ -180,6 +176,12 @@ impl Survey {
         self.faults.iter().try_for_each(|fault| writeln!(f, "  FAULT: {fault}"))
     }
 
+    fn write_stranded(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(stranded) = self.stranded else { return Ok(()) };
+        writeln!(f, "  {}", stranded.describe("this history", "the current history"))?;
+        stranded.since.map_or(Ok(()), |time| writeln!(f, "  the stranded writes begin at {time}"))
+    }
+
     fn size_bytes(&self) -> u64 {
         self.log_bytes + self.bases.iter().map(|(_, manifest)| manifest.size_bytes).sum::<u64>()
     }
@@ -194,8 +196,8 @@ impl Survey {
             "began_at": self.record.began.to_string(),
             "parent": self.record.parent.map(|parent| format!("{:016x}", parent.history)),
             "branch_position": self.record.parent.map(|parent| parent.point.position),
-            "stranded_writes": self.stranded,
-            "stranded_since": self.stranded_since.map(|time| time.to_string()),
+            "stranded_writes": self.stranded.map_or(0, |it| it.count),
+            "stranded_since": self.stranded.and_then(|it| it.since).map(|time| time.to_string()),
             "restorable": self.spans.iter().map(span).collect::<Json>(),
             "gaps_after": self.gaps.iter().map(Moment::to_string).collect::<Json>(),
             "bases": self.bases.iter().map(|(base, _)| base.time.to_string()).collect::<Json>(),
@@ -212,6 +214,7 @@ impl fmt::Display for Survey {
         let Some((_, last)) = self.spans.last() else {
             let state = if self.bases.is_empty() { "has no complete base" } else { "restores no moment" };
             writeln!(f, "history {}: it {state}", self.history.name())?;
+            self.write_stranded(f)?;
             return self.write_faults(f);
         };
         writeln!(f, "history {}, of {}", self.history.name(), printable::line(&self.record.origin))?;
@@ -229,12 +232,7 @@ impl fmt::Display for Survey {
         if let Some(time) = self.promoted_at {
             writeln!(f, "  a standby was promoted at {time}")?;
         }
-        if self.stranded > 0 {
-            writeln!(f, "  {}, and missing from the current history", describe_stranded(self.stranded))?;
-        }
-        if let Some(time) = self.stranded_since {
-            writeln!(f, "  the stranded writes begin at {time}")?;
-        }
+        self.write_stranded(f)?;
         self.write_faults(f)
     }
 }

@@ -24,7 +24,17 @@ pub(super) struct Written {
     pub(super) count: u64,
     pub(super) end: u64,
     /// The time at which the counted writes begin, unless that part of the log is missing.
+    since: Option<Moment>,
+}
+
+/// The writes of a superseded history that the current history may lack.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stranded {
+    pub(super) count: u64,
     pub(super) since: Option<Moment>,
+    /// Whether the successor has no branch point, and so may lack any data of the history. The count then covers the
+    /// whole log, but not the inherited writes.
+    pub(super) is_whole_history: bool,
 }
 
 /// Remembers, for each history, the position that it counts from and the segments that it has counted.
@@ -38,7 +48,37 @@ impl Written {
     }
 }
 
+impl Stranded {
+    /// Says that the writes are stranded in `history`, and missing from `successor`.
+    pub(super) fn describe(self, history: &str, successor: &str) -> String {
+        match self.count {
+            _ if self.is_whole_history => format!(
+                "an unknown number of writes may be stranded in {history}, because {successor} has no recorded branch \
+                 point from it, as after restoring a dump or checkpoint"
+            ),
+            1 => format!("1 write may be stranded in {history}, and missing from {successor}"),
+            count => format!("up to {count} writes are stranded in {history}, and missing from {successor}"),
+        }
+    }
+}
+
 impl WriteCounter {
+    /// Counts the writes after `cut`, or all writes if there is no such position. Returns `None` if there are none.
+    pub(super) async fn stranded(
+        &mut self,
+        storage: &Storage,
+        node: &Node,
+        cut: Option<u64>,
+    ) -> Result<Option<Stranded>, ArchiveError> {
+        let Written { count, since, .. } = self.after(storage, node, cut.unwrap_or(0)).await?;
+        let stranded = match cut {
+            Some(_) => Stranded { count, since, is_whole_history: false },
+            // A history that has uploaded nothing yet still has the data that it inherited.
+            None => Stranded { count: count.max(node.may_have_data().into()), since: None, is_whole_history: true },
+        };
+        Ok((stranded.count > 0).then_some(stranded))
+    }
+
     pub(super) async fn after(&mut self, storage: &Storage, node: &Node, after: u64) -> Result<Written, ArchiveError> {
         let history = History::new(storage.clone(), node.id);
         let known = self.0.get(&node.id).filter(|(from, _)| *from == after);
@@ -68,20 +108,20 @@ pub(super) async fn archived_end(storage: &Storage, node: &Node) -> Result<u64, 
     Ok(segments.iter().map(|segment| segment.end.position).fold(from, u64::max))
 }
 
-pub(super) fn describe_stranded(count: u64) -> String {
-    if count == 1 { "1 write may be stranded".to_owned() } else { format!("up to {count} writes are stranded") }
-}
-
-/// Records that an operator knows about a history's present writes. Later ones are reported again.
+/// Records that an operator knows about a history's conflict or stranded writes. Later writes are reported again.
 pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<(), ArchiveError> {
     let tree = TreeReader::new(storage).read_all().await?;
     let node = tree.node(id).ok_or_else(|| ArchiveError::NoHistory { url: storage.url().to_owned(), id })?;
-    let written = WriteCounter::default().after(storage, node, node.known_end()).await?;
+    // A current history has no stranded writes yet, so a later takeover must still report the writes that it lacks.
+    let position = match tree.is_current(node) {
+        true => 0,
+        false => WriteCounter::default().after(storage, node, node.known_end()).await?.end.max(1),
+    };
     let history = History::new(storage.clone(), id);
     if tree.is_main(node) {
         history.mark(Mark::Separate).await?;
     }
-    history.mark(Mark::Dismissed(written.end)).await
+    history.mark(Mark::Dismissed(position)).await
 }
 
 fn count(mut reader: SegmentReader, written: &mut Written) -> Result<(), ArchiveError> {

@@ -203,7 +203,7 @@ pub(crate) static {
     SEARCH_MISSING: Gauge, "ombak_search_missing_objects", ["index"], "objects that the search index lacks because they could not be indexed";
     SEARCH_INCOMPLETE: Gauge, "ombak_search_incomplete_objects", ["index"], "objects that are in the search index without some of their values";
     ARCHIVE_STALE: Gauge, "ombak_archive_stale", [], "1 while a standby has not caught up, or the server is a former primary";
-    ARCHIVE_STRANDED_WRITES: Gauge, "ombak_archive_stranded_writes", [], "writes in superseded histories that this primary lacks";
+    ARCHIVE_STRANDED_WRITES: Gauge, "ombak_archive_stranded_writes", [], "writes in superseded histories that this primary may lack";
     ARCHIVE_CONFLICT: Gauge, "ombak_archive_conflict", [], "1 if the database has forked, or this server writes a side branch or started empty although the archive has data";
     CASSANDRA_DATACENTERS_UNREACHABLE: Gauge, "ombak_cassandra_datacenters_unreachable", [], "other datacenters that are unreachable";
     CASSANDRA_DATACENTER_LAG: Gauge, "ombak_cassandra_datacenter_lag_seconds", [], "seconds of the other datacenters' writes that this datacenter may still lack";

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value as Json;
 
 use super::lines::{RESTORE_IF_EMPTY, copy, ignore_warnings, wait_until_healthy_with};
+use super::takeover::dismiss_replaced_history;
 use super::{Site, wait_for_status};
 use crate::archives::*;
 use crate::dumps::{expect_refusal, succeeded};
@@ -129,6 +130,7 @@ fn a_move_is_reported_until_it_is_forced_or_dismissed() {
             wait_until("the other primary refuses writes", || metric(&old, "replaced") == Some(1.0));
             wait_for_status(&standby, "does not follow that history");
             assert_eq!(site.restored(&[]), State::after(20));
+            dismiss_replaced_history(&site, &new, &history, 10);
         } else {
             succeeded(site.archive(&["dismiss", "--history", &history]));
             expect_refusal(new.ombak(&["promote", "--force"]), "not a standby");

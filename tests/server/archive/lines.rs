@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use super::s3::Fault;
+use super::takeover::dismiss_replaced_history;
 use super::{Site, status, wait_for_status};
 use crate::archives::*;
 use crate::dumps::{expect_refusal, succeeded};
@@ -246,12 +247,14 @@ fn a_checkpoint_on_another_path_replaces_a_lost_primary_only_by_force() {
     let primary = site.primary("primary", &[]);
     make(&primary, 0..10);
     primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    let old = history_of(&primary);
     stop(primary);
     let server = site.primary("checkpoint", &[]);
     wait_for_status(&server, "promote --force");
     server.printed(&["promote", "--force"]);
     make(&server, 10..20);
     wait_until_shipped(&server);
+    dismiss_replaced_history(&site, &server, &old, 10);
     wait_until_healthy_with(&server, 20);
     assert_eq!(site.restored(&[]), State::after(20));
     ignore_warnings([server]);

@@ -6,7 +6,7 @@ use super::lines::{copy, ignore_warnings, wait_until_healthy_with};
 use super::{Site, wait_for_status};
 use crate::archives::*;
 use crate::dumps::succeeded;
-use crate::support::Server;
+use crate::support::{Server, text};
 
 /// Starts the replacement, which has `kept` of the old history's four writes. The last two must be reported.
 #[track_caller]
@@ -109,28 +109,92 @@ fn a_rollback_discards_only_the_writes_that_were_archived_when_it_ran() {
     expect_stranded_writes(&site, &old, 1);
 }
 
+/// Checks that every report covers the whole replaced history, and then dismisses it.
+#[track_caller]
+pub(super) fn dismiss_replaced_history(site: &Site, server: &Server, old: &str, writes_min: u64) {
+    let report = "an unknown number of writes may be stranded in";
+    wait_for_status(server, &format!("{report} history {old}"));
+    assert!(text(&site.archive(&["status"]).stdout).contains(report));
+    let history = site.histories().into_iter().find(|it| it["history"] == old).unwrap();
+    assert!(
+        history["stranded_writes"].as_u64() >= Some(writes_min) && history["stranded_since"].is_null(),
+        "{history}"
+    );
+    succeeded(site.archive(&["dismiss", "--history", old]));
+}
+
 #[test]
-fn a_checkpoint_warns_that_it_may_lack_writes_and_reports_later_uploads() {
-    for end in [drop, stop] {
+fn a_checkpoint_reports_the_replaced_history_until_it_is_dismissed_and_then_reports_later_uploads() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    make(&primary, 0..1);
+    primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    make(&primary, 1..2);
+    wait_until_shipped(&primary);
+    let old = history_of(&primary);
+    // A dismissal before the takeover must not hide the loss.
+    succeeded(site.archive(&["dismiss", "--history", &old]));
+    let deliver = delay_last_uploads(&site, primary, drop);
+    fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
+    let server = site.primary("primary", &[]);
+    wait_until_shipped(&server);
+    ignore_warnings([server]);
+
+    let server = site.primary("primary", &[]);
+    dismiss_replaced_history(&site, &server, &old, 2);
+    wait_until_healthy_with(&server, 1);
+    ignore_warnings([server]);
+    deliver();
+    expect_stranded_writes(&site, &old, 1);
+}
+
+#[test]
+fn a_forced_promotion_between_a_checkpoint_and_a_running_primary_reports_the_other_history() {
+    for winner in 0..2 {
         let site = Site::in_directory();
         let primary = site.primary("primary", &[]);
         make(&primary, 0..2);
         primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
-        let old = history_of(&primary);
-        let deliver = delay_last_uploads(&site, primary, end);
-        fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
-        let mut server = site.primary("primary", &[]);
-        wait_until_shipped(&server);
-        let warnings = server.warnings().concat();
-        assert!(warnings.contains("may lack some of its writes") && warnings.contains(&old), "{warnings}");
-        stop(server);
-        deliver();
-        expect_stranded_writes(&site, &old, 2);
+        let servers = [primary, site.primary("checkpoint", &[])];
+        let (kept, replaced) = (&servers[winner], &servers[1 - winner]);
+        make(replaced, 2..4);
+        servers.iter().for_each(wait_until_shipped);
+        let old = history_of(replaced);
+        wait_for_status(kept, "several current histories");
+        kept.printed(&["promote", "--force"]);
+        wait_for_status(replaced, "is a former primary");
+        dismiss_replaced_history(&site, kept, &old, 2);
+        wait_until_healthy_with(kept, 2);
+        ignore_warnings(servers);
     }
 }
 
 #[test]
-fn a_restore_from_another_archive_reports_later_uploads() {
+fn a_dump_keeps_the_report_about_writes_that_were_already_stranded() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    make(&primary, 0..2);
+    succeeded(site.command("primary").args(["backup", "--to"]).arg(site.path("dump")).output().unwrap());
+    let first = history_of(&primary);
+    let deliver = delay_last_uploads(&site, primary, drop);
+    succeeded(site.restore("primary", &[]));
+    deliver();
+    let primary = site.primary("primary", &[]);
+    wait_until_shipped(&primary);
+    let second = history_of(&primary);
+    ignore_warnings([primary]);
+    fs::remove_dir_all(site.path("primary")).unwrap();
+
+    succeeded(site.command("primary").args(["restore", "--from"]).arg(site.path("dump")).output().unwrap());
+    let server = site.primary("primary", &[]);
+    wait_until_shipped(&server);
+    dismiss_replaced_history(&site, &server, &second, 1);
+    ignore_warnings([server]);
+    expect_stranded_writes(&site, &first, 2);
+}
+
+#[test]
+fn a_restore_from_another_archive_reports_the_replaced_history_including_late_uploads() {
     let [site, other] = [Site::in_directory(), Site::in_directory()];
     let [primary, source] = [&site, &other].map(|site| site.primary("primary", &[]));
     make(&primary, 0..2);
@@ -138,29 +202,32 @@ fn a_restore_from_another_archive_reports_later_uploads() {
     stop(source);
     succeeded(other.restore("restored", &[]));
     let old = history_of(&primary);
-    let deliver = delay_last_uploads(&site, primary, drop);
+    let deliver = delay_last_uploads(&site, primary, stop);
     fs::rename(other.path("restored"), site.path("primary")).unwrap();
     let server = site.primary("primary", &[]);
     wait_until_shipped(&server);
-    ignore_warnings([server]);
     deliver();
-    expect_stranded_writes(&site, &old, 1);
+    dismiss_replaced_history(&site, &server, &old, 4);
+    assert_eq!(site.restored(&["--history", &old]), State::after(4));
+    wait_until_healthy_with(&server, 1);
+    ignore_warnings([server]);
 }
 
 #[test]
-fn a_checkpoint_does_not_report_the_inherited_writes_of_a_history_without_a_base_backup() {
+fn a_checkpoint_reports_the_inherited_writes_of_a_history_that_has_uploaded_nothing() {
     let site = Site::in_directory();
     let first = site.primary("first", &[]);
     make(&first, 0..2);
     first.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+    make(&first, 2..4);
     stop(first);
     succeeded(site.restore("primary", &[]));
     let primary = site.primary("primary", &[]);
     wait_until_shipped(&primary);
-    let old = site.pieces.join(history_of(&primary));
-    stop(primary);
-    // This is the state of a history whose server stops before it has uploaded any data.
-    for path in ["bases", "parts", "log"].iter().flat_map(|folder| files(&old.join(folder))) {
+    let old = history_of(&primary);
+    drop(primary);
+    // This is the state of a history whose server crashes before it has uploaded any data.
+    for path in ["bases", "parts", "log"].iter().flat_map(|folder| files(&site.pieces.join(&old).join(folder))) {
         fs::remove_file(path).unwrap();
     }
     fs::remove_dir_all(site.path("primary")).unwrap();
@@ -168,7 +235,9 @@ fn a_checkpoint_does_not_report_the_inherited_writes_of_a_history_without_a_base
 
     let server = site.primary("primary", &[]);
     wait_until_shipped(&server);
-    assert_eq!(site.histories().iter().map(|it| &it["stranded_writes"]).collect::<Vec<_>>(), [0, 0, 0]);
+    dismiss_replaced_history(&site, &server, &old, 1);
+    assert_eq!(site.restored(&["--history", &old]), State::after(4));
+    wait_until_healthy_with(&server, 2);
     ignore_warnings([server]);
 }
 

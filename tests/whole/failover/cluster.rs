@@ -164,6 +164,19 @@ impl Cluster {
         self.primary().run(&["restore", "--from-archive", &self.archive.url]);
     }
 
+    /// Dumps the primary, lets it accept more writes, and then stops it and replaces its data directory with the dump.
+    pub fn replace_primary_with_dump(&mut self) {
+        let (dir, index) = (tempfile::tempdir().unwrap(), self.primary);
+        let dump = dir.path().join("dump");
+        self.episode.may_be_stranded.push(Period { node: index, from: Instant::now(), until: None });
+        self.primary().run(&["backup", "--to", dump.to_str().unwrap()]);
+        assert!(self.accepts_write(index));
+        self.end(index, End::Stop);
+        self.delete_directory(index);
+        trace("restore the dump");
+        self.primary().run(&["restore", "--from", dump.to_str().unwrap()]);
+    }
+
     /// Ends all faults, and starts the servers that are not running.
     pub fn heal(&mut self) {
         for node in &mut self.nodes {

@@ -125,6 +125,15 @@ fn a_restore_that_misses_a_delayed_segment_on_the_same_path_reports_stranded_wri
 }
 
 #[test]
+fn a_restore_that_misses_the_writes_after_a_dump_reports_stranded_writes() {
+    with_cluster(&tested_program(), 3, |cluster| {
+        cluster.replace_primary_with_dump();
+        invariants::check(cluster);
+        planned_failover(cluster, 1);
+    });
+}
+
+#[test]
 fn servers_of_an_earlier_release_are_upgraded_one_at_a_time() {
     let Some(earlier) = std::env::var_os("OMBAK_EARLIER_PROGRAM").map(Program::at) else {
         return skip("OMBAK_EARLIER_PROGRAM is not set");

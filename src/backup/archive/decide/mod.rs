@@ -1,6 +1,7 @@
 //! The decisions about roles and histories (`failover-design.md`). They depend only on the tree of histories and on the
 //! time that is passed in, and do no I/O. `failover` carries them out.
 
+pub(super) mod losses;
 pub(super) mod placement;
 pub(super) mod promotion;
 pub(super) mod route;

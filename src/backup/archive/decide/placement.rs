@@ -114,7 +114,7 @@ impl Placement {
         let is_claimable = incumbent.folder.claim.is_none() && tree.current(place.line).len() == 1;
         if is_replacement && is_claimable {
             let record = self.record(tree, place.next_step());
-            let accounted_until = self.accounted_until(tree, history, comparison);
+            let accounted_until = self.accounted_until(record.reason, history, comparison);
             let claim = Claim { history: self.id, record, silent_since: Some(activity), accounted_until };
             return Step::Claim(history, claim);
         }
@@ -122,9 +122,8 @@ impl Placement {
     }
 
     /// The position after which the incumbent's writes are stranded if the new history replaces it.
-    fn accounted_until(&self, tree: &Tree, incumbent: u64, comparison: Comparison) -> Option<u64> {
-        // A store without a parent in this archive, such as a dump, has no branch point to count writes from.
-        if comparison.has_all_writes || self.parent(tree).is_none() {
+    fn accounted_until(&self, reason: Reason, incumbent: u64, comparison: Comparison) -> Option<u64> {
+        if comparison.has_all_writes || reason == Reason::New {
             return Some(comparison.log_end);
         }
         let rollback = self.source.rollback.filter(|rollback| rollback.history == incumbent);
@@ -144,6 +143,9 @@ impl Placement {
         // The clocks of two hosts may differ, and `--at` needs the histories of a line in order.
         let earlier = tree.members(place.line).filter(|node| node.place().rank < place.rank);
         let began = earlier.map(|node| node.record.began).fold(began.unwrap_or_default(), Moment::max);
+        // `Tree::rivals` needs the lines themselves in order.
+        let roots = tree.nodes().filter(|node| place == Place::root(self.id) && node.place() == Place::root(node.id));
+        let began = roots.map(|node| Moment(node.record.began.0.saturating_add(1))).fold(began, Moment::max);
         let record = Record::new(if is_first { Reason::New } else { reason }, &self.origin, began, place);
         if self.parent(tree).is_some() { Record { parent, start, ..record } } else { record }
     }

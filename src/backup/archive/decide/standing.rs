@@ -1,6 +1,5 @@
 //! Decides whether a primary may go on writing, and what servers must report about other histories.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::backup::archive::history::Promotion;
@@ -27,52 +26,6 @@ pub(in crate::backup::archive) fn unfenced(tree: &Tree, own: &Node) -> Vec<u64> 
     let term = own.place().rank.term.saturating_add(fault::is_planted("fence-on-move").into());
     let earlier = tree.members(own.place().line).filter(|node| node.id != own.id && node.place().rank.term < term);
     earlier.filter(|node| node.folder.promotion.is_none()).map(|node| node.id).collect()
-}
-
-/// The superseded histories of a line, each with the position after which its writes are missing from `own`.
-pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> Vec<(&'a Node, u64)> {
-    let ancestry: Vec<_> = tree.ancestry(own).collect();
-    // It is not known what the oldest recorded ancestor has inherited.
-    let in_line = ancestry.iter().map(|node| node.place()).filter(|place| place.line == own.place().line);
-    let known = in_line.map(|place| place.rank).min().unwrap_or_default()..own.place().rank;
-    let superseded =
-        tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
-    let given_up = kept_or_given_up(tree, own);
-    let with_cut = |node: &'a Node| {
-        let mut branches = ancestry.iter().filter_map(|child| child.record.parent);
-        // A former side branch has brought in earlier writes, which no other history of the line accounts for.
-        let parent = node.record.parent.and_then(|parent| tree.node(parent.history));
-        // A copied or repaired directory continues its parent's log positions, even if its own log begins later.
-        let copied = node.record.parent.filter(|_| matches!(node.record.reason, Reason::Copy | Reason::Repair));
-        let start = node.record.start.or(copied.map(|branch| branch.point));
-        let start = start.filter(|_| parent.is_none_or(|parent| parent.place().line == own.place().line));
-        let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(start);
-        let accepted = given_up.get(&node.id).copied().max(node.folder.marks.dismissed);
-        (node, inherited.map(|point| point.position).max(accepted).unwrap_or(0))
-    };
-    // A dump or checkpoint that replaced a primary lacks at least the writes that arrived after its first start.
-    let oldest = ancestry.last().unwrap_or(&own);
-    let replaced = tree.members(own.place().line).find_map(|node| {
-        let challenge = oldest.record.challenge.filter(|challenge| challenge.history == node.id);
-        let claim = node.claim_by(oldest.id).filter(|_| !tree.is_current(node));
-        let position = challenge.map(|it| it.activity.position).or(claim.and_then(|it| it.accounted_until))?;
-        Some((node, position.max(node.folder.marks.dismissed.unwrap_or(0))))
-    });
-    superseded.map(with_cut).chain(replaced).collect()
-}
-
-/// For each history, the position up to which `own` has inherited its writes or an operator has discarded them.
-/// Restoring an earlier point in time over a primary discards all its other data, including what it had inherited.
-fn kept_or_given_up(tree: &Tree, own: &Node) -> BTreeMap<u64, u64> {
-    let (mut positions, mut unvisited) = (BTreeMap::new(), vec![own]);
-    while let Some(node) = unvisited.pop() {
-        let overwritten = tree.nodes().filter_map(|other| Some((other.id, other.claim_by(node.id)?.accounted_until?)));
-        for (id, position) in overwritten.chain(node.record.parent.map(|it| (it.history, it.point.position))) {
-            unvisited.extend(tree.node(id).filter(|_| !positions.contains_key(&id)));
-            positions.entry(id).and_modify(|known| *known = position.max(*known)).or_insert(position);
-        }
-    }
-    positions
 }
 
 /// The earliest branch point of a child that has no base backup, and is therefore restored through this history.

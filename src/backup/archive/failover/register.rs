@@ -10,9 +10,9 @@ use crate::backup::archive::history::{History, RECORD, SUCCESSOR};
 use crate::backup::archive::lineage::Lineage;
 use crate::backup::archive::marks::Mark;
 use crate::backup::archive::names::Point;
-use crate::backup::archive::record::{Branch, Reason, Record, Source};
+use crate::backup::archive::record::{Branch, Record, Source};
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
-use crate::backup::archive::write_count::{WriteCounter, archived_end};
+use crate::backup::archive::write_count::WriteCounter;
 
 /// Places a history in the tree. It can be repeated after a failure or a crash.
 pub(super) async fn register(
@@ -30,19 +30,14 @@ pub(super) async fn register(
     let (began, mut counter) = (Instant::now(), WriteCounter::default());
     let mut read_at = began.elapsed();
     loop {
-        let incumbent = placement.incumbent(&tree);
-        let comparison = match (incumbent, source.parent.filter(|parent| tree.node(parent.history).is_some())) {
-            (Some(incumbent), Some(parent)) => {
-                let own_until = own_until.filter(|_| parent.history == incumbent.id);
-                let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
-                let has_all_writes = own_until.is_some() && parent.is_complete && written.count == 0;
-                Comparison { has_all_writes, inherited_until: own_until, log_end: written.end }
-            }
-            (Some(incumbent), None) => {
-                Comparison { log_end: archived_end(storage, incumbent).await?, ..Comparison::default() }
-            }
-            (None, _) => Comparison::default(),
-        };
+        let (incumbent, mut comparison) = (placement.incumbent(&tree), Comparison::default());
+        if let Some(incumbent) = incumbent {
+            let own_until = own_until.filter(|_| source.parent.is_some_and(|it| it.history == incumbent.id));
+            let written = counter.after(storage, incumbent, own_until.unwrap_or(incumbent.known_end())).await?;
+            let is_complete = own_until.is_some() && source.parent.is_some_and(|parent| parent.is_complete);
+            let has_all_writes = is_complete && written.count == 0;
+            comparison = Comparison { has_all_writes, inherited_until: own_until, log_end: written.end };
+        }
         match placement.next(read_at, &tree, comparison) {
             Step::Ping { history: other, number } => {
                 history.sibling(other).mark(Mark::Ping(number)).await?;
@@ -50,28 +45,11 @@ pub(super) async fn register(
             }
             Step::Wait => sleep(WAIT_INTERVAL).await,
             Step::Claim(other, claim) => drop(history.sibling(other).create_json(SUCCESSOR, &claim).await?),
-            Step::Record(record) => {
-                warn_of_uncounted_writes(&tree, history.id, &record);
-                return history.create_json(RECORD, &record).await;
-            }
+            Step::Record(record) => return history.create_json(RECORD, &record).await,
         }
         let incumbent = incumbent.map(|node| node.id);
         read_at = began.elapsed();
         tree = reader.read(|node| Some(node.id) == incumbent).await?;
-    }
-}
-
-/// Warns if data without a branch point has replaced a primary, because its missing writes cannot be counted.
-fn warn_of_uncounted_writes(tree: &Tree, id: u64, record: &Record) {
-    let replaced = tree.nodes().find(|node| node.claim_by(id).is_some());
-    if let Some(replaced) = replaced.filter(|_| record.parent.is_none() && record.reason != Reason::New) {
-        tracing::warn!(
-            target: "ombak::archive::failover",
-            "this server has replaced {replaced}, and may lack some of its writes. They cannot be counted, because \
-             the source of this server's data is not recorded. To recover them, restore the archive into another \
-             directory with `--history {:016x}`",
-            replaced.id
-        );
     }
 }
 

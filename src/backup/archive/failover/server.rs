@@ -16,6 +16,7 @@ use crate::backup::archive::names::Point;
 use crate::backup::archive::plan::Leg;
 use crate::backup::archive::storage::Storage;
 use crate::backup::archive::time::Moment;
+use crate::backup::archive::write_count::Stranded;
 use crate::store::Fence;
 
 /// How often a server reads the archive while it waits for another server.
@@ -99,8 +100,8 @@ pub(in crate::backup::archive) struct Status {
     pub(crate) obstacle: Option<String>,
     /// Why a primary may not be serving the data that its operator expects.
     pub(crate) conflict: Option<String>,
-    /// The number of writes in each superseded history that a primary lacks.
-    pub(crate) stranded: BTreeMap<u64, u64>,
+    /// The writes in each superseded history that a primary may lack.
+    pub(crate) stranded: BTreeMap<u64, Stranded>,
 }
 
 pub(in crate::backup::archive) enum Order {

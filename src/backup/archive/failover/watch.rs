@@ -9,13 +9,14 @@ use tokio::time::{Instant, sleep};
 
 use super::register::register;
 use super::server::{Local, Promoted, Server};
-use crate::backup::archive::decide::standing::{conflict, cut_off, replacement, unfenced};
+use crate::backup::archive::decide::losses::cut_off;
+use crate::backup::archive::decide::standing::{conflict, replacement, unfenced};
 use crate::backup::archive::error::ArchiveError;
 use crate::backup::archive::following::Following;
 use crate::backup::archive::history::{History, PROMOTED, Promotion};
 use crate::backup::archive::record::Source;
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
-use crate::backup::archive::write_count::WriteCounter;
+use crate::backup::archive::write_count::{Stranded, WriteCounter};
 use crate::support::fault;
 
 /// Most changes follow soon after a start or a promotion. After this time, the tree is read less often.
@@ -31,9 +32,11 @@ pub(super) struct Watch<'a, L> {
     counter: WriteCounter,
     /// The histories that have ended without stranded writes, and so need no further requests.
     settled: BTreeSet<u64>,
+    /// The side branches and superseded histories of other databases, which need no requests either.
+    unrelated: BTreeSet<u64>,
     /// What this watch last reported. A server with two archives has two watches.
     conflict: Option<String>,
-    stranded: BTreeMap<u64, u64>,
+    stranded: BTreeMap<u64, Stranded>,
     began: Instant,
     /// When this watch first saw a standby's claim on its history.
     claimed_at: Option<Instant>,
@@ -48,6 +51,7 @@ impl<'a, L: Local> Watch<'a, L> {
             reader,
             counter,
             settled,
+            unrelated: BTreeSet::new(),
             conflict,
             stranded,
             began: Instant::now(),
@@ -56,8 +60,7 @@ impl<'a, L: Local> Watch<'a, L> {
     }
 
     pub(super) async fn read(&mut self) -> Result<Tree, ArchiveError> {
-        let settled = &self.settled;
-        self.reader.read(|node| !settled.contains(&node.id)).await
+        self.reader.read(|node| !self.settled.contains(&node.id) && !self.unrelated.contains(&node.id)).await
     }
 
     pub(super) fn interval(&self) -> Duration {
@@ -75,7 +78,7 @@ impl<'a, L: Local> Watch<'a, L> {
         }
         let lines = [own, tree.challenged_by(own).unwrap_or(own)].map(|node| node.place().line);
         let unrelated = tree.nodes().filter(|it| !lines.contains(&it.place().line) && !tree.is_main(it));
-        self.settled.extend(unrelated.map(|it| it.id));
+        self.unrelated.extend(unrelated.map(|it| it.id));
         let mut fenced = Ok(());
         for id in unfenced(tree, own) {
             let promotion = Promotion { standby: own.id, time: own.record.began };
@@ -83,11 +86,12 @@ impl<'a, L: Local> Watch<'a, L> {
         }
         let mut stranded = BTreeMap::new();
         for (node, cut) in cut_off(tree, own) {
+            self.unrelated.remove(&node.id);
             if !self.settled.contains(&node.id) {
-                match self.counter.after(self.history.storage(), node, cut).await?.count {
-                    0 if fault::is_planted("miss-late-writes") => self.settled.extend([node.id]),
-                    0 => self.settled.extend(node.folder.end.map(|_| node.id)),
-                    count => stranded.extend([(node.id, count)]),
+                match self.counter.stranded(self.history.storage(), node, cut).await? {
+                    None if fault::is_planted("miss-late-writes") => self.settled.extend([node.id]),
+                    None => self.settled.extend(node.folder.end.map(|_| node.id)),
+                    Some(writes) => stranded.extend([(node.id, writes)]),
                 }
             }
         }
@@ -103,12 +107,12 @@ impl<'a, L: Local> Watch<'a, L> {
         }
     }
 
-    pub(super) fn report_stranded(&mut self, stranded: BTreeMap<u64, u64>) {
+    pub(super) fn report_stranded(&mut self, stranded: BTreeMap<u64, Stranded>) {
         for (id, writes) in stranded.iter().filter(|(id, _)| !self.stranded.contains_key(id)) {
             tracing::error!(
                 target: "ombak::archive::failover",
-                history = %format!("{id:016x}"), writes,
-                "writes are stranded in an earlier history, and this server lacks them: see `ombak status`"
+                history = %format!("{id:016x}"), writes = writes.count,
+                "this server may lack writes that are stranded in an earlier history: see `ombak status`"
             );
         }
         self.server.status.send_modify(|status| {
@@ -157,11 +161,8 @@ pub(super) async fn replace_rivals(
         }
     }
     let names: Vec<_> = rivals.iter().map(|rival| tree.last_archived(rival).to_string()).collect();
-    let warning = format!(
-        "this server may lack writes of {}. They are not reported as stranded, but `ombak restore --history` can restore \
-         them",
-        names.join(" and ")
-    );
+    let warning =
+        format!("this server may lack writes of {}. `ombak status` reports them as stranded", names.join(" and "));
     let text = "This server is now the only primary".to_owned();
     Ok((!names.is_empty()).then_some(Promoted { text, warning: Some(warning) }))
 }

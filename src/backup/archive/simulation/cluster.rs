@@ -132,6 +132,21 @@ impl Cluster {
         true
     }
 
+    /// Replaces a primary's directory with a checkpoint of an earlier state.
+    pub(super) fn restore_checkpoint(&self, host: &Host) {
+        let (old, mut disk) = (host.disk.lock().clone(), Disk::default());
+        if old.is_standby() || old.is_empty() {
+            return;
+        }
+        host.trace("is replaced by a checkpoint");
+        let kept = self.world.below(old.position() + 1) as usize;
+        old.log[..kept].iter().for_each(|&(writes, time)| disk.append(writes, time));
+        disk.actor = self.world.id();
+        disk.lineage = Some(Lineage::new(disk.actor, self.world.id(), host.now(), Source::new(Reason::Existing)));
+        host.replace_disk(disk);
+        self.world.count("checkpoints");
+    }
+
     /// Starts a copy or a restore on the spare host. It must become a side branch if the primary stays responsive.
     pub(super) async fn drill(&self) {
         let (spare, original) = (self.spare(), self.prefer(Host::is_primary));

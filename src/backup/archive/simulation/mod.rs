@@ -77,6 +77,21 @@ fn a_restore_in_place_reports_the_writes_that_it_missed() {
 }
 
 #[test]
+fn a_checkpoint_on_a_host_with_a_slow_clock_is_reported_as_a_second_writer() {
+    assert_eq!(play(253, false).violation, None);
+}
+
+#[test]
+fn a_forced_promotion_ends_a_line_with_an_unfinished_takeover() {
+    assert_eq!(play(1757, false).violation, None);
+}
+
+#[test]
+fn stranded_writes_stay_reported_after_a_promotion_into_another_line() {
+    assert_eq!(play(9351, false).violation, None);
+}
+
+#[test]
 fn a_seed_determines_its_schedule() {
     for seed in 0..4 {
         assert_eq!(play(seed, true).trace.unwrap(), play(seed, true).trace.unwrap());

@@ -13,6 +13,8 @@ use super::machine::Fault;
 use super::verdict::{self, Expectation};
 use crate::backup::archive::Moment;
 use crate::backup::archive::PromotionMode::{Forced, Lossless, Normal};
+use crate::backup::archive::record::Reason;
+use crate::backup::archive::tree::TreeReader;
 
 fn is_standby(host: &Host) -> bool {
     host.disk.lock().is_standby()
@@ -106,6 +108,7 @@ pub(super) async fn chaotic(cluster: &Arc<Cluster>) -> Result<(), String> {
         world.count("schedules that needed a final promotion");
         world.require(host.promote(Forced).await, "a forced promotion failed");
         cluster.write();
+        end_rival_lines(cluster, &host).await;
     }
     verdict::wait_for(cluster, Expectation::LossesReported).await?;
     if cluster.members().iter().filter_map(|host| host.status()).any(|status| !status.stranded.is_empty()) {
@@ -114,6 +117,18 @@ pub(super) async fn chaotic(cluster: &Arc<Cluster>) -> Result<(), String> {
     // A standby that has silently stopped following equals the primary until the next write.
     cluster.write();
     verdict::wait_for(cluster, Expectation::LossesReported).await
+}
+
+/// A promotion decides the primary of one line. If a checkpoint has begun another line, the new primary then advises a
+/// second forced promotion.
+async fn end_rival_lines(cluster: &Cluster, host: &Host) {
+    let tree = TreeReader::new(&cluster.storage).read_all().await.unwrap();
+    if tree.nodes().any(|node| node.record.parent.is_none() && node.record.reason != Reason::New) {
+        sleep(Duration::from_secs(10)).await;
+        if host.status().and_then(|status| status.conflict).is_some_and(|it| it.contains("several current histories")) {
+            cluster.world.require(host.promote(Forced).await, "a forced promotion did not end the other lines");
+        }
+    }
 }
 
 fn disturb(host: &Host) {
@@ -183,6 +198,7 @@ async fn restart(cluster: &Cluster, host: &Arc<Host>) {
             let at = world.one_in(2).then(|| Moment(host.now().0 - world.below(4_000_000)));
             cluster.restore(host, at, world.one_in(2)).await;
         }
+        9 => cluster.restore_checkpoint(host),
         _ => {}
     }
     world.pause(world.pick(&[200, 8000])).await;

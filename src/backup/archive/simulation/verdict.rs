@@ -93,8 +93,12 @@ fn check_losses(cluster: &Cluster, tree: &Tree, primary: &Host, status: &Status)
     let on_disks = cluster.hosts.iter().fold(0, |all, host| all | host.data());
     // The server of a side branch reports that its writes are separate, and nobody can know of a deleted backlog.
     let outside_line = (bucket.archived(is_side) | (ledger.deleted & !on_disks)) & !bucket.archived(|id| !is_side(id));
+    // A report about a whole history includes the data that it has inherited, and gives no number of writes.
+    let whole = status.stranded.iter().filter(|(_, it)| it.is_whole_history).filter_map(|(id, _)| tree.node(*id));
+    let uncounted = bucket.archived(|id| whole.clone().flat_map(|node| tree.ancestry(node)).any(|it| it.id == id));
     let stranded = bucket.archived(|id| status.stranded.contains_key(&id));
-    let lost = ledger.acknowledged & !(primary.data() | outside_line | ledger.given_up);
+    let lost = ledger.acknowledged & !(primary.data() | outside_line | ledger.given_up | uncounted);
     ensure(lost & !stranded == 0, &format!("a loss is not reported: write {}", (lost & !stranded).trailing_zeros()))?;
-    ensure(status.stranded.values().sum::<u64>() >= u64::from(lost.count_ones()), "the stranded count is too low")
+    let count: u64 = status.stranded.values().map(|it| it.count).sum();
+    ensure(count >= u64::from(lost.count_ones()), "the stranded count is too low")
 }

@@ -159,10 +159,19 @@ impl Tree {
         self.members(line).max_by_key(|node| node.place().rank)
     }
 
+    /// The history that has taken over from `node`. If the named successor was deleted or never wrote its record, this
+    /// is the next history of the line, or else the history that has fenced `node`.
+    pub(super) fn successor_of(&self, node: &Node) -> Option<&Node> {
+        let later = self.members(node.place().line).filter(|it| it.place().rank > node.place().rank);
+        self.node(node.successor?.history)
+            .or_else(|| later.min_by_key(|it| it.place().rank))
+            .or_else(|| self.node(node.folder.promotion?.standby))
+    }
+
     /// The line that has taken over from a main line.
     fn next_line(&self, line: u64) -> Option<u64> {
-        let successor = self.top(line).filter(|top| top.place().side_of.is_none())?.successor?;
-        Some(self.node(successor.history)?.place().line).filter(|next| *next != line)
+        let top = self.top(line).filter(|top| top.place().side_of.is_none())?;
+        Some(self.successor_of(top)?.place().line).filter(|next| *next != line)
     }
 
     /// The line itself, or the last of the lines that have taken over from it.
