@@ -112,7 +112,7 @@ groups:
         expr: ombak_archive_stranded_writes > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} lacks writes that a former primary accepted. See docs/operating/failover.md."
+          summary: "{{ $labels.instance }} may lack writes that a former primary accepted. See docs/operating/failover.md."
 
       - alert: OmbakArchiveConflict
         expr: ombak_archive_conflict == 1

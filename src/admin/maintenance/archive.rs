@@ -55,8 +55,10 @@ impl ArchiveCommand {
             Self::Status(args) | Self::Verify(args) => args,
             Self::Log(args) => return args.run(settings).await,
             Self::Dismiss(DismissArgs { url, history }) => {
-                dismiss(&open(settings, url.as_ref())?, *history).await.map_err(failed)?;
-                return Ok(Outcome::done(format!("Servers stop reporting history {history:016x} within a minute\n")));
+                let is_separate = dismiss(&open(settings, url.as_ref())?, *history).await.map_err(failed)?;
+                let note = if is_separate { ". It now counts as a separate database" } else { "" };
+                let text = format!("Servers stop reporting history {history:016x} within a minute{note}\n");
+                return Ok(Outcome::done(text));
             }
         };
         let storage = open(settings, args.url.as_ref())?;

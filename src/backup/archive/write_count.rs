@@ -53,8 +53,8 @@ impl Stranded {
     pub(super) fn describe(self, history: &str, successor: &str) -> String {
         match self.count {
             _ if self.is_whole_history => format!(
-                "an unknown number of writes may be stranded in {history}, because {successor} has no recorded branch \
-                 point from it, as after restoring a dump or checkpoint"
+                "an unknown number of writes may be stranded in {history}. Ombak cannot determine which of its writes \
+                 {successor} lacks, usually because a dump or checkpoint was restored"
             ),
             1 => format!("1 write may be stranded in {history}, and missing from {successor}"),
             count => format!("up to {count} writes are stranded in {history}, and missing from {successor}"),
@@ -109,19 +109,30 @@ pub(super) async fn archived_end(storage: &Storage, node: &Node) -> Result<u64, 
 }
 
 /// Records that an operator knows about a history's conflict or stranded writes. Later writes are reported again.
-pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<(), ArchiveError> {
+/// Returns whether the history now counts as a separate database.
+pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<bool, ArchiveError> {
     let tree = TreeReader::new(storage).read_all().await?;
     let node = tree.node(id).ok_or_else(|| ArchiveError::NoHistory { url: storage.url().to_owned(), id })?;
+    let is_main = tree.is_main(node);
+    let has_rival = tree.challenged_by(node).is_some() || tree.nodes().any(|it| it.id != id && tree.is_main(it));
+    if is_main && !has_rival {
+        // Marking it as separate would hide all of its future conflicts.
+        return Err(ArchiveError::Refused(format!(
+            "history {id:016x} is the only current history, so there is nothing to dismiss: use the ID from the \
+             problem that `ombak status` reports"
+        )));
+    }
     // A current history has no stranded writes yet, so a later takeover must still report the writes that it lacks.
     let position = match tree.is_current(node) {
         true => 0,
         false => WriteCounter::default().after(storage, node, node.known_end()).await?.end.max(1),
     };
     let history = History::new(storage.clone(), id);
-    if tree.is_main(node) {
+    if is_main {
         history.mark(Mark::Separate).await?;
     }
-    history.mark(Mark::Dismissed(position)).await
+    history.mark(Mark::Dismissed(position)).await?;
+    Ok(is_main)
 }
 
 fn count(mut reader: SegmentReader, written: &mut Written) -> Result<(), ArchiveError> {

@@ -5,7 +5,7 @@ use std::fs;
 use super::lines::{copy, ignore_warnings, wait_until_healthy_with};
 use super::{Site, wait_for_status};
 use crate::archives::*;
-use crate::dumps::succeeded;
+use crate::dumps::{expect_refusal, succeeded};
 use crate::support::{Server, text};
 
 /// Starts the replacement, which has `kept` of the old history's four writes. The last two must be reported.
@@ -130,10 +130,7 @@ fn a_checkpoint_reports_the_replaced_history_until_it_is_dismissed_and_then_repo
     make(&primary, 0..1);
     primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
     make(&primary, 1..2);
-    wait_until_shipped(&primary);
     let old = history_of(&primary);
-    // A dismissal before the takeover must not hide the loss.
-    succeeded(site.archive(&["dismiss", "--history", &old]));
     let deliver = delay_last_uploads(&site, primary, drop);
     fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
     let server = site.primary("primary", &[]);
@@ -167,6 +164,31 @@ fn a_forced_promotion_between_a_checkpoint_and_a_running_primary_reports_the_oth
         wait_until_healthy_with(kept, 2);
         ignore_warnings(servers);
     }
+}
+
+#[test]
+fn dismissing_a_current_history_needs_a_rival_and_does_not_hide_later_losses() {
+    let site = Site::in_directory();
+    let primary = site.primary("primary", &[]);
+    make(&primary, 0..2);
+    for name in ["rival", "checkpoint"] {
+        primary.printed(&["backup", "--checkpoint", site.path(name).to_str().unwrap()]);
+    }
+    make(&primary, 2..4);
+    wait_until_shipped(&primary);
+    let old = history_of(&primary);
+    expect_refusal(site.archive(&["dismiss", "--history", &old]), "is the only current history");
+    let rival = site.primary("rival", &[]);
+    wait_until_shipped(&rival);
+    assert!(succeeded(site.archive(&["dismiss", "--history", &old])).contains("counts as a separate database"));
+    ignore_warnings([primary, rival]);
+
+    fs::remove_dir_all(site.path("primary")).unwrap();
+    fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
+    let server = site.primary("primary", &[]);
+    wait_until_shipped(&server);
+    dismiss_replaced_history(&site, &server, &old, 4);
+    ignore_warnings([server]);
 }
 
 #[test]
