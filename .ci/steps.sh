@@ -178,7 +178,10 @@ case $1 in
         LOAD_RATE=200 LOAD_SECONDS=1 benches/backup.sh 1000
         benches/archive_restore.py 1200
         LOAD_SECONDS=1 ROUNDS=1 benches/archive.sh ;;
-    transcripts | compat | http | metrics | prometheus | security | grpc | pbc | console | search) "tests/suites/$1/run.sh" ;;
+    # The recordings limit the time of eight concurrent failed logins. In a debug build, PBKDF2 alone can exceed that limit,
+    # because its generic code is compiled without optimization. The other security steps use PBKDF2.
+    security) OMBAK_PASSWORD_HASH=argon2id tests/suites/security/run.sh ;;
+    transcripts | compat | http | metrics | prometheus | grpc | pbc | console | search) "tests/suites/$1/run.sh" ;;
     # tests/long.sh makes all runs.
     openapi) SEED=1 EXAMPLES=10 tests/suites/openapi/run.sh maps ;;
     generated-clients) tests/suites/openapi/clients.sh ;;
