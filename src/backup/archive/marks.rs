@@ -15,11 +15,19 @@ pub(super) enum Mark {
     /// Another server asks whether the primary is running.
     Ping(u64),
     Pong(u64),
-    /// An operator has dismissed the reports about this history, including its stranded writes up to a position.
-    /// Position 0 dismisses no writes.
-    Dismissed(u64),
+    /// An operator has dismissed the reports about this history.
+    Dismissed(Dismissal),
     /// An operator has confirmed that this history's line is a separate database.
     Separate,
+}
+
+/// The extent of a history's log when its stranded writes were dismissed. The default dismisses no writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Dismissal {
+    /// The last position that the operator could restore. Later uploads are reported again.
+    pub(super) archived_end: u64,
+    /// The last position that the history was known to have reached, even if the archive lacked it.
+    pub(super) known_end: u64,
 }
 
 /// The latest marks of a history.
@@ -28,7 +36,7 @@ pub(super) struct Marks {
     /// 0 if no primary of this release or a later one has written the history.
     pub(super) starts: u64,
     pub(super) pongs: u64,
-    pub(super) dismissed: Option<u64>,
+    pub(super) dismissed: Option<Dismissal>,
     pub(super) is_separate: bool,
     last_stop: Option<(u64, u64)>,
 }
@@ -40,7 +48,9 @@ impl Mark {
             Self::Stop { start, position } => format!("{MARKS}/stop-{start}-{position}"),
             Self::Ping(number) => format!("{MARKS}/ping-{number}"),
             Self::Pong(number) => format!("{MARKS}/pong-{number}"),
-            Self::Dismissed(position) => format!("{MARKS}/dismissed-{position}"),
+            Self::Dismissed(Dismissal { archived_end, known_end }) => {
+                format!("{MARKS}/dismissed-{archived_end}-{known_end}")
+            }
             Self::Separate => format!("{MARKS}/separate"),
         }
     }
@@ -55,7 +65,7 @@ impl Mark {
             ("stop", &[start, position]) => Self::Stop { start, position },
             ("ping", &[number]) => Self::Ping(number),
             ("pong", &[number]) => Self::Pong(number),
-            ("dismissed", &[position]) => Self::Dismissed(position),
+            ("dismissed", &[archived_end, known_end]) => Self::Dismissed(Dismissal { archived_end, known_end }),
             ("separate", []) => Self::Separate,
             _ => return None,
         })
@@ -65,7 +75,7 @@ impl Mark {
 impl Marks {
     /// The position up to which an operator has dismissed this history's stranded writes.
     pub(super) fn dismissed_writes(self) -> Option<u64> {
-        self.dismissed.filter(|position| *position > 0)
+        self.dismissed.filter(|it| it.known_end > 0).map(|it| it.archived_end)
     }
 
     pub(super) fn of(all: &[Mark]) -> Self {
@@ -75,7 +85,11 @@ impl Marks {
                 Mark::Start(start) => marks.starts = marks.starts.max(start),
                 Mark::Stop { start, position } => marks.last_stop = marks.last_stop.max(Some((start, position))),
                 Mark::Pong(number) => marks.pongs = marks.pongs.max(number),
-                Mark::Dismissed(position) => marks.dismissed = marks.dismissed.max(Some(position)),
+                Mark::Dismissed(dismissal) => {
+                    let all = marks.dismissed.get_or_insert_default();
+                    all.archived_end = all.archived_end.max(dismissal.archived_end);
+                    all.known_end = all.known_end.max(dismissal.known_end);
+                }
                 Mark::Separate => marks.is_separate = true,
                 Mark::Ping(_) => {}
             }

@@ -81,7 +81,8 @@ fn primary_problem(status: &Status, url: &str, has_archive: bool) -> Option<Stri
             "{stranded}. Restore that history with \
              `ombak --data-dir stranded restore --from-archive {url} --history {id:016x}`, export the missing \
              data from it, import that data here, and then run `ombak archive dismiss --history {id:016x}`. An export \
-             omits users, permissions and Atomix maps: to read those, start a server on the restored directory"
+             omits users, permissions and Atomix maps: to read those, start a server without archive_url on the \
+             restored directory"
         )
     });
     status.conflict.clone().into_iter().chain(stranded).chain(unverified).reduce(|all, next| format!("{all}; {next}"))

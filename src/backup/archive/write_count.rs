@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 
 use super::error::{ArchiveError, collect_fault};
 use super::history::History;
-use super::marks::Mark;
+use super::marks::{Dismissal, Mark};
 use super::segment::{SegmentReader, download};
 use super::storage::Storage;
 use super::time::Moment;
@@ -70,7 +70,11 @@ impl WriteCounter {
         node: &Node,
         cut: Option<u64>,
     ) -> Result<Option<Stranded>, ArchiveError> {
-        let Written { count, since, .. } = self.after(storage, node, cut.unwrap_or(0)).await?;
+        let mut written = self.archived_after(storage, node, cut.unwrap_or(0)).await?;
+        if node.known_end() > node.folder.marks.dismissed.unwrap_or_default().known_end {
+            written.extend_to(node.known_end());
+        }
+        let Written { count, since, .. } = written;
         let stranded = match cut {
             Some(_) => Stranded { count, since, is_whole_history: false },
             // A history that has uploaded nothing yet still has the data that it inherited.
@@ -79,7 +83,14 @@ impl WriteCounter {
         Ok((stranded.count > 0).then_some(stranded))
     }
 
+    /// Counts the writes after a position, including those that the archive is known to lack.
     pub(super) async fn after(&mut self, storage: &Storage, node: &Node, after: u64) -> Result<Written, ArchiveError> {
+        let mut written = self.archived_after(storage, node, after).await?;
+        written.extend_to(node.known_end());
+        Ok(written)
+    }
+
+    async fn archived_after(&mut self, storage: &Storage, node: &Node, after: u64) -> Result<Written, ArchiveError> {
         let history = History::new(storage.clone(), node.id);
         let known = self.0.get(&node.id).filter(|(from, _)| *from == after);
         let mut written = known.map_or(Written { count: 0, end: after, since: None }, |(_, written)| *written);
@@ -95,7 +106,7 @@ impl WriteCounter {
             written.extend_to(segment.end.position);
         }
         self.0.insert(node.id, (after, written));
-        written.extend_to(node.known_end());
+        node.folder.bases.iter().for_each(|base| written.extend_to(base.position));
         Ok(written)
     }
 }
@@ -123,15 +134,15 @@ pub(crate) async fn dismiss(storage: &Storage, id: u64) -> Result<bool, ArchiveE
         )));
     }
     // A current history has no stranded writes yet, so a later takeover must still report the writes that it lacks.
-    let position = match tree.is_current(node) {
-        true => 0,
-        false => WriteCounter::default().after(storage, node, node.known_end()).await?.end.max(1),
+    let dismissal = match tree.is_current(node) {
+        true => Dismissal::default(),
+        false => Dismissal { archived_end: archived_end(storage, node).await?, known_end: node.known_end().max(1) },
     };
     let history = History::new(storage.clone(), id);
     if is_main {
         history.mark(Mark::Separate).await?;
     }
-    history.mark(Mark::Dismissed(position)).await?;
+    history.mark(Mark::Dismissed(dismissal)).await?;
     Ok(is_main)
 }
 

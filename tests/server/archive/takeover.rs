@@ -125,24 +125,26 @@ pub(super) fn dismiss_replaced_history(site: &Site, server: &Server, old: &str, 
 
 #[test]
 fn a_checkpoint_reports_the_replaced_history_until_it_is_dismissed_and_then_reports_later_uploads() {
-    let site = Site::in_directory();
-    let primary = site.primary("primary", &[]);
-    make(&primary, 0..1);
-    primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
-    make(&primary, 1..2);
-    let old = history_of(&primary);
-    let deliver = delay_last_uploads(&site, primary, drop);
-    fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
-    let server = site.primary("primary", &[]);
-    wait_until_shipped(&server);
-    ignore_warnings([server]);
+    for end in [drop, stop] {
+        let site = Site::in_directory();
+        let primary = site.primary("primary", &[]);
+        make(&primary, 0..1);
+        primary.printed(&["backup", "--checkpoint", site.path("checkpoint").to_str().unwrap()]);
+        make(&primary, 1..2);
+        let old = history_of(&primary);
+        let deliver = delay_last_uploads(&site, primary, end);
+        fs::rename(site.path("checkpoint"), site.path("primary")).unwrap();
+        let server = site.primary("primary", &[]);
+        wait_until_shipped(&server);
+        ignore_warnings([server]);
 
-    let server = site.primary("primary", &[]);
-    dismiss_replaced_history(&site, &server, &old, 2);
-    wait_until_healthy_with(&server, 1);
-    ignore_warnings([server]);
-    deliver();
-    expect_stranded_writes(&site, &old, 1);
+        let server = site.primary("primary", &[]);
+        dismiss_replaced_history(&site, &server, &old, 2);
+        wait_until_healthy_with(&server, 1);
+        ignore_warnings([server]);
+        deliver();
+        expect_stranded_writes(&site, &old, 1);
+    }
 }
 
 #[test]

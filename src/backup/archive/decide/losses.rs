@@ -20,12 +20,18 @@ pub(in crate::backup::archive) fn cut_off<'a>(tree: &'a Tree, own: &'a Node) -> 
                 // The writes that the replaced history lacked are still stranded.
                 unvisited.extend(position.is_none().then_some(node));
                 // A history that is reached this way may also be an ancestor of `own`.
-                let branch = tree.ancestry(own).filter_map(|it| it.record.parent).find(|it| it.history == node.id);
-                (node, position.or(branch.map(|it| it.point.position)).max(node.folder.marks.dismissed_writes()))
+                let position = position.or(branch_position(tree, own, node));
+                (node, position.max(node.folder.marks.dismissed_writes()))
             });
         }
     }
     cuts.into_values().collect()
+}
+
+/// The position up to which `own` has inherited the log of `node`, if that is one of its ancestors.
+fn branch_position(tree: &Tree, own: &Node, node: &Node) -> Option<u64> {
+    let mut branches = tree.ancestry(own).filter_map(|child| child.record.parent);
+    branches.find(|branch| branch.history == node.id).map(|branch| branch.point.position)
 }
 
 /// The superseded histories in the line of `own`, starting with its oldest recorded ancestor in that line.
@@ -36,15 +42,14 @@ fn superseded_in_line<'a>(tree: &'a Tree, own: &Node, ancestry: &[&Node]) -> Vec
         tree.members(own.place().line).filter(|it| known.contains(&it.place().rank) && !tree.is_current(it));
     let given_up = kept_or_given_up(tree, own);
     let with_cut = |node: &'a Node| {
-        let mut branches = ancestry.iter().filter_map(|child| child.record.parent);
         // A former side branch has brought in earlier writes, which no other history of the line accounts for.
         let parent = node.record.parent.and_then(|parent| tree.node(parent.history));
         // A copied or repaired directory continues its parent's log positions, even if its own log begins later.
         let copied = node.record.parent.filter(|_| matches!(node.record.reason, Reason::Copy | Reason::Repair));
         let start = node.record.start.or(copied.map(|branch| branch.point));
         let start = start.filter(|_| parent.is_none_or(|parent| parent.place().line == own.place().line));
-        let inherited = branches.find(|branch| branch.history == node.id).map(|it| it.point).or(start);
-        (node, Some(inherited.map(|point| point.position).max(given_up.get(&node.id).copied()).unwrap_or(0)))
+        let inherited = branch_position(tree, own, node).or(start.map(|point| point.position));
+        (node, Some(inherited.max(given_up.get(&node.id).copied()).unwrap_or(0)))
     };
     superseded.map(with_cut).collect()
 }
