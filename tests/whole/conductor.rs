@@ -189,8 +189,8 @@ impl Conductor<'_> {
     fn join(&mut self, threads: Vec<Thread>) -> Vec<(&'static str, u64)> {
         let began = Instant::now();
         while let Some((name, _)) = threads.iter().find(|(_, thread)| !thread.is_finished()) {
-            if began.elapsed() > OVERTIME {
-                self.round.fail(format!("{name}: does not end"));
+            if began.elapsed() > OVERTIME && !self.round.has_failed() {
+                self.round.fail(format!("{name}: does not end\n{}", program::list_children()));
             }
             if self.round.has_failed() {
                 self.round.places.lock().unwrap().clear();

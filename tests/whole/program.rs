@@ -116,6 +116,14 @@ pub fn finish(child: Child, arguments: &[&str]) -> Outcome<Vec<u8>> {
     Err(Failure::new(told))
 }
 
+/// Lists the running servers and commands with their age and processor time, which distinguish a hang from slow progress.
+pub fn list_children() -> String {
+    let listing =
+        Command::new("ps").args(["-ww", "-o", "etime,time,args", "--ppid", &std::process::id().to_string()]).output();
+    listing
+        .map_or_else(|error| format!("cannot run ps: {error}"), |it| String::from_utf8_lossy(&it.stdout).into_owned())
+}
+
 /// Runs a command on a directory without a server. It must succeed.
 pub fn run_alone(data_dir: &Path, arguments: &[&str]) {
     finish(command(data_dir, arguments).spawn().unwrap(), arguments).unwrap();
