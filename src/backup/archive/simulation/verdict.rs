@@ -2,6 +2,7 @@
 
 use tokio::time::sleep;
 
+use super::bucket::Writes;
 use super::cluster::Cluster;
 use super::host::Host;
 use super::shipper::INTERVAL;
@@ -64,7 +65,7 @@ async fn check(cluster: &Cluster, expectation: Expectation) -> Result<(), String
     if expectation == Expectation::ConflictsReported {
         return Ok(());
     }
-    check_losses(cluster, &tree, primary, &status)?;
+    check_losses(cluster, &tree, primary, &status).await?;
     let plan = Plan::of(&cluster.storage, Choice::Command(None), None).await;
     let plan = plan.map_err(|error| format!("the default restore fails: {error}"))?;
     ensure(cluster.world.bucket.lock().restore(&plan).0 == primary.data(), "a restore differs from the primary")?;
@@ -87,15 +88,25 @@ fn check_standbys(cluster: &Cluster, primary: &Host, expectation: Expectation) -
     Ok(())
 }
 
-fn check_losses(cluster: &Cluster, tree: &Tree, primary: &Host, status: &Status) -> Result<(), String> {
+/// A report about a whole history gives no number of writes. It covers the history's own writes, and the inherited writes
+/// that restoring it recovers.
+async fn reported_without_count(cluster: &Cluster, status: &Status) -> Writes {
+    let mut writes = 0;
+    for (&id, _) in status.stranded.iter().filter(|(_, it)| it.is_whole_history) {
+        let plan = Plan::of(&cluster.storage, Choice::Command(Some(id)), None).await;
+        let bucket = cluster.world.bucket.lock();
+        writes |= bucket.archived(|it| it == id) | plan.map_or(0, |plan| bucket.restore(&plan).0);
+    }
+    writes
+}
+
+async fn check_losses(cluster: &Cluster, tree: &Tree, primary: &Host, status: &Status) -> Result<(), String> {
+    let uncounted = reported_without_count(cluster, status).await;
     let (ledger, bucket) = (cluster.ledger.lock(), cluster.world.bucket.lock());
     let is_side = |id| tree.node(id).is_some_and(|node| node.place().side_of.is_some());
     let on_disks = cluster.hosts.iter().fold(0, |all, host| all | host.data());
     // The server of a side branch reports that its writes are separate, and nobody can know of a deleted backlog.
     let outside_line = (bucket.archived(is_side) | (ledger.deleted & !on_disks)) & !bucket.archived(|id| !is_side(id));
-    // A report about a whole history includes the data that it has inherited, and gives no number of writes.
-    let whole = status.stranded.iter().filter(|(_, it)| it.is_whole_history).filter_map(|(id, _)| tree.node(*id));
-    let uncounted = bucket.archived(|id| whole.clone().flat_map(|node| tree.ancestry(node)).any(|it| it.id == id));
     let stranded = bucket.archived(|id| status.stranded.contains_key(&id));
     let lost = ledger.acknowledged & !(primary.data() | outside_line | ledger.given_up | uncounted);
     ensure(lost & !stranded == 0, &format!("a loss is not reported: write {}", (lost & !stranded).trailing_zeros()))?;
