@@ -24,9 +24,9 @@ pub(super) enum Mark {
 /// The extent of a history's log when its stranded writes were dismissed. The default dismisses no writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Dismissal {
-    /// The last position that the operator could restore. Later uploads are reported again.
+    /// The highest position in the archive. Uploads beyond this position are reported again.
     pub(super) archived_end: u64,
-    /// The last position that the history was known to have reached, even if the archive lacked it.
+    /// The highest position that the history was known to have reached. It is 0 only if no writes were dismissed.
     pub(super) known_end: u64,
 }
 

@@ -63,7 +63,7 @@ impl Stranded {
 }
 
 impl WriteCounter {
-    /// Counts the writes after `cut`, or all writes if there is no such position. Returns `None` if there are none.
+    /// Counts the writes after `cut` (all writes without it), except dismissed writes that the archive still lacks.
     pub(super) async fn stranded(
         &mut self,
         storage: &Storage,
