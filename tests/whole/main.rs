@@ -18,6 +18,7 @@ mod clients;
 mod conductor;
 mod coverage;
 mod datacenters;
+mod deleted_files;
 mod disk;
 mod failover;
 #[path = "../support/grpc_client.rs"]

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::clients::{Door, Outcome};
+use crate::deleted_files::DeletedFiles;
 use crate::disk::Disk;
 use crate::ledger::{Family, Ledger, Rhythm};
 use crate::model::Key;
@@ -76,6 +77,7 @@ pub struct Round {
     /// The disk has room for writes, but maybe not for a merge.
     pub tight_disk: Spells,
     pub slow_readers: Spells,
+    pub deleted_files: DeletedFiles,
     /// The weight of the writes that were begun, and of those that have ended.
     pub begun_bytes: AtomicU64,
     pub ended_bytes: AtomicU64,

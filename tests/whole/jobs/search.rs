@@ -66,8 +66,10 @@ pub fn search(round: &Round, _: &Place, random: &mut Rng) -> Outcome {
         for _ in 0..30 {
             let (key, value) = (random.u32(..KEYS), json!(random.u64(..).to_string()));
             match random.u8(..100) {
-                // The server may add files meanwhile, so that some stay.
-                0 => drop(round.place().map(|place| fs::remove_dir_all(place.data_dir.join("search")))),
+                0 => round
+                    .place()
+                    .iter()
+                    .for_each(|place| round.deleted_files.delete_folder(&place.data_dir.join("search"))),
                 1..20 => {
                     call(round, "DELETE", &own("maps", key), Json::Null);
                     model.remove(&key.to_string());
