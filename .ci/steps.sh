@@ -86,8 +86,6 @@ in_datacenters() {
 case $1 in
     tools | workflow) "$1" ;;
     format) cargo fmt --all --check ;;
-    # This package must have the dependencies of the server.
-    locks) (cd benches/rocksdb; cargo update --workspace --locked) ;;
     scripts) .ci/lint.sh ;;
     deny)
         .ci/deny.sh

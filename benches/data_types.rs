@@ -2,9 +2,8 @@
 //! every size. It also measures the time without fsync, and the memory of a server while a set grows to a million
 //! members.
 //!
-//! `cargo bench --bench data_types` prints a table, measures reads with criterion, compares writes to small and large
-//! objects, and then grows the set. `… -- compare` runs only the comparison. `… -- churn` shows what is left after a
-//! million adds and removes.
+//! `cargo bench --bench data_types` prints a table, compares writes to small and large objects, and then grows the set.
+//! `… -- compare` runs only the comparison. `… -- churn` shows what is left after a million adds and removes.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -12,7 +11,6 @@ use std::path::Path as DirPath;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use criterion::{BenchmarkId, Criterion};
 use ombak::domain::cell::{FieldKind, Path};
 use ombak::domain::datatype::value::{Value, ValueBuilder};
 use ombak::domain::datatype::{DataType, Operation};
@@ -48,7 +46,6 @@ fn main() {
         bench.grow_map(&map_of(size), size);
     }
     print_counts(&bench);
-    measure(&bench);
     drop(bench);
     compare();
     grow_a_server();
@@ -113,22 +110,6 @@ fn read_counter(bench: &Workbench, size: u64, name: u64) {
     let path = field(number(name), FieldKind::Counter);
     bench.runtime.block_on(bench.engine.value_at(&map_of(size), &path, &mut value, &mut Receipt::default())).unwrap();
     black_box(value.finish());
-}
-
-fn measure(bench: &Workbench) {
-    let mut criterion = Criterion::default().configure_from_args().measurement_time(Duration::from_secs(3));
-    let mut group = criterion.benchmark_group("is-member of a set");
-    for size in SIZES {
-        let mut next = scattered(size);
-        group.bench_function(BenchmarkId::from_parameter(size), |b| b.iter(|| is_member(bench, size, next())));
-    }
-    group.finish();
-    let mut group = criterion.benchmark_group("read a counter of a map");
-    for size in SIZES {
-        let mut next = scattered(size);
-        group.bench_function(BenchmarkId::from_parameter(size), |b| b.iter(|| read_counter(bench, size, next())));
-    }
-    group.finish();
 }
 
 /// The number of objects that are written at the same time. The time of a single write depends mostly on how fast two
