@@ -4,6 +4,7 @@
 mod deployment;
 
 use std::process::Command;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use ombak::store::cassandra::session::{ClusterOptions, connect};
 use serde_json::Value as Json;
@@ -12,10 +13,11 @@ use tempfile::TempDir;
 use self::deployment::{Deployment, ShiftedClock};
 use crate::cluster::cluster_options;
 use crate::dumps::succeeded;
-use crate::released::{self, RELEASES, RELEASES_SINCE_0_3_0, Target, start, unzipped};
+use crate::released::{self, RELEASES, RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, Target, start, unzipped};
 use crate::support::{Env, cluster_env, text};
 
-/// Creates the tables of a release, and writes its rows and tombstones with their timestamps.
+/// Creates the tables of a release, and writes its rows and tombstones with their timestamps. If the keyspace
+/// exists, it keeps its replication.
 #[tokio::main]
 async fn load(options: &ClusterOptions, fixture: &str) {
     let text = fixture.replace("released_keyspace", &options.keyspace);
@@ -56,39 +58,46 @@ fn a_released_keyspace_is_served() {
     }
 }
 
-/// A node whose clock is shifted. A server refuses writes unless its clock agrees with Cassandra's, so a server with a
+/// Nodes whose clock is shifted. A server refuses writes unless its clock agrees with Cassandra's, so a server with a
 /// shifted clock cannot use the shared test cluster.
-struct ShiftedNode {
+struct ShiftedCluster {
     dir: TempDir,
-    address: String,
+    addresses: Vec<String>,
 }
 
-impl ShiftedNode {
-    fn start(clock: &ShiftedClock) -> Self {
-        let mut node = Self { dir: tempfile::tempdir().unwrap(), address: String::new() };
+impl ShiftedCluster {
+    /// Starts one node in each datacenter.
+    fn start(clock: &ShiftedClock, datacenters: &[&str]) -> Self {
+        let mut cluster = Self { dir: tempfile::tempdir().unwrap(), addresses: Vec::new() };
         // Maven needs the real clock to verify certificates.
         let resolve = ["-c", r#". "$0"; class_path "$1""#, &script("common.sh")];
-        succeeded(Command::new("bash").args(resolve).arg(node.dir.path()).output().unwrap());
+        succeeded(Command::new("bash").args(resolve).arg(cluster.dir.path()).output().unwrap());
         let mut start = Command::new(script("start.sh"));
-        start.arg("1").arg(node.dir.path()).envs(clock.env.clone());
-        // The node gets its own loopback address. JMX always listens on localhost, so it gets port 0.
+        start.arg(datacenters.len().to_string()).arg(cluster.dir.path()).envs(clock.env.clone());
+        start.env("CASSANDRA_DATACENTERS", datacenters.join(","));
+        // Each cluster gets its own loopback addresses.
+        static CLUSTERS: AtomicU8 = AtomicU8::new(0);
         let [.., high, low] = std::process::id().to_be_bytes();
-        start.env("CASSANDRA_NET", format!("127.{}.{low}", high.max(1))).env("CASSANDRA_JMX_BASE", "-1");
-        // It runs too briefly to gain from the optimising compiler.
-        let output = start.env("CASSANDRA_JVM_FLAGS", "-XX:TieredStopAtLevel=1").output().unwrap();
-        node.address = text(&output.stdout).trim().to_owned();
+        start.env("CASSANDRA_NET", format!("127.{}.{low}", 1 + high % 200 + CLUSTERS.fetch_add(1, Ordering::Relaxed)));
+        // JMX always listens on localhost, so it gets port 0. The run is too short for the optimizing compiler.
+        start.env("CASSANDRA_JVM_FLAGS", "-Dcassandra.jmx.local.port=0 -XX:TieredStopAtLevel=1");
+        let output = start.output().unwrap();
+        cluster.addresses = text(&output.stdout).trim().split(',').map(str::to_owned).collect();
         succeeded(output);
-        node
+        cluster
+    }
+
+    fn options(&self, node: usize, datacenter: &str, keyspace: &str) -> ClusterOptions {
+        let (contact_points, datacenter) = (vec![self.addresses[node].clone()], datacenter.to_owned());
+        ClusterOptions { contact_points, datacenter, login: None, ..cluster_options(keyspace) }
     }
 
     /// Loads the keyspace of a snapshot, and returns the configuration for its server.
     fn load<'a>(&'a self, fixtures: &str, snapshot: &str, keyspace: &'a str) -> [(&'a str, &'a str); 5] {
-        let (contact_points, datacenter) = (vec![self.address.clone()], "datacenter1".to_owned());
-        let options = ClusterOptions { contact_points, datacenter, login: None, ..cluster_options(keyspace) };
-        load(&options, &unzipped(fixtures, &format!("{snapshot}.json.gz")));
+        load(&self.options(0, "datacenter1", keyspace), &unzipped(fixtures, &format!("{snapshot}.json.gz")));
         [
             ("OMBAK_STORE", "cassandra"),
-            ("OMBAK_CASSANDRA_CONTACT_POINTS", &self.address),
+            ("OMBAK_CASSANDRA_CONTACT_POINTS", &self.addresses[0]),
             ("OMBAK_CASSANDRA_DATACENTER", "datacenter1"),
             ("OMBAK_CASSANDRA_KEYSPACE", keyspace),
             ("OMBAK_STANDBY_WITHOUT_ATOMIX_MAPS", "true"),
@@ -96,7 +105,7 @@ impl ShiftedNode {
     }
 }
 
-impl Drop for ShiftedNode {
+impl Drop for ShiftedCluster {
     fn drop(&mut self) {
         let stopped = Command::new(script("stop.sh")).arg(self.dir.path()).status();
         assert!(stopped.is_ok_and(|status| status.success()) || std::thread::panicking());
@@ -110,7 +119,7 @@ fn script(name: &str) -> String {
 #[test]
 fn a_released_standby_keeps_tokens_indexes_and_idempotency_keys_before_and_after_its_promotion() {
     let Some(clock) = ShiftedClock::new() else { return };
-    let node = ShiftedNode::start(&clock);
+    let node = ShiftedCluster::start(&clock, &["datacenter1"]);
     for release in RELEASES_SINCE_0_3_0 {
         let check = |snapshot: &str, run: fn(&Deployment, Env)| {
             let deployment = Deployment::unpack(format!("{release}/cassandra_standby"), snapshot, Some(&clock));
@@ -120,7 +129,50 @@ fn a_released_standby_keeps_tokens_indexes_and_idempotency_keys_before_and_after
         // Both mostly wait for the write deadline, after which feeds and indexes show a write.
         std::thread::scope(|scope| {
             scope.spawn(|| check("following", |deployment, env| drop(deployment.fail_over(env))));
-            check("promoted", |deployment, env| deployment.play(&deployment.start_standby(env), "promoted"));
+            check("promoted", |deployment, env| deployment.play(&mut deployment.start_standby(env), "promoted"));
         });
+    }
+}
+
+/// Creates a keyspace or changes its replication. Cassandra neither copies nor deletes the existing rows.
+#[tokio::main]
+async fn replicate(options: &ClusterOptions, factors: &str) {
+    let session = connect(options).await.unwrap();
+    let definition =
+        format!("{} WITH replication = {{'class': 'NetworkTopologyStrategy', {factors}}}", options.keyspace);
+    for verb in ["CREATE KEYSPACE IF NOT EXISTS", "ALTER KEYSPACE"] {
+        session.query_unpaged(format!("{verb} {definition}"), ()).await.unwrap();
+    }
+}
+
+/// `tests/fixtures/record/diverged.py` shows the writes of each side and the merged values.
+#[test]
+fn released_datacenters_catch_up_from_their_journals() {
+    const SIDES: [&str; 2] = ["east", "west"];
+    let Some(clock) = ShiftedClock::new() else { return };
+    let cluster = ShiftedCluster::start(&clock, &SIDES);
+    for release in RELEASES_SINCE_0_4_0 {
+        let deployment = Deployment::unpack(format!("{release}/datacenters"), "partitioned", Some(&clock));
+        let keyspace = format!("partitioned_{}", release.replace('.', "_"));
+        // Each node is the only replica while its rows are loaded, so the other node does not receive them.
+        for (node, side) in SIDES.into_iter().enumerate() {
+            let options = cluster.options(node, side, &keyspace);
+            replicate(&options, &format!("'{side}': 1"));
+            load(&options, &unzipped(&deployment.fixtures, &format!("{side}.json.gz")));
+        }
+        replicate(&cluster.options(0, "east", &keyspace), "'east': 1, 'west': 1");
+        let mut servers = [0, 1].map(|node| {
+            let env = [
+                ("OMBAK_STORE", "cassandra"),
+                ("OMBAK_CASSANDRA_CONTACT_POINTS", &cluster.addresses[node]),
+                ("OMBAK_CASSANDRA_DATACENTER", SIDES[node]),
+                ("OMBAK_CASSANDRA_DATACENTERS", "local"),
+                ("OMBAK_CASSANDRA_KEYSPACE", &keyspace),
+            ];
+            deployment.start(SIDES[node], &env)
+        });
+        for (server, side) in servers.iter_mut().zip(SIDES) {
+            deployment.play(server, side);
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Runs the primary and the standby that `tests/fixtures/record/failover.py` has recorded. The standby may use either
-//! store, so the test `cassandra` includes this file too.
+//! Runs the servers that `failover.py` and `diverged.py` in `tests/fixtures/record` have recorded. Some of them use
+//! Cassandra, so the test `cassandra` includes this file too.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,6 +14,8 @@ use crate::support::{Env, Server, cluster_env, ombak, serve, skip, wait_until};
 
 /// 2025-01-01T00:45:00Z, as in `failover.py`.
 const RECORDED_AT_SECONDS: i64 = 1_735_692_300;
+/// Since 0.4.0, the fixtures have objects that do not fit their schema. Indexing one logs a warning with this text.
+const INVALID_INVOICE: &str = r#"bucket="invalid""#;
 
 pub type Variables = Vec<(String, String)>;
 
@@ -44,7 +46,7 @@ impl ShiftedClock {
     }
 }
 
-/// An unpacked snapshot, with the folders `primary`, `standby` and `archive`.
+/// An unpacked snapshot, with the folders `primary`, `standby` and `archive`, or with one for each datacenter.
 pub struct Deployment {
     /// The folder below `tests/fixtures`.
     pub fixtures: String,
@@ -93,7 +95,7 @@ impl Deployment {
         self.start("standby", &[env, &[("OMBAK_STANDBY_OF_ARCHIVE", &self.archive_url)]].concat())
     }
 
-    pub fn play(&self, server: &Server, steps: &str) {
+    pub fn play(&self, server: &mut Server, steps: &str) {
         let mut env = self.clock.clone();
         env.push(("OMBAK_ARCHIVE_URL".into(), self.archive_url.clone()));
         Target { env, ..Target::of(server) }.play(&self.fixtures, &format!("{steps}.steps.gz"));
@@ -102,17 +104,20 @@ impl Deployment {
             let builds = server.logged("building a search index");
             assert!(builds.iter().all(|line| line.contains("the format of another version")), "{builds:?}");
         }
+        if !server.logged(INVALID_INVOICE).is_empty() {
+            check_warnings(server);
+        }
     }
 
     /// Continues from the snapshot `following`: the standby catches up, the primary ships its backlog and a new stage,
     /// and the standby is promoted. Returns the promoted server.
     pub fn fail_over(&self, standby_env: Env) -> Server {
-        let standby = self.start_standby(standby_env);
-        self.play(&standby, "standby");
+        let mut standby = self.start_standby(standby_env);
+        self.play(&mut standby, "standby");
         let mut primary = self.start("primary", &self.archiving());
-        self.play(&primary, "primary");
+        self.play(&mut primary, "primary");
         wait_until_shipped(&primary);
-        self.play(&standby, "promotion");
+        self.play(&mut standby, "promotion");
         expect_replaced(&mut primary);
         standby
     }
@@ -122,9 +127,18 @@ fn is_embedded(data_dir: &Path) -> bool {
     data_dir.join("rows").exists()
 }
 
-/// Checks that a former primary knows of the promotion, and warns of nothing else.
+/// Checks that a former primary knows of the promotion.
 pub fn expect_replaced(primary: &mut Server) {
     wait_until("the primary sees the promotion", || primary.metric("ombak_archive_replaced") > 0.0);
-    let warnings = primary.warnings();
-    assert!(warnings.iter().all(|line| line.contains("a standby was promoted")), "{warnings:?}");
+    check_warnings(primary);
+}
+
+fn check_warnings(server: &mut Server) {
+    let is_first_primary = server.data_dir.ends_with("primary/data");
+    for line in server.warnings() {
+        assert!(
+            line.contains(INVALID_INVOICE) || is_first_primary && line.contains("a standby was promoted"),
+            "{line}"
+        );
+    }
 }

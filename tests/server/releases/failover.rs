@@ -1,15 +1,21 @@
 //! Change feeds, search indexes, idempotency keys, archives and standbys of a release keep working after an upgrade.
-//! `tests/fixtures/record/failover.py` shows what each list of steps checks.
+//! `failover.py` and `diverged.py` in `tests/fixtures/record` show what each list of steps checks.
 
 use super::deployment::{Deployment, ShiftedClock, expect_replaced};
-use super::released::{RELEASES_SINCE_0_3_0, fixture, unzipped};
+use super::released::{RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, fixture, unzipped};
 use crate::archives::{history_of, stop, wait_until_shipped};
 use crate::dumps::{embedded, succeeded};
-use crate::support::wait_until;
+use crate::support::{text, wait_until};
 use crate::v1::Client;
 
 fn deployments(snapshot: &str, clock: Option<&ShiftedClock>) -> impl Iterator<Item = Deployment> {
     RELEASES_SINCE_0_3_0.iter().map(move |release| Deployment::unpack(format!("{release}/standby"), snapshot, clock))
+}
+
+fn stranded_deployments(snapshot: &str, clock: &ShiftedClock) -> impl Iterator<Item = Deployment> {
+    RELEASES_SINCE_0_4_0
+        .iter()
+        .map(move |release| Deployment::unpack(format!("{release}/stranded"), snapshot, Some(clock)))
 }
 
 /// The history of the first primary, and that of the promoted standby.
@@ -20,7 +26,7 @@ fn histories(deployment: &Deployment) -> [String; 2] {
 fn check_restore(deployment: &Deployment, clock: &ShiftedClock, source: &[&str], steps: &str) {
     let mut restore = embedded(&deployment.data_dir(steps));
     succeeded(restore.envs(clock.env.clone()).arg("restore").args(source).output().unwrap());
-    deployment.play(&deployment.start(steps, &[]), steps);
+    deployment.play(&mut deployment.start(steps, &[]), steps);
 }
 
 fn check_histories(deployment: &Deployment, clock: &ShiftedClock, histories: [String; 2]) {
@@ -63,10 +69,10 @@ fn both_servers_keep_their_roles_after_a_promotion_by_a_release() {
     let Some(clock) = ShiftedClock::new() else { return };
     for deployment in deployments("promoted", Some(&clock)) {
         let mut former_primary = deployment.start("primary", &deployment.archiving());
-        deployment.play(&former_primary, "former-primary");
+        deployment.play(&mut former_primary, "former-primary");
         expect_replaced(&mut former_primary);
-        let promoted = deployment.start_standby(&deployment.archiving());
-        deployment.play(&promoted, "promoted");
+        let mut promoted = deployment.start_standby(&deployment.archiving());
+        deployment.play(&mut promoted, "promoted");
         wait_until_shipped(&promoted);
         assert_eq!(history_of(&promoted), histories(&deployment)[1]);
     }
@@ -109,6 +115,51 @@ fn a_token_of_0_3_0_is_valid_with_any_prefix() {
 #[test]
 fn released_tokens_and_idempotency_keys_expire() {
     for deployment in deployments("promoted", None) {
-        deployment.play(&deployment.start("standby", &deployment.archiving()), "expired");
+        deployment.play(&mut deployment.start("standby", &deployment.archiving()), "expired");
+    }
+}
+
+#[test]
+fn stranded_writes_of_a_release_are_reported_and_both_servers_keep_their_data() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    for deployment in stranded_deployments("stranded", &clock) {
+        let mut promoted = deployment.start_standby(&deployment.archiving());
+        let report = format!("up to 19 writes are stranded in history {}", histories(&deployment)[0]);
+        wait_until("the stranded writes are reported", || {
+            let status = text(&promoted.ombak(&["status"]).stdout);
+            status.contains(&report).then_some(()).ok_or(status)
+        });
+        deployment.play(&mut promoted, "west");
+        promoted.expect_warning("stranded");
+        let mut former_primary = deployment.start("primary", &deployment.archiving());
+        deployment.play(&mut former_primary, "former-primary");
+        expect_replaced(&mut former_primary);
+    }
+}
+
+#[test]
+fn stranded_writes_of_a_release_are_restored_only_with_their_history() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    for deployment in stranded_deployments("stranded", &clock) {
+        let [first, _] = histories(&deployment);
+        check_restore(&deployment, &clock, &["--from-archive", &deployment.archive_url, "--history", &first], "east");
+        check_restore(&deployment, &clock, &["--from-archive", &deployment.archive_url], "west");
+    }
+}
+
+#[test]
+fn histories_that_a_release_has_dismissed_are_not_reported() {
+    let Some(clock) = ShiftedClock::new() else { return };
+    for deployment in stranded_deployments("dismissed", &clock) {
+        let mut promoted = deployment.start_standby(&deployment.archiving());
+        deployment.play(&mut promoted, "west");
+        let printed = promoted.printed(&["archive", "status", "--json", "--url", &deployment.archive_url]);
+        let status: serde_json::Value = serde_json::from_str(&printed).unwrap();
+        let histories = status["histories"].as_array().unwrap();
+        let states: Vec<_> = histories.iter().map(|history| history["state"].as_str().unwrap()).collect();
+        assert_eq!(states, ["superseded", "current", "side branch", "current"]);
+        assert!(histories.iter().all(|history| history["stranded_writes"] == 0), "{printed}");
+        // A conflict with the separate database would make this command fail.
+        promoted.printed(&["status"]);
     }
 }
