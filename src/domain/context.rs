@@ -126,6 +126,12 @@ impl FromIterator<Dot> for CausalContext {
         let Some(second) = dots.next() else { return Self(Entries::Short(Some(first))) };
         let mut entries = vec![first, second];
         entries.extend(dots);
+        Self::from_unsorted(entries)
+    }
+}
+
+impl CausalContext {
+    fn from_unsorted(mut entries: Vec<(ActorId, Time)>) -> Self {
         // A client may send very many entries in any order, so they are sorted once and not inserted one by one. The
         // latest entry of each actor comes first, and is kept.
         entries.sort_unstable_by_key(|&(actor, time)| (actor, Reverse(time)));

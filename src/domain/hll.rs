@@ -13,6 +13,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 use sha1::{Digest, Sha1};
 
+use crate::support::sorting::DynSort;
+
 /// The possible precisions. There is a table for each.
 pub const PRECISIONS: RangeInclusive<u8> = 4..=16;
 
@@ -234,7 +236,7 @@ impl BiasTable {
         let distance = |point: &f64| (point - raw).powi(2);
         let mut points: Vec<(f64, f64)> =
             self.raw_estimate.iter().map(distance).zip(self.bias.iter().copied()).collect();
-        points.sort_by(|a, b| a.0.total_cmp(&b.0));
+        points.dyn_sort_by(|a, b| a.0.total_cmp(&b.0));
         points[..6].iter().map(|(_, bias)| bias).sum::<f64>() / 6.0
     }
 }

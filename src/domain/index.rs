@@ -8,6 +8,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use super::latin_1;
+use crate::support::sorting::DynSort;
 
 #[doc(hidden)]
 pub use super::old_names::index::*;
@@ -217,11 +218,11 @@ pub fn normalize(entries: Vec<(Bytes, Option<Bytes>)>) -> Result<Vec<(Bytes, Byt
         }
     }
     if !failures.is_empty() {
-        failures.sort();
+        failures.dyn_sort();
         failures.dedup();
         return Err(IndexError(failures));
     }
-    kept.sort();
+    kept.dyn_sort();
     kept.dedup();
     Ok(kept.into_iter().map(|entry| (entry.index, entry.term.as_bytes().clone())).collect())
 }

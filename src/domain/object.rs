@@ -14,6 +14,7 @@ use super::floor::{Floor, FloorTarget};
 use super::object_size;
 use super::props::BucketProps;
 use super::selection::LiveCells;
+use crate::support::sorting::DynSort;
 
 #[doc(hidden)]
 pub use super::content::Content;
@@ -122,7 +123,7 @@ pub fn shown<'a>(cells: &'a LiveCells, props: &BucketProps) -> Vec<(Dot, &'a Con
         let newest = shown.into_iter().max_by_key(|(dot, content)| (content.modified, !content.deleted, *dot));
         return newest.into_iter().collect();
     }
-    shown.sort_by_key(|(_, content)| *content);
+    shown.dyn_sort_by_key(|(_, content)| *content);
     shown
 }
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use ahash::HashSet;
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -17,6 +16,7 @@ use crate::domain::key::{BucketName, ObjectName, separator};
 use crate::store::change_log::ChangeLog;
 use crate::support::budget::SMALL_BYTES_MAX;
 use crate::support::fault;
+use crate::support::join::try_join_all;
 use crate::support::receipt::{Cause, Receipt, StoreError};
 
 /// A page that finds few keys ends after so many reads of the store. All but the first ask for so many entries.

@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::object_locks::ObjectLock;
 use super::replicas::nonzero;
@@ -19,7 +18,7 @@ use crate::domain::quorum::Level;
 use crate::store::Store;
 use crate::store::used_keys::{Attempt, KeyLimits, KeyedWrite, Reserved};
 use crate::support::receipt::{Cause, Receipt};
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// The pause between two searches for old keys is a quarter of their retention, but at least this.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

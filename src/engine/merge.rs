@@ -9,6 +9,7 @@ use crate::domain::floor::Floor;
 use crate::domain::key::ObjectName;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::support::receipt::Receipt;
+use crate::support::sorting::DynSort;
 
 impl Engine {
     /// Merges cells and floors into an object, all or none. The cells keep their dots. States may come in any order and
@@ -52,6 +53,6 @@ fn values_among(cells: &[Cell]) -> LiveCells {
     let is_value = |cell: &&Cell| selections.iter().any(|selection| selection.takes(&cell.key));
     let mut values: Vec<_> = cells.iter().filter(is_value).cloned().collect();
     // The first one is kept.
-    values.sort_by_key(|cell| Reverse(cell.dot.time));
+    values.dyn_sort_by_key(|cell| Reverse(cell.dot.time));
     LiveCells::new(values)
 }

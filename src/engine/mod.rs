@@ -48,8 +48,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio_util::task::AbortOnDropHandle;
-
 use self::clock::HybridClock;
 use self::large::LargeRequests;
 use self::object_locks::{ObjectLock, ObjectLocks};
@@ -71,6 +69,7 @@ use crate::support::budget::MemoryBudget;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
+use crate::support::telemetry::task::AbortOnDropHandle;
 
 pub use self::buckets::{BucketType, Buckets, CreateError, TypeError};
 pub(crate) use self::buckets::{CatalogChange, DeclaredType, SearchSettings};

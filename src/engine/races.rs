@@ -7,8 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio_util::task::AbortOnDropHandle;
-
 use super::reaper::Reaper;
 use super::{Engine, EngineError, Inner};
 use crate::domain::context::CausalContext;
@@ -20,7 +18,7 @@ use crate::domain::props::BucketProps;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{Demand, StoreFuture};
 use crate::support::receipt::{Receipt, StoreError};
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// If a write fails or its client leaves, the object is read after this time. By then, a replica that was away for a moment
 /// has passed the write on.

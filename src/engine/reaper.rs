@@ -8,7 +8,7 @@ use std::iter;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{OptionFuture, join_all};
+use futures_util::future::OptionFuture;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -18,6 +18,7 @@ use super::removers::Removers;
 use crate::domain::context::CausalContext;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::pacing::RemovalPacer;
+use crate::support::join::join_all;
 use crate::support::receipt::{Cause, StoreError};
 use crate::support::telemetry::task;
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::Inner;
 use crate::support::receipt::StoreError;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 // The pause between two trims is a quarter of the shortest retention, within these bounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -12,6 +11,8 @@ use super::membership::Unfit;
 use super::roster::{Primary, Roster, Shard, Topology};
 use super::view::Claims;
 use crate::domain::atomix::{Partition, Refusal};
+use crate::support::join::try_join_all;
+use crate::support::sorting::CollectTree;
 
 /// The pause between two reads of the other groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -96,7 +97,7 @@ impl Group {
             None => Refusal::Unclaimed(partition.number()),
         };
         let foreign = self.0.maps.partitions().all().filter(|partition| !self.0.partitions.contains(*partition));
-        self.0.replica.refuse_foreign(foreign.map(|partition| (partition, refusal(partition))).collect());
+        self.0.replica.refuse_foreign(foreign.map(|partition| (partition, refusal(partition))).collect_tree());
     }
 
     /// The location of each partition, in order.

@@ -8,7 +8,6 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::etcd::EtcdError;
 use super::lead::Route;
@@ -19,6 +18,7 @@ use super::peers::Link;
 use super::roster::Roster;
 use super::view::{Snapshot, Transaction};
 use crate::engine::atomix::MapError;
+use crate::support::telemetry::task::AbortOnDropHandle;
 use crate::support::telemetry::{clock, task};
 
 /// The pause between two reads of etcd.

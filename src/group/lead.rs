@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::view::{Presence, Snapshot, View};
+use crate::support::sorting::CollectTree;
 
 /// The way to one backup. A backup that leaves and comes back gets a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,7 +178,7 @@ impl Lead {
     /// of them have once been equal to this member.
     pub(super) fn committed(&mut self, view: &View, now: Duration) -> Option<Vec<u64>> {
         let lost: Vec<u64> = self.backups.keys().copied().filter(|backup| self.is_lost(*backup, now)).collect();
-        let mut required: BTreeSet<u64> = view.in_sync().map(|member| member.incarnation).collect();
+        let mut required: BTreeSet<u64> = view.in_sync().map(|member| member.incarnation).collect_tree();
         required.extend(&self.proposed.1);
         for (incarnation, backup) in &mut self.backups {
             if lost.contains(incarnation) {

@@ -11,6 +11,7 @@ use super::options::Rules;
 use super::view::{MEMBERS_MAX, Member, Presence, Renewal, Snapshot, Transaction, View};
 use crate::domain::atomix::{Refusal, Role, Standing};
 use crate::support::fault;
+use crate::support::sorting::DynSort;
 
 /// A member that may take over waits so long for each one before it.
 const RANK_DELAY: Duration = Duration::from_millis(300);
@@ -269,7 +270,7 @@ impl Machine {
             return (is_due && !self.has_met_orphans).then(|| self.alone(self.stored_term + 1, 0));
         };
         let mut candidates: Vec<_> = view.in_sync().filter(|member| self.seen.presence(member).is_some()).collect();
-        candidates.sort_by_key(|member| member.name == view.primary);
+        candidates.dyn_sort_by_key(|member| member.name == view.primary);
         let rank = candidates.iter().position(|member| member.incarnation == self.membership.incarnation)?;
         let is_due = now >= self.leaderless_since? + RANK_DELAY * u32::try_from(rank).ok()?;
         is_due.then(|| View { term: view.term + 1, seq: 0, primary: self.rules.name.clone(), ..view.clone() })

@@ -127,6 +127,12 @@ impl Group {
     pub(super) fn step<T>(&self, input: impl FnOnce(&mut Machine, Duration) -> T) -> T {
         let (machine, now) = (&mut *self.machine(), clock::passed());
         let output = input(machine, now);
+        self.publish(machine, now);
+        output
+    }
+
+    /// Passes the machine's role and routes on to the replica and the links.
+    fn publish(&self, machine: &mut Machine, now: Duration) {
         let standing = machine.standing(now);
         let routes = || machine.lead.iter().flat_map(|lead| lead.routes());
         let has_other_routes = !self.0.routes.borrow().iter().eq(routes());
@@ -141,7 +147,6 @@ impl Group {
             ((term, Role::Primary), _) => tracing::info!(term, "this member is no longer the primary"),
             _ => {}
         }
-        output
     }
 
     /// Stores the membership as it is now, and waits for the disk.

@@ -8,6 +8,7 @@ use super::machine::Machine;
 use super::member::{EtcdRequest, Group};
 use super::roster::{Roster, Shard};
 use crate::domain::atomix::{Partition, PartitionSet, Refusal};
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::{clock, metrics};
 
@@ -103,7 +104,7 @@ impl Group {
         });
         let mut members: Vec<_> =
             running.chain(away.map(|member| of_member(&member.name, member.incarnation, None))).collect();
-        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members.dyn_sort_by(|a, b| a.name.cmp(&b.name));
         let is_in_sync = view.is_some_and(|view| view.is_in_sync(me));
         let has_lease = machine.lease().is_some_and(|(_, until)| clock::passed() < until);
         let problem = match (admitted, etcd_failure) {
@@ -145,7 +146,7 @@ impl Group {
             in_sync: roster.members.iter().map(|(name, _)| name.clone()).collect(),
         };
         let mut groups: Vec<_> = topology.shards().map(of_shard).collect();
-        groups.sort_by(|a, b| a.name.cmp(&b.name));
+        groups.dyn_sort_by(|a, b| a.name.cmp(&b.name));
         let is_unclaimed = |partition: &Partition| topology.others.is_some() && topology.shard_of(*partition).is_none();
         let unclaimed: PartitionSet =
             self.0.maps.partitions().all().filter(is_unclaimed).map(Partition::number).collect();

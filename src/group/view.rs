@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::domain::atomix::PartitionSet;
+use crate::support::sorting::DynSort;
 
 pub(super) const MEMBERS_MAX: usize = 5;
 
@@ -90,7 +91,7 @@ impl View {
     pub(super) fn admit(&mut self, name: &str, incarnation: u64) {
         self.members.retain(|member| member.name != name && member.incarnation != incarnation);
         self.members.push(Member { name: name.to_owned(), incarnation, in_sync: true });
-        self.members.sort_by(|a, b| a.name.cmp(&b.name));
+        self.members.dyn_sort_by(|a, b| a.name.cmp(&b.name));
     }
 }
 

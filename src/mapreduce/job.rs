@@ -10,6 +10,7 @@ use super::input::{MapInput, bucket_name};
 use crate::domain::index::{self, IndexError, IndexRange, Integer, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::support::erlang::Term;
+use crate::support::sorting::{CollectTree, DynSort};
 
 /// The timeout of a job that names none.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
@@ -42,7 +43,7 @@ impl Job {
     pub fn buckets_of_keys(&self) -> Vec<BucketName> {
         let Inputs::Keys(keys) = &self.inputs else { return Vec::new() };
         let named = keys.iter().filter_map(|key| MapInput::of(key)?.object()).map(|name| name.bucket);
-        let buckets: BTreeSet<_> = named.map(|bucket| (bucket.is_default_type(), bucket)).collect();
+        let buckets: BTreeSet<_> = named.map(|bucket| (bucket.is_default_type(), bucket)).collect_tree();
         buckets.into_iter().map(|(_, bucket)| bucket).collect()
     }
 }
@@ -100,7 +101,7 @@ impl IndexInput {
             }
         }
         if !misfits.is_empty() {
-            misfits.sort_by(Term::compare_exactly);
+            misfits.dyn_sort_by(Term::compare_exactly);
             misfits.dedup();
             return Err(InputsError::IndexValues { index, values: misfits });
         }

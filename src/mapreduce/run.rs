@@ -25,6 +25,7 @@ use crate::domain::key::ObjectName;
 use crate::engine::Engine;
 use crate::support::erlang::Term;
 use crate::support::receipt::Receipt;
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::tally;
 use crate::support::telemetry::task::{self, Panicked, Tasks};
 
@@ -237,7 +238,7 @@ impl Runner<'_> {
             self.receipt.absorb(receipt);
             shares.push((number, share?));
         }
-        shares.sort_by_key(|(number, _)| *number);
+        shares.dyn_sort_by_key(|(number, _)| *number);
         let mut all = Batch { terms: Vec::new(), charge: self.budget.charge() };
         for (_, share) in shares {
             all.terms.extend(share.terms);

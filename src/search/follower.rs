@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -16,7 +15,8 @@ use super::status::Board;
 use super::writing::Slots;
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::{Engine, SearchFeed};
-use crate::support::telemetry::task;
+use crate::support::sorting::DynSort;
+use crate::support::telemetry::task::{self, JoinHandle};
 
 /// The indexes that are behind share this time in a round.
 const WORK_TIME: Duration = Duration::from_millis(400);
@@ -158,7 +158,7 @@ impl Follower<'_> {
             board.update(indexer.id(), |status| _ = status.behind_since.get_or_insert_with(Instant::now));
         }
         // In this order they share most windows.
-        self.indexers.sort_by_key(Indexer::position);
+        self.indexers.dyn_sort_by_key(Indexer::position);
         let mut window = None;
         for indexer in &mut self.indexers {
             indexer.step(round, Step::Follow(&mut window)).await;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::domain::feed::Position;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::search::{Attachment, Catalog, IndexId};
+use crate::support::sorting::{CollectTree, DynSort};
 
 /// The names of the large objects that may wait, in bytes, and the least that one counts. Each commit writes them.
 const WAITING_BYTES_MAX: usize = 16 * 1024;
@@ -82,7 +83,7 @@ impl Plan {
     ) -> Option<(Self, Vec<BucketName>)> {
         let (mut next, mut removed) = (Self { scope: scope(catalog, id), listings: Vec::new() }, Vec::new());
         let sources = self.scope.iter().chain(&next.scope).map(|(source, _)| source);
-        let changed: BTreeSet<_> = sources.filter(|it| self.epoch_of(it) != next.epoch_of(it)).cloned().collect();
+        let changed: BTreeSet<_> = sources.filter(|it| self.epoch_of(it) != next.epoch_of(it)).cloned().collect_tree();
         let left = self.listings.get(progress.listings_done..)?;
         next.listings.extend(left.iter().filter(|listing| !changed.contains(&listing.source)).cloned());
         if left.first().is_none_or(|begun| changed.contains(&begun.source)) {
@@ -121,7 +122,7 @@ fn scope(catalog: &Catalog, id: IndexId) -> Vec<(Source, Option<u64>)> {
             (Source { bucket_type: bucket_type.clone(), bucket: bucket.cloned() }, epoch)
         })
         .collect();
-    scope.sort();
+    scope.dyn_sort();
     scope
 }
 

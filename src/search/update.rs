@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 
 use super::documents::{self, Extracted, Size};
 use super::error::UpdateError;
@@ -18,6 +17,7 @@ use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::search::{Catalog, IndexId};
 use crate::engine::SearchFeed;
 use crate::search::solr::Schema;
+use crate::support::join::try_join_all;
 
 const KEYS_TOGETHER: usize = 256;
 /// After a window with at most so many objects, the feed is read again.

@@ -13,6 +13,7 @@ use crate::domain::search::{Catalog, IndexId};
 use crate::engine::SearchFeed;
 use crate::support::fault;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 const ENTRIES_TOGETHER: usize = 1000;
 const READ_TIME: Duration = Duration::from_millis(100);
@@ -61,7 +62,7 @@ impl Window {
             }
         };
         let mut objects = Vec::from_iter(objects);
-        objects.sort_unstable_by_key(|(_, entries)| entries.first);
+        objects.dyn_sort_by_key(|(_, entries)| entries.first);
         Ok(Self { after, end, has_more, objects })
     }
 

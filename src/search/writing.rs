@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinHandle;
 
 use super::error::UpdateError;
 use super::index::{Batch, Index, IndexError, Writer};
 use super::limits::{SMALL_MERGE_BYTES, WRITERS_MAX};
 use crate::engine::Engine;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, JoinHandle};
 
 const IDLE_TIME: Duration = Duration::from_secs(3);
 /// The follower waits for a merge up to this size. So no number of indexes makes segments faster than they are merged.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::name::{self, PREFIXES};
 use super::{Grants, Network, PasswordHash, Permission, Permissions, Refusal, Resource};
+use crate::support::sorting::CollectTree;
 
 /// The name that stands for all users in a command.
 const ALL: &str = "all";
@@ -411,7 +412,7 @@ impl Directory {
             Some(names) => self.known_groups(&names)?,
             None => role.groups.clone(),
         };
-        let options: BTreeMap<_, _> = role.options.iter().cloned().chain(options).collect();
+        let options: BTreeMap<_, _> = role.options.iter().cloned().chain(options).collect_tree();
         Ok(Role { groups, options: options.into_iter().collect(), grants: role.grants.clone() })
     }
 }

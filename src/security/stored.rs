@@ -102,6 +102,8 @@ struct Record<T> {
     directory: T,
 }
 
+type Change<'a> = Box<dyn Fn(&mut Directory) -> Result<(), Refusal> + Send + 'a>;
+
 impl Security {
     /// Reads the directory of a store. New passwords will be hashed with `algorithm`.
     ///
@@ -194,18 +196,14 @@ impl Security {
         audit: Audit,
         change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send,
     ) -> Result<(), SecurityError> {
-        self.change_here(audit, change).await?;
+        self.change_here(audit, Box::new(change)).await?;
         if let Some(records) = self.0.shared_records() {
             records.propagate().await;
         }
         Ok(())
     }
 
-    async fn change_here(
-        &self,
-        audit: Audit,
-        change: impl Fn(&mut Directory) -> Result<(), Refusal> + Send,
-    ) -> Result<(), SecurityError> {
+    async fn change_here(&self, audit: Audit, change: Change<'_>) -> Result<(), SecurityError> {
         let (mut backoff, mut is_refreshed) = (Backoff::default(), false);
         loop {
             let changing = self.0.changing.clone().lock_owned().await;

@@ -12,6 +12,7 @@ use super::records::{self, MAP_COPY};
 use crate::domain::atomix::Partition;
 use crate::domain::dot::Time;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::CollectTree;
 
 const COPIES_MAX: usize = 32;
 const DAMAGED: StoreError = StoreError::Damaged { what: "map replication record" };
@@ -43,7 +44,7 @@ impl MapCopies {
     ) -> Result<Bytes, StoreError> {
         let at_us = Time::of(SystemTime::now()).0;
         let versions = partitions.into_iter().map(|state| (state.partition.number(), state.numbers.timestamp));
-        self.0.insert(0, MapCopy { at_us, versions: versions.collect() });
+        self.0.insert(0, MapCopy { at_us, versions: versions.collect_tree() });
         self.0.truncate(COPIES_MAX);
         serde_json::to_vec(&self).map(Bytes::from).map_err(|_| DAMAGED)
     }

@@ -27,6 +27,7 @@ use crate::domain::object;
 use crate::domain::replica::Replica;
 use crate::domain::selection::Selection;
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::sorting::{CollectTree, DynSort};
 use crate::support::telemetry::measure::{DurableCounts, Measure};
 
 /// The store. Its content is lost when the process ends.
@@ -84,7 +85,7 @@ impl MapPartition {
     fn changes(&self) -> Vec<(u64, &MapKey, &MapEntry, u64)> {
         let mut changes: Vec<_> =
             self.entries.iter().map(|(key, (entry, position, ms))| (*position, key, entry, *ms)).collect();
-        changes.sort_by_key(|(position, ..)| *position);
+        changes.dyn_sort_by_key(|(position, ..)| *position);
         changes
     }
 }
@@ -370,7 +371,7 @@ impl Store for MemoryStore {
         let postings = names.flat_map(|name| postings_of(name, &inner.objects[name], range));
         let wanted = |posting: &Posting| range.contains(posting) && after.is_none_or(|after| posting > after);
         // Several values of an object may have the same entry.
-        let found: BTreeSet<Posting> = postings.filter(wanted).collect();
+        let found: BTreeSet<Posting> = postings.filter(wanted).collect_tree();
         ready(found.into_iter().take(limit).collect())
     }
 }
@@ -453,7 +454,7 @@ impl MapStore for MemoryStore {
         let inner = self.inner();
         let mut changes = inner.maps.get(&partition).map(MapPartition::changes).unwrap_or_default();
         changes.retain(|(_, _, entry, ms)| entry.value.is_none() && *ms < removed_before_ms);
-        changes.sort_by_key(|(.., ms)| *ms);
+        changes.dyn_sort_by_key(|(.., ms)| *ms);
         let tombstone = |(position, key, entry, _): (u64, &MapKey, &MapEntry, u64)| {
             let (key, digest) = (key.clone(), entry.digest);
             Tombstone { key, digest, position }

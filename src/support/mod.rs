@@ -5,9 +5,11 @@ pub(crate) mod budget;
 pub mod door;
 pub mod erlang;
 pub(crate) mod fault;
+pub(crate) mod join;
 #[cfg(feature = "otlp")]
 pub mod otlp;
 pub mod receipt;
+pub(crate) mod sorting;
 pub(crate) mod spill;
 pub mod telemetry;
 #[cfg(test)]

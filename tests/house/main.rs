@@ -81,8 +81,7 @@ fn generated_types_enter_in_one_place_of_each_front_end() {
     assert_eq!(including.map(|module| module.file.clone()).collect::<Vec<_>>(), expected);
 }
 
-/// `telemetry/task.rs` logs and counts panics of tasks. Only the command line may start tasks without it. They end with
-/// the command, which reports their errors.
+/// `telemetry/task.rs` logs and counts panics of tasks.
 #[test]
 fn tasks_are_started_in_one_place() {
     let library = library();
@@ -90,7 +89,7 @@ fn tasks_are_started_in_one_place() {
         let starts = ["spawn", "spawn_blocking", "spawn_local", "JoinSet"];
         mention.path[0] == "tokio" && mention.path.last().is_some_and(|name| starts.contains(&&**name))
     };
-    let starting = library.values().filter(|module| module.mentions.iter().any(is_start) && module.room() != "cli");
+    let starting = library.values().filter(|module| module.mentions.iter().any(is_start));
     let files: Vec<_> = starting.map(|module| module.file.clone()).collect();
     assert_eq!(files, [PathBuf::from("src/support/telemetry/task.rs")]);
 }

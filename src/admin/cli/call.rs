@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::CliError;
 use crate::admin::control::{self, CallReply, Request};
@@ -11,9 +12,9 @@ pub(super) async fn call<T: DeserializeOwned>(data_dir: &Path, request: &Request
     result(control::ask(data_dir, request).await?)
 }
 
-pub(super) fn result<T>(reply: CallReply<T>) -> Result<T, CliError> {
+pub(super) fn result<T: DeserializeOwned>(reply: CallReply<Value>) -> Result<T, CliError> {
     match reply {
-        CallReply::Done { result } => Ok(result),
+        CallReply::Done { result } => Ok(control::decode_result(result)?),
         CallReply::Failed { reason } => Err(CliError::failed(reason)),
     }
 }

@@ -4,6 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
 use super::Outcome;
+use crate::support::sorting::CollectTree;
 
 /// A command for a cluster.
 #[derive(Debug, Subcommand)]
@@ -109,7 +110,7 @@ pub fn print_slots(slots: &[SlotLine], as_json: bool) -> Outcome {
 pub fn print_check(counts: &[(&str, u64)], as_json: bool) -> Outcome {
     if as_json {
         let counts: serde_json::Map<_, _> =
-            counts.iter().map(|(what, count)| (what.replace(' ', "_"), (*count).into())).collect();
+            counts.iter().map(|(what, count)| (what.replace(' ', "_"), (*count).into())).collect_tree();
         return Outcome::json(&counts.into());
     }
     Outcome::done(counts.iter().map(|(what, count)| format!("{count} {what}\n")).collect::<String>())

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
+use crate::support::sorting::DynSort;
+
 pub(crate) const ABOUT: &str = "A Riak-compatible CRDT server, with client and administration commands";
 
 pub(crate) const EXAMPLES: &str = "\
@@ -39,7 +41,7 @@ pub(crate) fn grouped(program: Command) -> Command {
         GROUPS.iter().enumerate().find_map(within).unwrap_or((GROUPS.len() - 1, 0))
     };
     let mut commands: Vec<_> = program.get_subcommands().filter(|command| !command.is_hide_set()).collect();
-    commands.sort_by_key(|command| place(command));
+    commands.dyn_sort_by_key(|command| place(command));
     let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
     let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
 

@@ -10,8 +10,8 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::Value as Json;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_util::either::Either;
 
 use super::CliError;
 use super::advice::LOG_IN;
@@ -69,21 +69,13 @@ impl<'a> HttpClient<'a> {
         work: impl AsyncFnOnce(Self) -> Result<(), Break>,
     ) -> Result<(), Break> {
         let stream = in_time(server.timeout, TcpStream::connect(&server.address)).await?.map_err(lost)?;
-        let Some(tls) = &server.entry.tls else { return Self::over(stream, server, work).await };
         let host = server.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
-        Self::over(
-            in_time(server.timeout, tls.connect(host, stream, Protocols::HTTP_1)).await?.map_err(lost)?,
-            server,
-            work,
-        )
-        .await
-    }
-
-    async fn over(
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        server: &'a Server,
-        work: impl AsyncFnOnce(Self) -> Result<(), Break>,
-    ) -> Result<(), Break> {
+        let stream = match &server.entry.tls {
+            None => Either::Left(stream),
+            Some(tls) => Either::Right(
+                in_time(server.timeout, tls.connect(host, stream, Protocols::HTTP_1)).await?.map_err(lost)?,
+            ),
+        };
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(lost)?;
         // An answer reports the errors of the connection, and may still have data after its end.
         let connection = async {

@@ -36,7 +36,7 @@ impl From<ClientError> for CliError {
 impl<'a> Primaries<'a> {
     pub(super) async fn ask(security: &'a SecurityArgs, config: &'a Config) -> Result<Self, CliError> {
         let locations = match control::ask(&config.data_dir, &Request::GroupLocations).await? {
-            CallReply::Done { result } => result,
+            CallReply::Done { result } => control::decode_result(result)?,
             // A server of 0.2.0 does not know the request, and has all partitions.
             CallReply::Failed { .. } => Vec::new(),
         };

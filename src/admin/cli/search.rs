@@ -18,6 +18,7 @@ use crate::admin::config::Effective;
 use crate::domain::key::BucketName;
 use crate::domain::search::{attached_text, bucket_term};
 use crate::search::solr::Schema;
+use crate::support::sorting::CollectTree;
 use crate::support::text_file;
 
 /// No answer of Ombak is so large.
@@ -314,7 +315,7 @@ impl Api<'_> {
             .zip(&props)
             .filter(|(bucket, props)| props["search_index"] == index && refusal.contains(&bucket_term(&bucket.id)))
             .map(|(bucket, _)| bucket);
-        let names: BTreeSet<_> = attached.clone().map(|bucket| bucket.id.clone()).collect();
+        let names: BTreeSet<_> = attached.clone().map(|bucket| bucket.id.clone()).collect_tree();
         if refusal != attached_text(&Vec::from_iter(names)) {
             let hint = if refusal.contains("associate buckets") {
                 ": to delete the index, pass each attached bucket as a TYPE/BUCKET argument"

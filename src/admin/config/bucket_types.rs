@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value as Json, json};
 
 use super::units::{parse_duration_in, parse_switch};
+use crate::support::sorting::DynSort;
 use crate::support::text_file;
 
 /// The properties that are on or off.
@@ -180,7 +181,7 @@ fn files(dir: &Path, visited: &mut HashSet<PathBuf>) -> io::Result<Vec<PathBuf>>
             found.push(path);
         }
     }
-    found.sort();
+    found.dyn_sort();
     Ok(found)
 }
 

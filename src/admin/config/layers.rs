@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::error::{ConfigError, Origin};
 use super::hints;
 use super::keys::{Config, ExtraConfig, SECTION};
+use crate::support::sorting::CollectTree;
 use crate::support::text_file;
 
 /// The configuration file that is read from the current directory if no other one is named.
@@ -110,7 +111,7 @@ impl Layer {
 
     pub(super) fn defaults() -> Self {
         let parts = [to_dict(&Config::default()), to_dict(&ExtraConfig::default())];
-        Self { source: LayerSource::Default, values: parts.into_iter().flatten().flatten().collect() }
+        Self { source: LayerSource::Default, values: parts.into_iter().flatten().flatten().collect_tree() }
     }
 }
 

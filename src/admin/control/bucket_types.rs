@@ -10,6 +10,7 @@ use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::props::{BucketProps, Property, PropsChange};
 use crate::engine::{CreateError, DeclaredType, TypeError};
 use crate::support::erlang::print;
+use crate::support::sorting::DynSort;
 
 const UNDEFINED: ControlReply = ControlReply::BucketTypeStatus { state: BucketTypeState::Undefined, props: Vec::new() };
 
@@ -23,7 +24,7 @@ pub(super) fn status(admin: &Admin, name: &str) -> ControlReply {
         props.push(("active".into(), found.active.to_string()));
         props.push(("claimant".into(), print::atom(&admin.node_name)));
     }
-    props.sort();
+    props.dyn_sort();
     ControlReply::BucketTypeStatus { state, props }
 }
 

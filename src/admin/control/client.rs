@@ -20,6 +20,11 @@ pub(crate) async fn ask<T: DeserializeOwned>(data_dir: &Path, request: &Request)
     send(data_dir, request).await?.next_of_kind().await
 }
 
+/// Decodes the result in a `CallReply`. This is a separate step, so that the reply's decoder is compiled only once.
+pub(crate) fn decode_result<T: DeserializeOwned>(result: serde_json::Value) -> Result<T, ControlError> {
+    serde_json::from_value(result).map_err(|error| ControlError::BadReply { reason: error.to_string() })
+}
+
 /// Replaces the reason for a refusal if the server's release does not know the request that `option` needs.
 pub(crate) fn explain_unsupported(reason: String, option: &str) -> String {
     if !reason.starts_with("request not understood: unknown variant") {

@@ -45,11 +45,14 @@ fn report(reason: Option<String>) -> bool {
 
 async fn of_server(config: &Config) -> Result<Option<String>, ControlError> {
     if let CallReply::Done { result } = control::ask(&config.data_dir, &Request::Staleness).await? {
-        return Ok(result);
+        return control::decode_result(result);
     }
     // A 0.3.0 standby reports only through its notices that it has stopped following.
-    Ok(match control::ask::<CallReply<Vec<Notice>>>(&config.data_dir, &Request::Notices).await? {
-        CallReply::Done { result } => result.into_iter().find(|it| it.name == "standby").and_then(|it| it.problem),
+    Ok(match control::ask(&config.data_dir, &Request::Notices).await? {
+        CallReply::Done { result } => {
+            let notices: Vec<Notice> = control::decode_result(result)?;
+            notices.into_iter().find(|it| it.name == "standby").and_then(|it| it.problem)
+        }
         CallReply::Failed { .. } => None,
     })
 }

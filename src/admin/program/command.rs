@@ -262,9 +262,12 @@ impl Arguments {
 
 /// Runs the work of a command on this thread.
 fn wait<T, E: Into<Box<dyn Error>>>(work: impl Future<Output = Result<T, E>>) -> Result<T, Box<dyn Error>> {
+    block_on(Box::pin(work))
+}
+
+/// Takes a boxed future, so that the runtime is not compiled again for each command.
+fn block_on<T, E: Into<Box<dyn Error>>>(work: LocalBoxFuture<'_, Result<T, E>>) -> Result<T, Box<dyn Error>> {
     let runtime =
         Builder::new_current_thread().enable_all().build().map_err(|error| format!("cannot start: {error}"))?;
-    // With one type of future, the runtime is compiled once.
-    let work: LocalBoxFuture<'_, _> = Box::pin(async { work.await.map_err(Into::into) });
-    runtime.block_on(work)
+    runtime.block_on(work).map_err(Into::into)
 }

@@ -11,6 +11,7 @@ use crate::domain::atomix::PartitionSet;
 use crate::engine::atomix::Maps;
 use crate::group::{self, EtcdOptions, Group, GroupOptions, Rules, Running, Share};
 use crate::security::Logins;
+use crate::support::sorting::CollectTree;
 use crate::support::text_file;
 use crate::support::tls::{TlsClient, TlsClientFiles};
 
@@ -61,7 +62,7 @@ pub(super) async fn open(
     ];
     let rules = Rules {
         share: cluster.clone().filter(|_| is_part).map(|cluster| Share { cluster, partitions }),
-        limits: limits.into_iter().map(|(key, bytes)| (key.to_owned(), bytes)).collect(),
+        limits: limits.into_iter().map(|(key, bytes)| (key.to_owned(), bytes)).collect_tree(),
         name: extra.group_member.clone(),
         address: if config.grpc_advertised.is_empty() { listening.to_string() } else { config.grpc_advertised.clone() },
         tls: named(&config.tls_certificate_file).is_some(),

@@ -9,6 +9,9 @@ use tokio::sync::mpsc::Receiver;
 
 use super::front_ends::{Addresses, FrontEnds};
 
+const UNOPTIMIZED: &str =
+    "this build is not optimized, so it is slow. For production and benchmarks, use `cargo run --release -- serve`";
+
 pub(super) enum Host {
     /// The server has its process to itself, with the signals, standard output and systemd.
     Process { terminate: Signal, interrupt: Signal },
@@ -25,7 +28,12 @@ impl Host {
         // The warning comes first, because whoever waits for the announcement may read the log at once.
         front_ends.warn_of_open_doors();
         match self {
-            Self::Process { .. } => front_ends.announce(membership),
+            Self::Process { .. } => {
+                if cfg!(debug_assertions) {
+                    tracing::info!(target: "ombak::server", "{UNOPTIMIZED}");
+                }
+                front_ends.announce(membership);
+            }
             Self::Program { ready, .. } => drop(ready.send(front_ends.embed())),
         }
     }

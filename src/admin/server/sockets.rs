@@ -8,6 +8,7 @@ use super::error::ServerError;
 use super::guard::proxy_protocol;
 use crate::admin::config::{OFF, Origin, Settings, StoreKind};
 use crate::support::door::{BoundSocket, Door};
+use crate::support::sorting::DynSort;
 
 /// The sockets of all front ends. They do not listen yet. One that is off is `None`.
 pub(super) struct Sockets {
@@ -40,7 +41,7 @@ impl Sockets {
         let is_needed = |key| key == "grpc_listen" && effective.extra.is_member();
         let is_default = |key| effective.origin(key) == Origin::Default && !is_needed(key);
         // A default must not take an address that is set for another front end.
-        others.sort_by_key(|(key, ..)| is_default(*key));
+        others.dyn_sort_by_key(|(key, ..)| is_default(*key));
         for (key, address, door, socket) in others.into_iter().filter(|(_, address, ..)| *address != OFF) {
             match bind(effective, door, key, address).await {
                 Ok(bound) => *socket = Some(bound),

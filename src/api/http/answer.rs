@@ -93,7 +93,7 @@ pub(super) async fn answer<A: Api>(
             label.key,
             &batch_keys,
             reason.is_some() || response.body().is_stream(),
-            || shown(&head, held.excerpt.take()),
+            Box::new(|| shown(&head, held.excerpt.take())),
         )
     });
     if let Some(reason) = reason {

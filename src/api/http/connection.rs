@@ -113,8 +113,7 @@ impl Server {
         let wire = Wire::new(stream, socket, patience, in_work.clone());
         let service = service_fn(|request| {
             let at_work = in_work.begin(request.version() == Version::HTTP_2);
-            // This future is large, and would be moved otherwise.
-            Box::pin(answer(request, at_work))
+            answer(request, at_work)
         });
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(wire), service));
         let ended = tokio::select! {

@@ -29,9 +29,11 @@ mod v1;
 mod wire;
 mod work;
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use hyper::Request;
 use hyper::body::Incoming;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -40,13 +42,15 @@ use tokio_util::sync::CancellationToken;
 
 use self::connection::Server;
 use self::console::Console;
+use self::response::Response;
 use self::riak::RiakApi;
 use self::v1::{Shared, V1, V1_PATH};
+use self::work::AtWork;
 use crate::api::riak::ServiceOptions;
 use crate::engine::{Engine, WatchOptions};
 use crate::search::Search;
 use crate::security::Logins;
-use crate::support::door::{Accepted, Accepting, Budget, Listener, accept};
+use crate::support::door::{Accepted, Accepting, Budget, Caller, Listener, accept};
 use crate::support::telemetry::report::Report;
 use crate::support::tls::{self, Entrance, Protocols};
 
@@ -151,25 +155,34 @@ impl HttpService {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let caller = client.caller;
-        let answer = |request: Request<Incoming>, at_work| {
-            let server = self.server.clone();
-            let api = match &self.v1 {
-                Some(shared) if is_under(&request, V1_PATH) => {
-                    Chosen::V1(V1 { shared: shared.clone(), stopping: stopping.clone() })
-                }
-                Some(_) if is_under(&request, CONSOLE_PATH) => Chosen::Console,
-                _ => Chosen::Riak(self.riak.clone()),
-            };
-            async move {
-                Ok(match api {
-                    Chosen::Riak(riak) => answer::answer(&server, &*riak, caller, request, at_work).await,
-                    // Boxed, these do not make the futures of Riak's requests larger.
-                    Chosen::V1(v1) => Box::pin(answer::answer(&server, &v1, caller, request, at_work)).await,
-                    Chosen::Console => Box::pin(answer::answer(&server, &Console, caller, request, at_work)).await,
-                })
-            }
-        };
+        let answer = |request, at_work| self.answer(request, caller, at_work, stopping);
         self.server.serve(stream, client, stopping, answer).await;
+    }
+
+    /// The future is large. Boxing it avoids moves, and hides its type from hyper's generic code.
+    fn answer(
+        &self,
+        request: Request<Incoming>,
+        caller: Caller,
+        at_work: AtWork,
+        stopping: &CancellationToken,
+    ) -> BoxFuture<'static, Result<Response, Infallible>> {
+        let server = self.server.clone();
+        let api = match &self.v1 {
+            Some(shared) if is_under(&request, V1_PATH) => {
+                Chosen::V1(V1 { shared: shared.clone(), stopping: stopping.clone() })
+            }
+            Some(_) if is_under(&request, CONSOLE_PATH) => Chosen::Console,
+            _ => Chosen::Riak(self.riak.clone()),
+        };
+        Box::pin(async move {
+            Ok(match api {
+                Chosen::Riak(riak) => answer::answer(&server, &*riak, caller, request, at_work).await,
+                // Boxed, these do not make the futures of Riak's requests larger.
+                Chosen::V1(v1) => Box::pin(answer::answer(&server, &v1, caller, request, at_work)).await,
+                Chosen::Console => Box::pin(answer::answer(&server, &Console, caller, request, at_work)).await,
+            })
+        })
     }
 }
 

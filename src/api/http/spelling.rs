@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
+use crate::support::sorting::DynSort;
+
 /// How much of a body is copied with its head, so that a small answer stays one write. This is a record of TLS.
 const BODY_BYTES_MAX: usize = 16 * 1024;
 
@@ -19,7 +21,7 @@ fn compare_ignoring_case(one: &[u8], other: &[u8]) -> Ordering {
 impl FromIterator<Bytes> for Spellings {
     fn from_iter<I: IntoIterator<Item = Bytes>>(names: I) -> Self {
         let mut names = Vec::from_iter(names);
-        names.sort_by(|one, other| compare_ignoring_case(one, other));
+        names.dyn_sort_by(|one, other| compare_ignoring_case(one, other));
         Self(names)
     }
 }

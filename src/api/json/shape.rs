@@ -44,8 +44,11 @@ pub(crate) fn members<'a>(
 
 pub(crate) fn list<T>(term: &Term, read: impl Fn(&Term) -> Result<T, Mismatch>) -> Result<Vec<T>, Mismatch> {
     let Term::List(elements) = term else { return Err("must be a list".into()) };
-    let read = |(index, term): (usize, _)| read(term).map_err(|error| error.within(index.to_string().as_bytes()));
-    elements.iter().enumerate().map(read).collect()
+    let mut items = Vec::new();
+    for (index, term) in elements.iter().enumerate() {
+        items.push(read(term).map_err(|error| error.within(index.to_string().as_bytes()))?);
+    }
+    Ok(items)
 }
 
 pub(crate) fn bytes(term: &Term) -> Result<Bytes, Mismatch> {

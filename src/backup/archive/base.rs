@@ -9,7 +9,6 @@ use bytes::{Buf, Bytes};
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::chain::{Chain, Interruption};
 use super::error::ArchiveError;
@@ -18,7 +17,7 @@ use super::names::Point;
 use super::segment::FORMAT;
 use super::storage::blocking;
 use crate::backup::dump::{Backup, BlockWriter, Chunk};
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// The size of each part but the last.
 const PART_BYTES: usize = 8 * 1024 * 1024;

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use super::names::{NO_RUN, Point, Segment};
 use super::time::Moment;
+use crate::support::sorting::DynSort;
 
 /// The segments that follow a point without a hole.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ impl Clones {
 impl Chain {
     pub(super) fn follow(from: Point, mut listed: Vec<Segment>, clones: &mut Clones) -> Self {
         listed.retain(|segment| segment.end.position > from.position);
-        listed.sort_by_key(|segment| (segment.first, segment.end.run, Reverse(segment.end.position)));
+        listed.dyn_sort_by_key(|segment| (segment.first, segment.end.run, Reverse(segment.end.position)));
         let mut chain = Self { segments: Vec::new(), tip: from, beyond: None };
         for segment in listed {
             let (tip, run) = (chain.tip, segment.end.run);

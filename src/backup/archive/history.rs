@@ -11,6 +11,7 @@ use super::marks::{MARKS, Mark, Marks};
 use super::names::{BASES, LOG, Point, Segment};
 use super::storage::Storage;
 use super::time::Moment;
+use crate::support::sorting::{CollectTree, DynSort};
 
 /// The key of a [`Promotion`].
 pub(super) const PROMOTED: &str = "promoted";
@@ -98,7 +99,7 @@ impl History {
     /// The complete bases, the oldest first.
     pub(super) async fn bases(&self) -> Result<Vec<Point>, ArchiveError> {
         let mut bases = self.list(BASES, None, |key, _| Point::parse(key.split_once('/')?.1)).await?;
-        bases.sort_by_key(|base| (base.time, base.position));
+        bases.dyn_sort_by_key(|base| (base.time, base.position));
         Ok(bases)
     }
 
@@ -107,7 +108,8 @@ impl History {
         let parse = |key: &str, bytes| Some((Segment::parse(key)?, bytes));
         let listed = self.list(LOG, Some(&Segment::key_after(after)), parse).await?;
         let size_bytes = listed.iter().map(|(_, bytes)| bytes).sum();
-        let further: BTreeSet<_> = listed.iter().map(|(piece, _)| *piece).filter(|(_, number)| *number > 0).collect();
+        let further: BTreeSet<_> =
+            listed.iter().map(|(piece, _)| *piece).filter(|(_, number)| *number > 0).collect_tree();
         let segments =
             listed.into_iter().filter(|((_, number), _)| *number == 0).map(|((segment, _), size_bytes)| Segment {
                 size_bytes,

@@ -7,7 +7,6 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
-use tokio_util::task::AbortOnDropHandle;
 use zstd::stream::{Decoder, Encoder};
 use zstd::zstd_safe::compress_bound;
 
@@ -18,7 +17,7 @@ use super::names::{NO_RUN, Point, Segment};
 use super::time::Moment;
 use crate::store::embedded::{BacklogFile, Commit, LogEntry};
 use crate::support::receipt::StoreError;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// The version of the archive's format.
 pub(super) const FORMAT: u32 = 1;

@@ -21,6 +21,7 @@ use super::tree::{Node, Tree, TreeReader};
 use super::write_count::{Stranded, WriteCounter};
 use crate::backup::dump;
 use crate::domain::printable;
+use crate::support::sorting::DynSort;
 
 /// What the names of a history's pieces say, and its manifests.
 pub(crate) struct Survey {
@@ -66,7 +67,7 @@ impl Survey {
             }
             surveys.push(survey);
         }
-        surveys.sort_by_key(|survey| (survey.record.began, survey.record.place.rank));
+        surveys.dyn_sort_by_key(|survey| (survey.record.began, survey.record.place.rank));
         Ok(surveys)
     }
 

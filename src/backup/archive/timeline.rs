@@ -13,6 +13,7 @@ use super::storage::Storage;
 use super::time::Moment;
 use super::tree::{Node, Tree};
 use super::write_count::is_data;
+use crate::support::sorting::DynSort;
 
 /// Returns `None` if the time is before all related histories.
 pub(super) async fn history_at<'a>(
@@ -74,7 +75,7 @@ async fn has_write_by(storage: &Storage, node: &Node, time: Moment) -> Result<bo
     let history = History::new(storage.clone(), node.id);
     let mut segments = history.segments(start.position).await?;
     segments.retain(|segment| Moment(segment.end.run) <= time);
-    segments.sort();
+    segments.dyn_sort();
     let found = async {
         let (mut downloads, mut writes) = (download(&history, segments), Vec::new());
         while let Some(mut reader) = downloads.try_next().await? {

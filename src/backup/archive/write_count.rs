@@ -14,6 +14,7 @@ use super::time::Moment;
 use super::tree::{Node, TreeReader};
 use crate::store::embedded::LogEntry;
 use crate::store::records;
+use crate::support::sorting::DynSort;
 
 /// If a log has more segments than this, only the first is read.
 const SEGMENTS_MAX: usize = 256;
@@ -95,7 +96,7 @@ impl WriteCounter {
         let known = self.0.get(&node.id).filter(|(from, _)| *from == after);
         let mut written = known.map_or(Written { count: 0, end: after, since: None }, |(_, written)| *written);
         let mut segments = history.segments(written.end).await?;
-        segments.sort();
+        segments.dyn_sort();
         let read_count = if segments.len() > SEGMENTS_MAX { 1 } else { segments.len() };
         let mut downloads = download(&history, segments.iter().copied().take(read_count).collect());
         for segment in segments {

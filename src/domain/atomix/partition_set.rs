@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Partition, Partitions};
+use crate::support::sorting::CollectTree;
 
 /// It is stored as a list of numbers, and shown as ranges, such as `1-4,7`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +40,7 @@ impl PartitionSet {
 
 impl FromIterator<u32> for PartitionSet {
     fn from_iter<T: IntoIterator<Item = u32>>(numbers: T) -> Self {
-        Self(numbers.into_iter().collect())
+        Self(numbers.into_iter().collect_tree())
     }
 }
 

@@ -7,6 +7,7 @@ use crate::domain::cell::{Cell, CellKey, Element, Path, Payload};
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::domain::presence::presence_of;
 use crate::domain::riak_object::{ACTORS_MAX, RiakObject};
+use crate::support::sorting::DynSort;
 
 /// An actor of an import has this tag in its first 28 bits, then its generation, and then its number.
 const TAG: u64 = 0x71a_c0de;
@@ -58,7 +59,7 @@ impl Generation {
         }
         let of_data_type = if cells.is_empty() { Time(0) } else { time_of(modified) };
         let mut last = Time(0);
-        siblings.sort_by_key(|content| time_of(content.modified));
+        siblings.dyn_sort_by_key(|content| time_of(content.modified));
         for mut content in siblings {
             last = time_of(content.modified).max(Time(last.0 + 1));
             if content.modified.is_zero() {
@@ -83,7 +84,7 @@ pub(crate) fn pieces(mut cells: Vec<Cell>) -> Vec<Vec<Cell>> {
         return vec![cells];
     }
     // The first cell has the age of the data type.
-    cells[1..].sort_by_key(|cell| cell.dot.time);
+    cells[1..].dyn_sort_by_key(|cell| cell.dot.time);
     let (mut pieces, mut piece, mut bytes) = (Vec::new(), Vec::new(), 0);
     for cell in cells {
         if !piece.is_empty() && bytes + cell.size_bytes() > PIECE_BYTES_MAX {

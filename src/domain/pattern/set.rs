@@ -13,7 +13,11 @@ impl Set {
 
     pub(super) fn of(has: impl Fn(u8) -> bool) -> Self {
         let mut set = Self::default();
-        (0..=u8::MAX).filter(|&byte| has(byte)).for_each(|byte| set.insert(byte));
+        for byte in 0..=u8::MAX {
+            if has(byte) {
+                set.insert(byte);
+            }
+        }
         set
     }
 

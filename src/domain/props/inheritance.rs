@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{BucketProps, CHANGES_RETENTION_MS, Property, PropsChange};
+use crate::support::sorting::CollectTree;
 
 const SEARCH_INDEX: &str = "search_index";
 
@@ -51,7 +52,7 @@ impl Inherits {
                 // The bucket's n_val must continue to match that of its index.
                 let n_val = (sets_index && new.index_name().is_some()).then_some("n_val");
                 let names = given.iter().map(Property::name).chain(n_val).map(str::to_owned);
-                Self::AllExcept(names.chain(own.iter().cloned()).collect())
+                Self::AllExcept(names.chain(own.iter().cloned()).collect_tree())
             }
             _ if sets_index => Self::Nothing,
             _ => self.detached(),

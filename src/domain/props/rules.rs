@@ -6,6 +6,7 @@ use crate::domain::datatype::DataType;
 use crate::domain::hll;
 use crate::domain::quorum::Quorum;
 use crate::support::erlang::print;
+use crate::support::sorting::DynSort;
 
 /// The greatest size of a new value of a property, in bytes. The properties of all buckets stay in memory.
 const PROPERTY_BYTES_MAX: usize = 256 * 1024;
@@ -78,7 +79,7 @@ impl BucketProps {
     pub fn created(n_val: u32, change: PropsChange) -> Result<Self, PropsError> {
         // Riak checks properties in the order of their names. If one is there twice, the first counts.
         let mut properties = change.properties;
-        properties.sort_by(|a, b| a.name().cmp(b.name()));
+        properties.dyn_sort_by(|a, b| a.name().cmp(b.name()));
         properties.dedup_by(|a, b| a.name() == b.name());
         let mut asked = Self::of_new_type(n_val);
         properties.iter().for_each(|property| asked.set(property.clone()));

@@ -12,6 +12,7 @@ use crate::domain::cell::{CounterShare, FieldKind, FieldName, RegisterValue};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::support::erlang::external::Token;
+use crate::support::sorting::CollectTree;
 
 /// The number of Riak's actors in one object. One more number is kept free.
 pub(crate) const ACTORS_MAX: usize = 4094;
@@ -27,7 +28,8 @@ pub(super) struct Parser {
 impl Parser {
     /// The names of the actors, in the order of their numbers.
     pub(super) fn into_actors(self) -> Vec<Bytes> {
-        let by_number: BTreeMap<_, _> = self.actors.into_inner().into_iter().map(|(name, id)| (id, name)).collect();
+        let by_number: BTreeMap<_, _> =
+            self.actors.into_inner().into_iter().map(|(name, id)| (id, name)).collect_tree();
         by_number.into_values().collect()
     }
 

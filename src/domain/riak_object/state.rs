@@ -10,6 +10,7 @@ use super::error::{Budget, StateError};
 use crate::domain::cell::{CounterShare, FieldKind, FieldName, RegisterValue};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
+use crate::support::sorting::CollectTree;
 
 /// The state of a set, a map or a field.
 #[derive(Debug)]
@@ -92,7 +93,7 @@ fn zipped<K: Ord + Clone, V>(
     mut a: BTreeMap<K, V>,
     mut b: BTreeMap<K, V>,
 ) -> impl Iterator<Item = (K, Option<V>, Option<V>)> {
-    let keys: BTreeSet<K> = a.keys().chain(b.keys()).cloned().collect();
+    let keys: BTreeSet<K> = a.keys().chain(b.keys()).cloned().collect_tree();
     keys.into_iter().map(move |key| {
         let (of_a, of_b) = (a.remove(&key), b.remove(&key));
         (key, of_a, of_b)
@@ -110,7 +111,7 @@ impl Counter {
             };
             Some((actor, share?))
         });
-        Ok(Self { shares: shares.collect(), clock: joined(&self.clock, &other.clock, steps)? })
+        Ok(Self { shares: shares.collect_tree(), clock: joined(&self.clock, &other.clock, steps)? })
     }
 }
 
@@ -156,7 +157,7 @@ impl Map {
                 let of_a = a.filter(|_| b.is_some() || !other.clock.covers(dot));
                 Some((dot, of_a.or(b.filter(|_| !self.clock.covers(dot)))?))
             });
-            let versions: BTreeMap<_, _> = versions.collect();
+            let versions: BTreeMap<_, _> = versions.collect_tree();
             if !versions.is_empty() {
                 merged.fields.insert(name, Field { versions, mark: a.mark.merge(b.mark, steps)? });
             }

@@ -14,6 +14,7 @@ use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, PropsChange};
 use crate::store::Backoff;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 impl Known {
     fn is_legacy_type(&self, name: &[u8]) -> bool {
@@ -90,7 +91,7 @@ impl Buckets {
         let known = self.shared.known();
         let unreached = known.buckets.iter().filter(|(name, entry)| name.bucket_type == bucket_type && differs(entry));
         let mut names: Vec<_> = unreached.map(|(name, _)| name.clone()).collect();
-        names.sort();
+        names.dyn_sort();
         names
     }
 }

@@ -232,9 +232,9 @@ impl Buckets {
     /// Makes a change, and waits until all servers go by it.
     async fn change<E: From<StoreError> + From<PropsError>>(
         &self,
-        decide: impl FnMut() -> Result<Option<Change>, E>,
+        mut decide: impl FnMut() -> Result<Option<Change>, E> + Send + Sync,
     ) -> Result<(), E> {
-        self.change_here(decide).await?;
+        self.change_here(&mut decide).await?;
         if let Some(records) = self.shared.store.abilities().shared_records {
             records.propagate().await;
         }
@@ -248,7 +248,7 @@ impl Buckets {
     /// after a restart.
     async fn change_here<E: From<StoreError> + From<PropsError>>(
         &self,
-        mut decide: impl FnMut() -> Result<Option<Change>, E>,
+        decide: &mut (dyn FnMut() -> Result<Option<Change>, E> + Send + Sync),
     ) -> Result<(), E> {
         let (mut backoff, mut is_refreshed) = (Backoff::default(), false);
         loop {
@@ -373,7 +373,7 @@ impl Buckets {
         bucket: BucketName,
         change: PropsChange,
         initially: Inherits,
-        check: impl Fn(&BucketProps, &BucketProps) -> Result<(), PropsError>,
+        check: impl Fn(&BucketProps, &BucketProps) -> Result<(), PropsError> + Sync,
     ) -> Result<(), EngineError> {
         if bucket.bucket.len() > self.name_size_bytes_max {
             return Err(EngineError::BucketTooLarge { bytes_max: self.name_size_bytes_max });

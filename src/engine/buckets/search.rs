@@ -13,6 +13,7 @@ use crate::domain::key::BucketName;
 use crate::domain::props::{BucketProps, PropertyError, PropsError, Reason};
 use crate::domain::search::{Attachment, Catalog, IndexRecord};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 impl Buckets {
     pub(crate) fn set_search(&self, settings: SearchSettings) {
@@ -30,7 +31,7 @@ impl Buckets {
     /// Makes the change that `decide` returns, if any. No other change of records or properties comes in between.
     pub(crate) async fn change_catalog<E: From<StoreError> + From<PropsError>>(
         &self,
-        mut decide: impl FnMut(&Catalog) -> Result<Option<CatalogChange>, E>,
+        mut decide: impl FnMut(&Catalog) -> Result<Option<CatalogChange>, E> + Send + Sync,
     ) -> Result<(), E> {
         self.change(|| Ok(decide(&self.catalog())?.map(Change::Catalog))).await
     }
@@ -41,7 +42,7 @@ impl Buckets {
         let own = known.buckets.iter().filter(|(_, entry)| !entry.inherits.has_search_index());
         let naming = own.filter(|(_, entry)| entry.props.index_name().is_some_and(|name| name == index));
         let mut buckets: Vec<_> = naming.map(|(name, _)| name.clone()).collect();
-        buckets.sort();
+        buckets.dyn_sort();
         buckets
     }
 

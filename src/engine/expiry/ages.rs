@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use crate::domain::expiry;
 use crate::domain::index::Posting;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::engine::Inner;
 use crate::store::Demand;
+use crate::support::join::join_all;
 use crate::support::receipt::{Receipt, StoreError};
 
 /// So many objects are read side by side to find their ages. Over a network, one at a time would be slow.

@@ -6,18 +6,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::ages::AGES_TOGETHER;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::props::BucketProps;
 use crate::engine::{DeleteMode, EngineError, Inner};
 use crate::store::pacing::RemovalPacer;
+use crate::support::join::join_all;
 use crate::support::receipt::{Cause, FailureKind, Receipt, StoreError};
-use crate::support::telemetry::task;
+use crate::support::sorting::CollectTree;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// An object stays this long after it has expired. Another server may have begun to renew it in its last moment, and
 /// this is more than the longest write deadline and clock skew together.
@@ -103,11 +103,12 @@ async fn run(inner: Weak<Inner>, mut changes: watch::Receiver<()>, lane: Lane) {
             .all_props()
             .iter()
             .filter_map(|(_, props)| Schedule::of(&inner, props).filter(|it| it.lane() == lane))
-            .collect();
+            .collect_tree();
         let now = Instant::now();
         let first = |schedule: Schedule| now + schedule.pause(Duration::ZERO).min(PAUSE_MIN);
-        due_at = schedules.into_iter().map(|it| (it, due_at.get(&it).copied().unwrap_or(first(it)))).collect();
-        let due: BTreeSet<_> = due_at.iter().filter(|(_, at)| **at <= now).map(|(schedule, _)| *schedule).collect();
+        due_at = schedules.into_iter().map(|it| (it, due_at.get(&it).copied().unwrap_or(first(it)))).collect_tree();
+        let due: BTreeSet<_> =
+            due_at.iter().filter(|(_, at)| **at <= now).map(|(schedule, _)| *schedule).collect_tree();
         let mut searched_for = Duration::ZERO;
         if !due.is_empty()
             && let Some(pacer) = inner.removers.begin().await
@@ -148,7 +149,7 @@ impl Search<'_> {
     async fn all(&mut self) {
         let is_due = |props: &BucketProps| Schedule::of(self.inner, props).is_some_and(|it| self.due.contains(&it));
         let all = self.inner.buckets.all_props().into_iter();
-        let types: BTreeSet<_> = all.filter(|(_, props)| is_due(props)).map(|(name, _)| name).collect();
+        let types: BTreeSet<_> = all.filter(|(_, props)| is_due(props)).map(|(name, _)| name).collect_tree();
         for bucket_type in types {
             let searched = self.bucket_type(&bucket_type).await;
             self.note(searched);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tantivy::index::SegmentId;
 
 use super::files::Segment;
+use crate::support::sorting::DynSort;
 
 /// This bounds the memory, time and disk space of a merge.
 const MERGE_BYTES_MAX: u64 = 256 * 1024 * 1024;
@@ -23,7 +24,7 @@ pub(crate) struct Merge {
 
 pub(super) fn choose<'a>(segments: impl Iterator<Item = &'a Segment>) -> Option<Merge> {
     let mut segments: Vec<_> = segments.map(|segment| (live_bytes(segment), segment)).collect();
-    segments.sort_by_key(|(bytes, _)| *bytes);
+    segments.dyn_sort_by_key(|(bytes, _)| *bytes);
     let is_similar = |group: &&[(u64, &Segment)]| group[WIDTH - 1].0 <= group[0].0.max(SMALL_BYTES) * SIMILAR_TIMES;
     let similar = segments.windows(WIDTH).filter(is_similar).map(merge_of).find(|merge| merge.segments.len() > 1);
     let is_wasteful =

@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::change_rows::{self as rows, BUCKET_SHARDS, ENTRY_SHARDS, minute_of, position_at, start_of, time_at};
@@ -22,7 +22,9 @@ use crate::domain::feed::{BucketId, Feeds, InFeeds, Position, bucket_id, take_bu
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::StoreFuture;
 use crate::store::change_log::{ChangeLog, Entries};
+use crate::support::join::try_join_all;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 /// A server that has not seen for so long which feeds are on makes entries for all its writes.
 const TRUSTED_FOR: Duration = Duration::from_secs(3);
@@ -141,7 +143,7 @@ impl SharedLog {
             while let found @ [_, ..] = &shards.next(self.requests(), self.effort()).await?[..] {
                 let mut found: Vec<_> =
                     found.iter().map(rows::entry_of).filter(|(position, _)| *position > after).collect();
-                found.sort_unstable();
+                found.dyn_sort();
                 if !found.into_iter().all(|(position, key)| entries.push(position, key)) {
                     return Ok(entries);
                 }

@@ -4,7 +4,6 @@
 use std::ops::AddAssign;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::clock::later;
 use super::database::{Bookmark, Change, Mutation, Part, Partition, Row, Slice, Table};
@@ -17,6 +16,7 @@ use super::rows;
 use super::writes::Writer;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::domain::selection::Selection;
+use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
 
 /// How many objects or index entries are checked at the same time.

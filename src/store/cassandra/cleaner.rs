@@ -5,7 +5,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -13,6 +12,7 @@ use super::names::Names;
 use super::reads::Reader;
 use crate::domain::key::ObjectName;
 use crate::store::pacing::{self, Pacer};
+use crate::support::join::join_all;
 use crate::support::telemetry::task;
 
 /// The length of the queue, and of a name in it, in bytes. Together they take at most 64 MiB.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::database::{ClockReading, Database, DatabaseError};
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::measure::Measure;
 use crate::support::telemetry::metrics;
 
@@ -96,7 +97,7 @@ impl ClockCheck {
                 believed.clamp(ahead_us - micros(round_trip / 2), ahead_us + micros(round_trip / 2))
             }));
         }
-        ahead.sort_unstable();
+        ahead.dyn_sort();
         self.origin_us.store(after.0 + ahead[ahead.len() / 2], Ordering::Release);
         is_exact
     }

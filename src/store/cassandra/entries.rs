@@ -26,6 +26,7 @@ use crate::domain::index::{IndexEntry, IndexRange, Posting, Term, TermKind};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::encoding::parts::{put_term, take_term};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::CollectTree;
 
 /// Index entries with the actor and the time of their values.
 pub(super) type Dated = BTreeMap<(IndexEntry, ActorId), Time>;
@@ -64,7 +65,7 @@ pub(super) fn entry_changes(name: &ObjectName, shards: u16, delta: &Delta, sibli
     removed.retain(|entry, time| !kept.contains(entry) && added.get(entry) <= Some(time));
     let put = |row, whole, time| Change::Put { row, columns: [Some(whole), None], time };
     EntryChanges {
-        touched: removed.clone().into_iter().chain(added.clone()).collect(),
+        touched: removed.clone().into_iter().chain(added.clone()).collect_tree(),
         added: mutations(name, shards, added, put),
         removed: mutations(name, shards, removed, |row, _, time| milestones::delete_row(row, time)),
     }

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use ahash::RandomState;
 use bytes::Bytes;
-use futures_util::future::join_all;
 use quick_cache::sync::Cache;
 
 use super::clock::later;
@@ -25,7 +24,9 @@ use super::requests::{Effort, Merged, Stream};
 use crate::domain::dot::{Dot, Time};
 use crate::domain::index::{IndexRange, Posting};
 use crate::domain::key::{BucketName, ObjectName};
+use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 // Columns.
 const WHOLE: usize = 0;
@@ -336,7 +337,7 @@ impl Names {
             let mut names = listed(rows)?;
             let posting = |name: &Listed| Posting { term: None, key: name.key.clone() };
             names.retain(|name| range.contains(&posting(name)) && after.is_none_or(|after| name.key > after.key));
-            names.sort_by(|a, b| a.key.cmp(&b.key));
+            names.dyn_sort_by(|a, b| a.key.cmp(&b.key));
             let keys = self.living(bucket, names, effort).await?;
             postings.extend(keys.into_iter().map(|key| Posting { term: None, key }));
         }

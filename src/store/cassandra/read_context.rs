@@ -22,6 +22,7 @@ use super::sections::{CONTENT, HEADS, SIBLINGS};
 use crate::domain::context::CausalContext;
 use crate::domain::dot::{ActorId, Dot, Time};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::CollectTree;
 
 /// The time limits that all servers share.
 #[derive(Clone, Copy, Debug)]
@@ -141,7 +142,7 @@ impl Shown {
             let is_fresh = may_be_begun_since && !was_complete && !is_shown_before;
             (actor, is_fresh && takes(Precaution::SecondLook))
         };
-        let is_fresh: BTreeMap<ActorId, bool> = self.last.iter().map(is_fresh).collect();
+        let is_fresh: BTreeMap<ActorId, bool> = self.last.iter().map(is_fresh).collect_tree();
         // A head says which writes its server knew to be complete. This counts only if the head was written before the
         // read.
         let mut known = at.known.clone();
@@ -159,7 +160,7 @@ impl Shown {
                 || is_counted();
             (actor, is_complete)
         };
-        let is_complete = self.last.iter().map(is_complete).collect();
+        let is_complete = self.last.iter().map(is_complete).collect_tree();
         Judged { is_fresh, is_complete }
     }
 

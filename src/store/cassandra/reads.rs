@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::complete_writes::Known;
 use super::database::{Consistency, Part, Partition, Replicas, Slice};
@@ -26,7 +25,9 @@ use crate::domain::object_size::content_bytes;
 use crate::domain::selection::{LiveCells, Selection};
 use crate::store::{CellPages, StoreFuture};
 use crate::support::budget::Allowance;
+use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 /// The greatest number of reads until an object is at rest.
 const LOOKS_MAX: usize = 3;
@@ -99,7 +100,7 @@ impl<'a> SelectedContent<'a> {
                 Selection::Siblings => {}
             }
         }
-        places.sort_unstable();
+        places.dyn_sort();
         Self { paths, places }
     }
 

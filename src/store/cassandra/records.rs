@@ -23,6 +23,7 @@ use super::rows;
 use super::sections::SERVERS;
 use crate::store::{Records, SharedRecords, StoreFuture};
 use crate::support::receipt::{Cause, StoreError};
+use crate::support::sorting::CollectTree;
 
 /// When a server has not reached the database for this time, its records may be out of date.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
@@ -180,7 +181,7 @@ impl RecordKeeper {
         let is_latest = asked >= known.held;
         let is_better = if replaces_copy { is_current || is_latest } else { is_current && is_latest };
         if is_better || version > known.version || known.records.is_none() {
-            let records = Some(records.iter().cloned().collect());
+            let records = Some(records.iter().cloned().collect_tree());
             let corrections = known.corrections + u64::from(replaces_copy && records != known.records);
             *known = Known { version, held: asked, records, source, corrections };
         }

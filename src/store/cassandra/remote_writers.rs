@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use scylla::client::session::Session;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::driver::admin_statements::{self, LeaseRow, microseconds_since_1970};
 use super::driver::connection::{ClusterOptions, SessionError};
 use super::lease::RETIRED;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 

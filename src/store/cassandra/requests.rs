@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -16,6 +15,7 @@ use super::database::{
 use super::milestones;
 use super::page_size::{self, FIRST_ROWS, HeavyPartitions, PageSize};
 use crate::domain::dot::Time;
+use crate::support::join::join_all;
 use crate::support::receipt::{Cause, QuorumName, StoreError};
 use crate::support::telemetry::work;
 

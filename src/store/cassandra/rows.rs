@@ -35,6 +35,7 @@ use crate::store::encoding::content_record;
 use crate::store::encoding::payload::{decode_payload, encode_payload, payload_bytes};
 use crate::store::encoding::place::{put_element, put_path, take_element, take_path};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::CollectTree;
 
 /// The place of a head. It stands for the presence of the root, and each actor has one.
 const HEAD: &[u8] = &[0];
@@ -485,7 +486,7 @@ pub(super) fn object_changes(delta: &Delta, around: &Surroundings<'_>) -> Object
     let puts_chunks = |cell: &Cell| matches!(&cell.payload, Payload::Content(content) if is_chunked(content));
     let chunked = around.siblings.iter().filter(|sibling| sibling.is_chunked()).map(|sibling| sibling.dot.actor);
     let chunk_writers: BTreeSet<ActorId> =
-        chunked.chain(delta.puts.iter().any(puts_chunks).then_some(dot.actor)).collect();
+        chunked.chain(delta.puts.iter().any(puts_chunks).then_some(dot.actor)).collect_tree();
     let mut replaced = replaced_by_large(around.siblings);
     let dots = covered.entries().iter().map(|&(actor, time)| Dot { actor, time });
     replaced.join(&dots.filter(|dot| chunk_writers.contains(&dot.actor)).collect());

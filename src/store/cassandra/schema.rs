@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::support::sorting::CollectTree;
+
 /// The release of the database, as far as tables differ by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
@@ -168,7 +170,7 @@ impl Shape {
             };
             column_text(name, kind, role, place, role == "clustering")
         });
-        columns.collect()
+        columns.collect_tree()
     }
 }
 
@@ -215,7 +217,7 @@ pub(super) fn fault_of(found: &[FoundTable], is_main: bool) -> Option<(&'static 
             let place = usize::try_from(column.place).unwrap_or_default();
             column_text(&column.name, &column.kind, &column.role, place, column.order == "asc")
         });
-        if columns.collect::<BTreeSet<_>>() != shape.columns() {
+        if columns.collect_tree::<BTreeSet<_>>() != shape.columns() {
             return Some((shape.name, "its columns differ from the schema that this release expects"));
         }
         if table.gc_grace_seconds == 0 {

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ahash::{HashMap, HashMapExt};
 use bytes::{Buf, Bytes};
-use futures_util::future::join_all;
 use scylla::client::session::Session;
 use scylla::cluster::metadata::Strategy;
 use scylla::deserialize::row::{ColumnIterator, RawColumn};
@@ -27,7 +26,7 @@ use super::database::{
     Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
     Query, Row, Slot, Table, Topology,
 };
-use super::driver::admin_statements;
+use super::driver::admin_statements::{self, NO_VALUES, Values};
 use super::driver::connection::Connection;
 use super::driver::errors::{Witness, strange, told};
 use super::driver::slow_nodes::only;
@@ -38,6 +37,7 @@ use super::remote_writers::RemoteWriters;
 use super::statements::{Statement, Value};
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::DEFAULT_TYPE;
+use crate::support::join::join_all;
 use crate::support::telemetry::task;
 
 pub use super::driver::connection::{ClusterOptions, Datacenters, SessionError, connect};
@@ -252,7 +252,7 @@ impl CassandraSession {
                     text.set_page_size(page_rows);
                     set_options!(text, level, timeout, witness);
                     // This is rare, so its future should not make that of every read larger.
-                    Box::pin(self.session.query_single_page(text, values, after)).await
+                    Box::pin(self.session.query_single_page(text, &values as Values<'_>, after)).await
                 }
             };
             let (result, next) = answer.map_err(|error| witness.told(error))?;
@@ -406,8 +406,9 @@ impl Database for CassandraSession {
                         Sent::Text(text) => text.into(),
                     });
                     let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements.collect());
+                    let values: Vec<_> = values.iter().map(|values| values as Values<'_>).collect();
                     set_options!(batch, level, timeout, witness);
-                    without_yields(pin!(self.session.batch(&batch, values))).await
+                    without_yields(pin!(self.session.batch(&batch, &values[..]))).await
                 }
             };
             answer.map(drop).map_err(|error| witness.told(error))
@@ -430,7 +431,7 @@ impl Database for CassandraSession {
             question.set_consistency(Level::LocalQuorum);
             let state =
                 if after.is_empty() { PagingState::start() } else { PagingState::new_from_raw_bytes(&after[..]) };
-            let (result, next) = self.session.query_single_page(question, (), state).await.map_err(told)?;
+            let (result, next) = self.session.query_single_page(question, NO_VALUES, state).await.map_err(told)?;
             let found = result.into_rows_result().map_err(strange)?;
             let mut partitions = Vec::with_capacity(found.rows_num());
             for columns in found.rows::<ColumnIterator<'_, '_>>().map_err(strange)? {
@@ -494,7 +495,7 @@ impl Database for CassandraSession {
     fn bucket_types(&self) -> Answer<'_, Vec<Bytes>> {
         Box::pin(async move {
             let main = self.main_keyspace();
-            let settings = self.session.query_unpaged(format!("SELECT name FROM {main}.settings"), ()).await;
+            let settings = self.session.query_unpaged(format!("SELECT name FROM {main}.settings"), NO_VALUES).await;
             let settings = settings.map_err(told)?.into_rows_result().map_err(strange)?;
             let mut types = vec![Bytes::from_static(DEFAULT_TYPE)];
             for setting in settings.rows::<(String,)>().map_err(strange)? {
@@ -609,11 +610,11 @@ impl Database for CassandraSession {
             let result = match value {
                 Some(value) => {
                     batch.append_statement(put_record.clone());
-                    self.session.batch(&batch, (versions, (&name[..], &value[..]))).await
+                    self.session.batch(&batch, &[&versions as Values<'_>, &(&name[..], &value[..])][..]).await
                 }
                 None => {
                     batch.append_statement(remove_record.clone());
-                    self.session.batch(&batch, (versions, (&name[..],))).await
+                    self.session.batch(&batch, &[&versions as Values<'_>, &(&name[..],)][..]).await
                 }
             };
             is_applied(result.map_err(told)?)

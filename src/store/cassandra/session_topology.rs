@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use scylla::cluster::ClusterState;
 use scylla::cluster::metadata::Strategy;
 use scylla::statement::Consistency as Level;
@@ -15,6 +14,8 @@ use super::driver::errors::strange;
 use super::driver::transactions::at_level;
 use super::session::CassandraSession;
 use super::statements::Value;
+use crate::support::join::try_join_all;
+use crate::support::sorting::DynSort;
 
 /// The number of replicas in each datacenter. The driver refreshes this after each schema change, and once a minute.
 fn replication<'a>(state: &'a ClusterState, keyspace: &str) -> Option<&'a HashMap<String, usize>> {
@@ -60,7 +61,7 @@ impl Topology for CassandraSession {
             None => admin_statements::datacenters(&self.session),
         };
         others.retain(|name| *name != self.datacenter);
-        others.sort();
+        others.dyn_sort();
         others
     }
 

@@ -10,6 +10,7 @@ use super::database::DatabaseError;
 use super::driver::admin_statements::{ask, rows};
 use super::driver::connection::{ClusterOptions, Datacenters, SessionError};
 use super::driver::transactions::metadata_levels;
+use crate::support::sorting::DynSort;
 
 /// Whether a keyspace has the table.
 pub(super) async fn exist(session: &Session, keyspace: &str) -> Result<bool, SessionError> {
@@ -37,7 +38,7 @@ fn mode_name(datacenters: Datacenters) -> &'static str {
 fn choices(options: &ClusterOptions) -> [(&'static str, String); 2] {
     let further = options.keyspaces_by_replicas.iter().map(|(replicas, keyspace)| format!("{replicas}={keyspace}"));
     let mut keyspaces: Vec<String> = further.collect();
-    keyspaces.sort();
+    keyspaces.dyn_sort();
     [(DATACENTERS, mode_name(options.datacenters).to_owned()), ("cassandra_keyspaces_by_n_val", keyspaces.join(","))]
 }
 
@@ -131,13 +132,13 @@ async fn choose(session: &Session, options: &ClusterOptions, name: &str, here: &
         return Ok(found);
     }
     let insert = format!("INSERT INTO {keyspace}.settings (name, value) VALUES (?, ?) IF NOT EXISTS");
-    ask(session, transaction(insert, options), (name, here)).await?;
+    ask(session, transaction(insert, options), &(name, here)).await?;
     Ok(read(session, keyspace, name).await?.unwrap_or_else(|| here.to_owned()))
 }
 
 async fn replace(session: &Session, options: &ClusterOptions, name: &str, here: &str) -> Result<(), SessionError> {
     let update = format!("UPDATE {}.settings SET value = ? WHERE name = ? IF EXISTS", options.keyspace);
-    ask(session, transaction(update, options), (here, name)).await.map(drop)
+    ask(session, transaction(update, options), &(here, name)).await.map(drop)
 }
 
 /// The key in the configuration for a setting that is fixed when the tables are created.

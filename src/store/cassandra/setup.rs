@@ -7,7 +7,9 @@ use scylla::client::session::Session;
 use thiserror::Error;
 
 use super::database::DatabaseError;
-use super::driver::admin_statements::{self, LeaseRow, ask, idempotent, microseconds_since_1970, release, rows};
+use super::driver::admin_statements::{
+    self, LeaseRow, NO_VALUES, ask, idempotent, microseconds_since_1970, release, rows,
+};
 use super::driver::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect, connect_locally};
 use super::driver::errors::{strange, told};
 use super::remote_writers::{self, is_held};
@@ -146,7 +148,7 @@ async fn create(session: &Session, options: &ClusterOptions, schema: &Schema<'_>
     let session = unfiltered.as_ref().unwrap_or(session);
     for statement in statements {
         // Two nodes must not create a table at the same time, so this is sent once.
-        session.query_unpaged(statement, ()).await.map_err(told)?;
+        session.query_unpaged(statement, NO_VALUES).await.map_err(told)?;
     }
     Ok(true)
 }
@@ -369,11 +371,11 @@ async fn check_times(session: &Session, keyspace: &str) -> Result<(), SetupError
     };
     // Cassandra does not check timestamps in a batch, so these are single statements.
     for (statement, time) in [(&put, 1), (&delete, 1), (&put, now)] {
-        ask(session, idempotent(statement), (time, place.0, place.1)).await.map_err(refused)?;
+        ask(session, idempotent(statement), &(time, place.0, place.1)).await.map_err(refused)?;
     }
     let question = format!("SELECT WRITETIME(v) FROM {keyspace}.objects WHERE {row}");
     let found = rows::<(i64,)>(session, &question, place).await?;
-    ask(session, idempotent(&delete), (now, place.0, place.1)).await?;
+    ask(session, idempotent(&delete), &(now, place.0, place.1)).await?;
     if found != [(now,)] {
         let reason =
             format!("a test row was written with the timestamp {now}, but was read back with the timestamp {found:?}");

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::idempotency::key_table::KeyTable;
 use super::names::Names;
@@ -17,6 +16,7 @@ use crate::domain::idempotency::UsedKey;
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::{OpenObject, Snapshot, StoreFuture};
 use crate::support::budget::Allowance;
+use crate::support::join::join_all;
 use crate::support::receipt::{Cause, StoreError};
 
 /// How many keys or buckets are read at a time.

@@ -15,6 +15,7 @@ use crate::store::map_copies::MapCopies;
 use crate::store::records::MAP_COPY;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
+use crate::support::sorting::CollectTree;
 
 /// This replaces the name of the log if there is no log.
 pub(super) const NO_LOG: u64 = 0;
@@ -37,7 +38,7 @@ impl NewMetadata {
         let actor = self.actor.map(|actor| row(row_key::own_actor(), actor.0));
         let clock_bound = self.clock_bound.map(|bound| row(row_key::own_clock(), bound.0));
         let copy = self.is_copy.then(|| row_of_new_copy(view)).transpose()?;
-        Ok(actor.into_iter().chain(copy).chain(clock_bound).collect())
+        Ok(actor.into_iter().chain(copy).chain(clock_bound).collect_tree())
     }
 }
 
@@ -80,7 +81,7 @@ pub(super) fn clock_bound(tables: &dyn View) -> Result<Time, StoreError> {
 /// # Errors
 /// When they may not be durable.
 pub(super) fn name_log(tree: &Tree, name: u64, new: &BTreeMap<Bytes, Bytes>) -> Result<(), StoreError> {
-    tree.put_in_tables(new.clone().into_iter().chain([row(row_key::own_log(), name)]).collect())
+    tree.put_in_tables(new.clone().into_iter().chain([row(row_key::own_log(), name)]).collect_tree())
 }
 
 /// The metadata for a flush: the tables are complete up to `position`. The last flush also notes that there is no log.
@@ -88,7 +89,7 @@ pub(super) fn of_flush(position: LogPosition, is_last: bool) -> impl FnOnce(u64)
     move |garbage_bytes| {
         let no_log = is_last.then(|| row(row_key::own_log(), NO_LOG));
         let always = [row(row_key::own_position(), position.0), row(row_key::own_garbage(), garbage_bytes)];
-        no_log.into_iter().chain(always).collect()
+        no_log.into_iter().chain(always).collect_tree()
     }
 }
 

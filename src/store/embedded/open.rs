@@ -33,6 +33,7 @@ use crate::domain::dot::Time;
 use crate::store::Fence;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::sorting::CollectTree;
 use crate::support::telemetry::task::ThreadPool;
 
 /// When the log has grown by this many files, the memtable is flushed, so that the files can be used again.
@@ -106,7 +107,7 @@ impl EmbeddedStore {
             // Readers will see writes that are only in the log. And the engine reads the new metadata only once.
             log::sync(&dir.join(LOG_DIR)).map_err(io)?;
             let rows: ChangedRows =
-                start.new_rows.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+                start.new_rows.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect_tree();
             tree.write(&tree.active(), rows, position);
         }
         let mut commits = new_commits(tree, &options, position).map_err(damaged)?;

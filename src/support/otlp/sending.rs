@@ -8,11 +8,10 @@ use std::time::Duration;
 use opentelemetry_otlp::SpanExporter;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use tokio::sync::mpsc::{self, Receiver, Sender};
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, JoinHandle};
 
 /// The number of spans that may wait. Each takes about a kilobyte.
 const WAITING_MAX: usize = 8192;

@@ -116,7 +116,7 @@ impl Sighting {
         may_fail: bool,
         text: impl FnOnce() -> String,
     ) -> Self {
-        Self::with_batch_keys(bucket, key, &[], may_fail, text)
+        Self::with_batch_keys(bucket, key, &[], may_fail, Box::new(text))
     }
 
     /// Like [`Self::of`], but a prefix filter also matches any of `batch_keys`.
@@ -125,7 +125,7 @@ impl Sighting {
         key: Option<&[u8]>,
         batch_keys: &[Bytes],
         may_fail: bool,
-        text: impl FnOnce() -> String,
+        text: Box<dyn FnOnce() -> String + '_>,
     ) -> Self {
         let keys = || key.into_iter().chain(batch_keys.iter().map(|key| &key[..]));
         // An Atomix map without a namespace is named like a bucket without a type.

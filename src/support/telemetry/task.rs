@@ -7,18 +7,19 @@
 use std::any::Any;
 use std::future::poll_fn;
 use std::io;
+use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, ready};
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use thiserror::Error;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
-use tokio::task::{self, JoinError, JoinHandle, JoinSet};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::{self, JoinError, JoinSet};
 
 /// Panics since the program was started. A panic ends one task and not the program, so there is one number for all.
 static PANICS: AtomicU64 = AtomicU64::new(0);
@@ -33,12 +34,70 @@ pub(crate) fn panics() -> u64 {
 #[error("the operation failed because of an internal error")]
 pub(crate) struct Panicked;
 
+/// The output of any task. Tokio's code for a task is large, and would be compiled again for each type of output.
+type AnyOutput = Box<dyn Any + Send>;
+
+fn erase<T: Send + 'static>(output: T) -> AnyOutput {
+    Box::new(output)
+}
+
+fn downcast<T: 'static>(output: AnyOutput) -> T {
+    *output.downcast().unwrap_or_else(|_| unreachable!("a handle has the output type of its task"))
+}
+
+/// Waits for the output of a task. The task continues if its handle is dropped.
+#[derive(Debug)]
+pub(crate) struct JoinHandle<T>(task::JoinHandle<AnyOutput>, PhantomData<fn() -> T>);
+
+impl<T> JoinHandle<T> {
+    pub(crate) fn is_finished(&self) -> bool {
+        self.0.is_finished()
+    }
+}
+
+impl<T: 'static> Future for JoinHandle<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.poll_unpin(context).map_ok(downcast)
+    }
+}
+
+/// A [`JoinHandle`] that cancels its task when it is dropped.
+#[derive(Debug)]
+#[must_use = "dropping the handle cancels the task"]
+pub(crate) struct AbortOnDropHandle<T>(JoinHandle<T>);
+
+impl<T> AbortOnDropHandle<T> {
+    pub(crate) fn new(handle: JoinHandle<T>) -> Self {
+        Self(handle)
+    }
+
+    pub(crate) fn abort(&self) {
+        self.0.0.abort();
+    }
+}
+
+impl<T> Drop for AbortOnDropHandle<T> {
+    fn drop(&mut self) {
+        self.abort();
+    }
+}
+
+impl<T: 'static> Future for AbortOnDropHandle<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.poll_unpin(context)
+    }
+}
+
 /// Starts a task. The log calls it `what`.
 pub(crate) fn spawn<T: Send + 'static>(
     what: &'static str,
     work: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    tokio::spawn(watched(what, Box::pin(work)))
+    JoinHandle(tokio::spawn(watched(what, erased(Box::pin(work)))), PhantomData)
 }
 
 /// Runs work to its end, or until it panics. If this future is dropped before, the work goes on in a task of its own.
@@ -64,8 +123,8 @@ struct Unfinished<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 impl<T: Send + 'static> Drop for Unfinished<T> {
     fn drop(&mut self) {
         // Without a runtime, the program is about to end.
-        if let (Some(work), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
-            runtime.spawn(work);
+        if let (Some(work), Ok(_)) = (self.0.take(), Handle::try_current()) {
+            spawn("unfinished work", work);
         }
     }
 }
@@ -75,11 +134,11 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    task::spawn_blocking(noted(what, Box::new(work)))
+    JoinHandle(task::spawn_blocking(noted(what, Box::new(|| erase(work())))), PhantomData)
 }
 
 /// Work that logs and counts its panic before the panic goes on.
-fn noted<T>(what: &'static str, work: Box<dyn FnOnce() -> T + Send>) -> impl FnOnce() -> T {
+fn noted(what: &'static str, work: Box<dyn FnOnce() -> AnyOutput + Send>) -> impl FnOnce() -> AnyOutput {
     move || {
         // Nobody uses what the work has left behind, since the panic goes on.
         catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
@@ -128,9 +187,9 @@ impl ThreadPool {
         let place = self.places.clone().acquire_owned().await;
         let work = move || {
             let _place = place;
-            work()
+            erase(work())
         };
-        AbortOnDropHandle::new(self.handle.spawn_blocking(noted(what, Box::new(work)))).await
+        AbortOnDropHandle(JoinHandle(self.handle.spawn_blocking(noted(what, Box::new(work))), PhantomData)).await
     }
 }
 
@@ -161,17 +220,17 @@ pub(crate) fn caught<T>(
 
 /// A set of tasks. Dropping it ends them.
 #[derive(Debug)]
-pub(crate) struct Tasks<T>(JoinSet<T>);
+pub(crate) struct Tasks<T>(JoinSet<AnyOutput>, PhantomData<fn() -> T>);
 
 impl<T: Send + 'static> Tasks<T> {
     /// A set without tasks.
     pub(crate) fn new() -> Self {
-        Self(JoinSet::new())
+        Self(JoinSet::new(), PhantomData)
     }
 
     /// Starts a task. The log calls it `what`.
     pub(crate) fn spawn(&mut self, what: &'static str, work: impl Future<Output = T> + Send + 'static) {
-        self.0.spawn(watched(what, Box::pin(work)));
+        self.0.spawn(watched(what, erased(Box::pin(work))));
     }
 
     /// Waits until one of the tasks has ended. Returns `None` when there is none left. It is cancellation safe.
@@ -179,7 +238,7 @@ impl<T: Send + 'static> Tasks<T> {
     /// # Errors
     /// When the task panicked.
     pub(crate) async fn next(&mut self) -> Option<Result<T, JoinError>> {
-        self.0.join_next().await
+        Some(self.0.join_next().await?.map(downcast))
     }
 
     /// Waits until all tasks have ended.
@@ -199,10 +258,12 @@ impl<T: Send + 'static> Default for Tasks<T> {
     }
 }
 
+fn erased<T: Send + 'static>(work: BoxFuture<'static, T>) -> BoxFuture<'static, AnyOutput> {
+    Box::pin(async { erase(work.await) })
+}
+
 /// Runs work to its end. If it panics, this notes the panic and continues it.
-///
-/// Tokio's code for a task is compiled again for each type of work. With a box, there are few types.
-async fn watched<T>(what: &'static str, work: BoxFuture<'static, T>) -> T {
+async fn watched(what: &'static str, work: BoxFuture<'static, AnyOutput>) -> AnyOutput {
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|panic| {
         note(what, panic.as_ref());
         resume_unwind(panic)

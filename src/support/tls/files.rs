@@ -13,6 +13,7 @@ use openssl::x509::{X509, X509Crl};
 use zeroize::Zeroizing;
 
 use super::TlsError;
+use crate::support::sorting::DynSort;
 use crate::support::text_file::Lines;
 
 /// The error for a file with the wrong content. It is a macro because the error takes only constant text.
@@ -135,7 +136,7 @@ pub(super) fn certificates_at(path: &Path) -> Result<Vec<X509>, TlsError> {
         found.extend(TlsFile::read(&file)?.any_certificates()?);
     }
     // `openssl rehash` adds a link to each file.
-    found.sort();
+    found.dyn_sort();
     found.dedup();
     if found.is_empty() {
         Err(unfit!(path, "certificate", "no file in this directory contains a certificate"))
@@ -149,7 +150,7 @@ pub(super) fn files_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
     let shown = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let mut files: Vec<_> = shown.map(fs::DirEntry::path).filter(|path| path.is_file()).collect();
-    files.sort();
+    files.dyn_sort();
     Ok(files)
 }
 

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinError;
 
 use self::args::{Workload, check};
 use self::load::{Load, Templates};
@@ -30,6 +30,7 @@ use super::connection::Server;
 use super::{CliError, Outcome};
 use crate::admin::config::Effective;
 use crate::api::pbc::client::{ClientError, Pipeline};
+use crate::support::telemetry::task::{Tasks, spawn_blocking};
 
 pub(crate) use self::args::BenchArgs;
 
@@ -49,7 +50,7 @@ pub(crate) async fn run(args: &BenchArgs, effective: &Effective) -> Result<Outco
             let (dir, bytes) = (args.dir.clone(), args.value_bytes);
             let measured = Arc::new(Mutex::new(Measured::new(args, Window::from_now(args))));
             let shared = measured.clone();
-            let appending = tokio::task::spawn_blocking(move || fsync::append(&dir, bytes, &shared));
+            let appending = spawn_blocking("the fsync benchmark", move || fsync::append(&dir, bytes, &shared));
             while_shown(&progress, &measured, appending).await?.map_err(ended)??;
             taken(args, &measured)
         }
@@ -150,13 +151,13 @@ async fn load_with(
     };
     let each_once = part.each_once.map(Arc::new);
     let run = Arc::new(Mutex::new(Measured::new(args, window)));
-    let mut connections = JoinSet::new();
+    let mut connections = Tasks::new();
     let mut paces = paces(part.rate, args.connections, &run).map(Vec::into_iter);
     for (number, pipeline) in (0..).zip(pipelines) {
         let seed = args.seed.wrapping_mul(1_000_003).wrapping_add(number);
         let load = Load::new(templates.clone(), seed, each_once.clone());
         let pace = paces.as_mut().and_then(Iterator::next);
-        connections.spawn(connection(pipeline, load, pace, part.depth as usize, run.clone()));
+        connections.spawn("a benchmark connection", connection(pipeline, load, pace, part.depth as usize, run.clone()));
     }
     while_shown(progress, &run, all(connections)).await??;
     Ok(taken(args, &run))
@@ -179,8 +180,8 @@ fn raise_file_limit(connections: u32) -> Result<(), CliError> {
 }
 
 /// Waits until every connection has ended, or one has failed.
-async fn all(mut connections: JoinSet<Result<(), ClientError>>) -> Result<(), CliError> {
-    while let Some(done) = connections.join_next().await {
+async fn all(mut connections: Tasks<Result<(), ClientError>>) -> Result<(), CliError> {
+    while let Some(done) = connections.next().await {
         done.map_err(ended)??;
     }
     Ok(())

@@ -4,6 +4,7 @@ use super::types::bucket_type::BucketTypeEntry;
 use super::{Admin, AdminError};
 use crate::api::riak::{PropsProblem, parse_props};
 use crate::domain::props::{Property, PropsChange};
+use crate::support::sorting::DynSort;
 
 impl Admin {
     /// All types but `default`, sorted by name.
@@ -14,7 +15,7 @@ impl Admin {
             active: buckets.created_type(&name).is_some_and(|found| found.active),
         });
         let mut types: Vec<_> = types.collect();
-        types.sort_by(|a, b| a.name.cmp(&b.name));
+        types.dyn_sort_by(|a, b| a.name.cmp(&b.name));
         types
     }
 

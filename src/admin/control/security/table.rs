@@ -1,5 +1,7 @@
 //! Tables as Riak's commands print them.
 
+use crate::support::sorting::DynSort;
+
 /// Draws a table with empty lines around it, or nothing if it has no rows. Each column has a title and a smallest
 /// width, and is as wide as its longest cell. A cell may have several lines.
 pub(super) fn table<const N: usize>(columns: [(&str, usize); N], rows: &[[String; N]]) -> String {
@@ -40,7 +42,7 @@ fn centred(text: &str, width: usize) -> String {
 /// are in reverse order.
 pub(super) fn listed<'a>(names: impl Iterator<Item = &'a str>, width: usize) -> String {
     let mut names: Vec<&str> = names.collect();
-    names.sort_unstable();
+    names.dyn_sort();
     let mut lines: Vec<Vec<&str>> = Vec::new();
     let length = |name: &&str| name.chars().count();
     for name in names {

@@ -6,7 +6,6 @@ mod opening;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
 use self::config::{interval, map_choice};
 use super::error::StartError;
@@ -18,7 +17,7 @@ use crate::backup::dump::Target;
 use crate::engine::Engine;
 use crate::engine::atomix::Maps;
 use crate::security::Security;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 pub(super) use self::config::Archives;
 pub(crate) use self::config::storage;

@@ -23,6 +23,7 @@ use crate::domain::atomix::{Change, KeyState, Partition};
 use crate::group::{Backup, Call, Dial, Link, LinkError, Listing, Round};
 use crate::security::Logins;
 use crate::support::fault;
+use crate::support::sorting::DynSort;
 use crate::support::tls::{TlsClient, TlsClientFiles};
 
 /// A connection ends if a backup is silent for so long. The backup is out of sync long before.
@@ -86,7 +87,7 @@ impl Connection {
 
     /// Each request is for one map.
     fn pack(&self, partition: Partition, mut changes: Vec<Change>, requests: &mut Vec<BackupRequest>) {
-        changes.sort_unstable_by(|a, b| a.key.map.cmp(&b.key.map));
+        changes.dyn_sort_by(|a, b| a.key.map.cmp(&b.key.map));
         for of_map in changes.chunk_by(|a, b| a.key.map == b.key.map) {
             let mut room_bytes = 0;
             for Change { key, entry, .. } in of_map {

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use super::error::Refusal;
 use crate::api::http::request::Head;
+use crate::support::sorting::DynSort;
 
 /// The possible forms of an answer.
 #[derive(Clone, Debug)]
@@ -101,7 +102,7 @@ fn accepted(header: &str) -> impl Iterator<Item = Accepted<'_>> {
 /// exclude a type.
 pub(super) fn media_type<'a>(types: &[&'a str], header: &str) -> Option<&'a str> {
     let mut wishes: Vec<_> = accepted(header).collect();
-    wishes.sort_by(|a, b| a.quality.partial_cmp(&b.quality).unwrap_or(Ordering::Equal));
+    wishes.dyn_sort_by(|a, b| a.quality.partial_cmp(&b.quality).unwrap_or(Ordering::Equal));
     let fits = |wish: &Accepted<'_>, offered: &str| {
         let is_type = match wish.name.split_once('/') {
             _ if wish.name == "*" || wish.name == "*/*" => true,
@@ -117,7 +118,7 @@ pub(super) fn media_type<'a>(types: &[&'a str], header: &str) -> Option<&'a str>
 fn one_of<'a>(offered: &[&'a str], usual: &str, header: &str) -> Option<&'a str> {
     let header = header.to_ascii_lowercase();
     let mut wishes: Vec<_> = accepted(&header).collect();
-    wishes.sort_by(|a, b| (b.quality, b.name).partial_cmp(&(a.quality, a.name)).unwrap_or(Ordering::Equal));
+    wishes.dyn_sort_by(|a, b| (b.quality, b.name).partial_cmp(&(a.quality, a.name)).unwrap_or(Ordering::Equal));
     let quality = |name: &str| wishes.iter().find(|wish| wish.name == name).map(|wish| wish.quality);
     let takes_any = quality("*").is_some_and(|quality| quality > 0.0);
     let takes_usual = match quality(usual) {

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use hyper::StatusCode;
 
 use super::batch_retries::{Sequence, Step};
@@ -24,6 +23,7 @@ use crate::domain::idempotency::IdempotencyKey;
 use crate::domain::key::ObjectName;
 use crate::engine::{Guarantees, UpdatedObject, decode_aside};
 use crate::security::{Access, Permission};
+use crate::support::join::join_all;
 use crate::support::receipt::Receipt;
 
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;

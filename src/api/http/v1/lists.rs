@@ -20,6 +20,7 @@ use crate::domain::key::{DEFAULT_TYPE, separator};
 use crate::domain::search::Catalog;
 use crate::engine::{IndexQuery, NamesRequest};
 use crate::security::{NoAccess, Permission, Place};
+use crate::support::sorting::DynSort;
 
 /// A page ends with the objects or index entries that reach this size.
 pub(super) const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -28,7 +29,7 @@ const POSTINGS_TOGETHER: usize = 128;
 pub(super) fn types(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let (buckets, parameters) = (call.engine.buckets(), &call.parameters);
     let mut names: Vec<_> = buckets.types().into_iter().map(|(name, _)| name).chain([DEFAULT_TYPE.into()]).collect();
-    names.sort();
+    names.dyn_sort();
     names.retain(|name| name.starts_with(&parameters.prefix) && Some(name) > parameters.after.as_ref());
     let mut listed = Vec::new();
     for (name, props) in names.iter().filter_map(|name| Some((name, buckets.type_props(name)?))) {
@@ -56,7 +57,7 @@ fn excluded_buckets(catalog: &Catalog, bucket_type: &[u8]) -> Option<Json> {
     let excluded =
         catalog.buckets.keys().filter(|name| name.bucket_type == bucket_type && catalog.index_of(name) != Some(index));
     let mut names: Vec<_> = excluded.map(|name| &name.bucket).collect();
-    names.sort();
+    names.dyn_sort();
     let shown: Json = names.iter().take(SHOWN_MAX).map(|name| bytes(name)).collect();
     (!names.is_empty()).then(|| json!({ "total": names.len(), "buckets": shown }))
 }

@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use super::call::{Call, Shared};
 use super::objects::object_json;
@@ -18,6 +17,7 @@ use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
 use crate::domain::object_size::content_bytes;
 use crate::engine::{Engine, EngineError, ObjectView, UpdatedObject, decode_aside};
+use crate::support::join::join_all;
 use crate::support::receipt::{Receipt, StoreError};
 
 /// So many objects are read or written at the same time.

@@ -18,6 +18,7 @@ use crate::backup::archive::record::Source;
 use crate::backup::archive::tree::{Node, Tree, TreeReader};
 use crate::backup::archive::write_count::{Stranded, WriteCounter};
 use crate::support::fault;
+use crate::support::sorting::DynSort;
 
 /// Most changes follow soon after a start or a promotion. After this time, the tree is read less often.
 const EVENTFUL_TIME: Duration = Duration::from_secs(15 * 60);
@@ -151,7 +152,7 @@ pub(super) async fn replace_rivals(
     let rivals = tree.node(own.id).map(|own| tree.rivals(own)).unwrap_or_default();
     let mut members: Vec<_> = rivals.iter().flat_map(|rival| tree.members(rival.place().line)).collect();
     // Fencing the highest rank ends a line. That comes last, so that the command can be repeated after a failure.
-    members.sort_by_key(|node| node.place().rank);
+    members.dyn_sort_by_key(|node| node.place().rank);
     let promotion = Promotion { standby: own.id, time: server.local.now() };
     for node in members {
         match node.is_pending() {

@@ -14,6 +14,7 @@ use crate::domain::imported::{put_bytes, take_bytes};
 use crate::domain::key::{BucketName, ObjectName};
 use crate::store::maps::{MapDelta, MapStore, PartitionState};
 use crate::support::receipt::{Receipt, StoreError};
+use crate::support::sorting::CollectTree;
 
 const PAGE: PageLimits = PageLimits { entries_max: 1000, size_bytes_max: 1024 * 1024 };
 
@@ -90,7 +91,12 @@ impl Replay {
 }
 
 async fn states(store: &dyn MapStore) -> Result<States, StoreError> {
-    Ok(store.map_partitions(&mut Receipt::default()).await?.into_iter().map(|state| (state.partition, state)).collect())
+    Ok(store
+        .map_partitions(&mut Receipt::default())
+        .await?
+        .into_iter()
+        .map(|state| (state.partition, state))
+        .collect_tree())
 }
 
 /// Encodes a key as a name for the inventory.

@@ -20,15 +20,14 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::either::Either;
 
 use super::errors::{Unusable, check_response};
-use crate::support::telemetry::task;
-use crate::support::tls::{Protocols, TlsClient};
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
+use crate::support::tls::{Protocols, TlsClient, TlsStream};
 
 /// How long a server may be silent.
 const STALL_MAX: Duration = Duration::from_secs(10);
@@ -99,9 +98,9 @@ impl Transport {
         let stream = connect_to_any(addresses).await?;
         stream.set_nodelay(true)?;
         if is_secure {
-            over(self.tls.connect(host, stream, Protocols::HTTP_1).await?).await
+            over(Either::Right(self.tls.connect(host, stream, Protocols::HTTP_1).await?)).await
         } else {
-            over(stream).await
+            over(Either::Left(stream)).await
         }
     }
 }
@@ -121,7 +120,7 @@ async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     }
 }
 
-async fn over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Connection, Failure> {
+async fn over(stream: Either<TcpStream, TlsStream<TcpStream>>) -> Result<Connection, Failure> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await?;
     // The request gets the error too.
     let _task = AbortOnDropHandle::new(task::spawn("a connection to S3", async { drop(connection.await) }));

@@ -8,6 +8,7 @@ use crate::backup::archive::following::Following;
 use crate::backup::archive::history::Promotion;
 use crate::backup::archive::record::{Place, Reason, Record};
 use crate::backup::archive::time::Moment;
+use crate::support::sorting::DynSort;
 
 /// A promoted standby begins its history within this time.
 const PROMOTION_US_MAX: u64 = 60_000_000;
@@ -54,7 +55,7 @@ impl Tree {
     fn link_promotions(&mut self, folders: &BTreeMap<u64, Folder>) {
         let mut promotions: Vec<_> = self.nodes().filter_map(|node| Some((node.id, node.folder.promotion?))).collect();
         promotions.retain(|(_, promotion)| self.node(promotion.standby).is_none());
-        promotions.sort_by_key(|(_, promotion)| promotion.time);
+        promotions.dyn_sort_by_key(|(_, promotion)| promotion.time);
         for (replaced, Promotion { standby, time }) in promotions {
             let Some(place) = self.node(replaced).map(|node| node.place().next_term()) else { continue };
             let upgraded = self.nodes().find(|Node { record, .. }| {

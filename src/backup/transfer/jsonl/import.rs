@@ -2,7 +2,6 @@
 
 use std::mem;
 
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::counts::Counts;
@@ -12,6 +11,7 @@ use super::weight::Weight;
 use crate::domain::key::{BucketName, ObjectName, quoted};
 use crate::engine::{CheckedReplacement, Engine, EngineError, ReplaceCondition, Replaced, Skipped, decode_aside};
 use crate::support::budget::{ImportMemory, Reservation};
+use crate::support::join::join_all;
 use crate::support::receipt::{Cause, Receipt, StoreError};
 use crate::support::spill::Spill;
 

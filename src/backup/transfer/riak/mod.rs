@@ -36,6 +36,7 @@ use crate::domain::key::DEFAULT_TYPE;
 use crate::domain::printable;
 use crate::engine::{EngineError, FOLLOWING_LEASE, Topic};
 use crate::support::receipt::Receipt;
+use crate::support::sorting::CollectTree;
 use crate::support::telemetry::task;
 
 pub(crate) use self::job::Target;
@@ -77,7 +78,7 @@ async fn run(job: &Arc<Job>, keys: Option<Spool>) -> Result<bool, Stop> {
 
 /// The types that were named, or else those of the keys.
 async fn types(job: &Job, keys: Option<&Sorted>) -> Result<Vec<Bytes>, Stop> {
-    let mut types: BTreeSet<Bytes> = job.plan.types.iter().cloned().collect();
+    let mut types: BTreeSet<Bytes> = job.plan.types.iter().cloned().collect_tree();
     match keys {
         _ if !types.is_empty() => {}
         None => _ = types.insert(Bytes::from_static(DEFAULT_TYPE)),

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use prost::Message;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +21,7 @@ use crate::domain::imported::{Arrival, Verdict};
 use crate::domain::key::ObjectName;
 use crate::engine::{Engine, EngineError};
 use crate::support::budget::{Allowance, ImportMemory};
+use crate::support::join::join_all;
 use crate::support::receipt::Receipt;
 use crate::support::telemetry::task::{self, Panicked};
 

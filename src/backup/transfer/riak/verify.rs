@@ -9,6 +9,7 @@ use crate::domain::key::ObjectName;
 use crate::domain::riak_object::RiakObject;
 use crate::engine::{Engine, EngineError};
 use crate::support::receipt::Receipt;
+use crate::support::sorting::DynSort;
 
 /// How the two sides differ; `None` if they do not.
 ///
@@ -42,7 +43,7 @@ fn compare(there: (Option<Value>, Vec<Content>), here: (Option<Value>, Vec<Conte
         // Beside a value, a tombstone comes and goes with `delete_mode`.
         contents.retain(|content| !content.deleted);
         contents.iter_mut().for_each(|content| content.modified = Duration::ZERO);
-        contents.sort();
+        contents.dyn_sort();
         contents
     });
     let pairs = || there.iter().zip(&here);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::search::solr::analysis::Analyzer;
 use crate::search::solr::error::{QueryError, excerpt};
 use crate::search::solr::value::Scalar;
+use crate::support::sorting::DynSort;
 
 #[derive(Debug, Default)]
 pub(crate) struct Schema {
@@ -97,7 +98,7 @@ impl Schema {
             Kind::Unsupported(class) if field.is_indexed => Some(format!("{} needs {class}", excerpt(name))),
             _ => None,
         }));
-        fields.sort_unstable();
+        fields.dyn_sort();
         if fields.len() > LISTED_MAX {
             let omitted = fields.split_off(LISTED_MAX).len();
             fields.push(format!("and {omitted} more"));

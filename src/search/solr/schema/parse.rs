@@ -9,6 +9,7 @@ use super::fields::{CopyField, Field, Kind, Schema};
 use super::{check, classes};
 use crate::search::solr::error::{SchemaError, excerpt};
 use crate::search::solr::xml::Element;
+use crate::support::sorting::DynSort;
 
 /// Each value is compared with all dynamic fields and copies.
 const PATTERNS_MAX: usize = 1024;
@@ -45,7 +46,7 @@ impl Schema {
             }
             schema.add_field(element, name, &types)?;
         }
-        schema.dynamic.sort_by_key(|(pattern, _)| Reverse(pattern.len()));
+        schema.dynamic.dyn_sort_by_key(|(pattern, _)| Reverse(pattern.len()));
         for element in declared(&root, &["copyField"]) {
             schema.add_copy(element)?;
         }

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, try_join_all};
 use quick_cache::sync::Cache;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -29,6 +28,7 @@ use crate::store::cassandra::reads::{PAGE_CHUNKS, is_living};
 use crate::store::cassandra::requests::{Effort, READ_TIME, Stream};
 use crate::store::cassandra::rows;
 use crate::store::cassandra::writes::Writer;
+use crate::support::join::{join_all, try_join_all};
 use crate::support::receipt::StoreError;
 
 /// How many objects of one shard are read at the same time.

@@ -20,7 +20,6 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::arrived::Arrived;
@@ -35,6 +34,7 @@ use super::requests::{Effort, Requests};
 use crate::domain::dot::{ActorId, Time};
 use crate::domain::key::ObjectName;
 use crate::store::{DatacenterStatus, Scan};
+use crate::support::join::try_join_all;
 use crate::support::receipt::{Cause, StoreError};
 
 /// The pause between two probes, and between two rounds of the catch-up.

@@ -17,12 +17,17 @@ use super::errors::{Witness, strange};
 use crate::store::cassandra::database::DatabaseError;
 use crate::store::cassandra::requests::repeated;
 use crate::store::cassandra::schema::Release;
+use crate::support::sorting::DynSort;
 
 /// How long a statement is repeated, and the timeout of each attempt.
 const TIME: Duration = Duration::from_secs(30);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a read waits for other datacenters.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The values of a statement. The driver's request code is large, and would be compiled again for each type of values.
+pub(in crate::store::cassandra) type Values<'a> = &'a (dyn SerializeRow + Sync);
+pub(in crate::store::cassandra) const NO_VALUES: Values<'static> = &();
 
 /// A statement that may go to two nodes at once.
 pub(in crate::store::cassandra) fn idempotent(text: &str) -> Statement {
@@ -35,9 +40,9 @@ pub(in crate::store::cassandra) fn idempotent(text: &str) -> Statement {
 pub(in crate::store::cassandra) async fn ask(
     session: &Session,
     statement: Statement,
-    values: impl SerializeRow,
+    values: Values<'_>,
 ) -> Result<QueryResult, SessionError> {
-    let (statement, values) = (&statement, &values);
+    let statement = &statement;
     let attempt = || async move {
         let (mut statement, witness) = (statement.clone(), Witness::new());
         statement.set_request_timeout(Some(ATTEMPT_TIMEOUT));
@@ -54,9 +59,9 @@ pub(in crate::store::cassandra) async fn ask(
 pub(in crate::store::cassandra) async fn rows<R: for<'f, 'm> DeserializeRow<'f, 'm>>(
     session: &Session,
     question: &str,
-    values: impl SerializeRow,
+    values: impl SerializeRow + Sync,
 ) -> Result<Vec<R>, SessionError> {
-    let found = ask(session, idempotent(question), values).await?.into_rows_result().map_err(strange)?;
+    let found = ask(session, idempotent(question), &values).await?.into_rows_result().map_err(strange)?;
     let rows = found.rows::<R>().map_err(strange)?;
     Ok(rows.collect::<Result<_, _>>().map_err(strange)?)
 }
@@ -89,7 +94,8 @@ pub(in crate::store::cassandra) async fn current_leases(
     statement.set_consistency(each_quorum(session).await?);
     let mut leases = Vec::new();
     for slot in 0..i32::MAX {
-        let read = ask(session, statement.clone(), (datacenter, slot));
+        let values = (datacenter, slot);
+        let read = ask(session, statement.clone(), &values);
         let Ok(Ok(found)) = timeout(REMOTE_TIMEOUT, read).await else { return Ok(None) };
         let found = found.into_rows_result().map_err(strange)?;
         let Some(lease) = found.maybe_first_row::<LeaseRow>().map_err(strange)? else { break };
@@ -111,7 +117,7 @@ pub(in crate::store::cassandra) fn microseconds_since_1970() -> i64 {
 pub(in crate::store::cassandra) fn datacenters(session: &Session) -> Vec<String> {
     let state = session.get_cluster_state();
     let mut found: Vec<String> = state.get_nodes_info().iter().filter_map(|node| node.datacenter.clone()).collect();
-    found.sort();
+    found.dyn_sort();
     found.dedup();
     found
 }

@@ -17,11 +17,10 @@ use scylla::policies::retry::FallthroughRetryPolicy;
 use scylla::policies::speculative_execution::SimpleSpeculativeExecutionPolicy;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::slow_nodes::SlowNodesLast;
 use crate::store::cassandra::database::DatabaseError;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, AbortOnDropHandle};
 
 /// When a node has not answered for this time, the request goes to a second node too. A node that is stopped does not
 /// close its connections.

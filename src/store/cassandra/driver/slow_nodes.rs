@@ -7,7 +7,6 @@
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use scylla::client::session::Session;
 use scylla::cluster::{ClusterState, Node, NodeRef};
 use scylla::policies::load_balancing::{
@@ -16,6 +15,9 @@ use scylla::policies::load_balancing::{
 use scylla::routing::Shard;
 use scylla::statement::{Consistency, Statement};
 use tokio::time::sleep;
+
+use super::admin_statements::NO_VALUES;
+use crate::support::join::join_all;
 
 /// The pause between two rounds of probes.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -58,7 +60,7 @@ async fn slow_node(session: &Session, node: &Arc<Node>) -> Option<u128> {
     probe.set_consistency(Consistency::One);
     probe.set_request_timeout(Some(SLOW_AFTER));
     probe.set_load_balancing_policy(Some(only(node)));
-    session.query_unpaged(probe, ()).await.is_err().then(|| node.host_id.as_u128())
+    session.query_unpaged(probe, NO_VALUES).await.is_err().then(|| node.host_id.as_u128())
 }
 
 /// The policy of a request for one node.

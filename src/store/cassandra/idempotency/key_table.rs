@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -24,7 +23,9 @@ use crate::store::cassandra::requests::{Effort, READ_TIME, Requests, Stream, in_
 use crate::store::cassandra::rows;
 use crate::store::cassandra::sections::KEYS;
 use crate::store::used_keys::{KeyLimits, KeyedWrite};
+use crate::support::join::try_join_all;
 use crate::support::receipt::{Cause, StoreError};
+use crate::support::sorting::DynSort;
 use crate::support::telemetry::task;
 
 const PAGE_ROWS: usize = 1_000;
@@ -267,7 +268,7 @@ impl KeyTable {
             streams.pop_if(|stream| stream.is_ended);
         }
         // A key may have been used again after its retention, and the last one in a dump counts.
-        keys.sort_by_key(|key| key.time);
+        keys.dyn_sort_by_key(|key| key.time);
         Ok(keys)
     }
 

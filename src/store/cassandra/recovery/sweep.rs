@@ -4,7 +4,6 @@
 //! anything, it asks all replicas, since the value may have reached only those of another datacenter.
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use crate::domain::dot::Time;
 use crate::domain::key::{BucketName, ObjectName};
@@ -17,6 +16,7 @@ use crate::store::cassandra::rows::StoredSibling;
 use crate::store::cassandra::writes::Writer;
 use crate::store::cassandra::{entries, milestones, names};
 use crate::store::pacing::Pacer;
+use crate::support::join::join_all;
 use crate::support::receipt::StoreError;
 
 struct Sweep<'a> {

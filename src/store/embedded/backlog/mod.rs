@@ -32,6 +32,7 @@ use super::log_entry;
 use crate::domain::dot::Time;
 use crate::support::receipt::watermark::LogPosition;
 use crate::support::receipt::{FailureKind, StoreError};
+use crate::support::sorting::DynSort;
 
 pub(crate) use self::commits::Commit;
 pub(crate) use self::file::BacklogFile;
@@ -126,7 +127,7 @@ impl Backlog {
         for entry in entries {
             files.extend(BacklogFile::found(&self.dir, &entry?)?);
         }
-        files.sort_by_key(|file| file.first);
+        files.dyn_sort_by_key(|file| file.first);
         remove_aside(files.drain(..files.iter().rposition(|file| file.follows_loss).unwrap_or(0)).collect());
         for file in files {
             if let Some(before) = state.sealed.back_mut() {

@@ -16,6 +16,7 @@ use super::disk::{Aligned, Disk, is_lasting, lasting};
 use super::file_list::FileList;
 use super::frame::{BLOCK_BYTES_MIN, FrameVersion};
 use crate::support::receipt::watermark::LogPosition;
+use crate::support::sorting::DynSort;
 
 // A file begins with this magic number. Then follow the version, the log's name, the size of a block, and a checksum of
 // everything before it. In the first version, the header ends with the name. After the header comes the size with
@@ -224,7 +225,7 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
 pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = entries(dir)?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == FILE_EXTENSION));
-    files.sort();
+    files.dyn_sort();
     Ok(files)
 }
 

@@ -23,6 +23,7 @@ use super::files::{FILE_HEADER_BYTES, FileHeader, file_path, files};
 use super::frame::{EntriesCheck, FrameHeader, HEADER_BYTES};
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
+use crate::support::sorting::DynSort;
 
 /// The size of the buffer, in bytes.
 const BUFFER_BYTES: usize = 256 * 1024;
@@ -132,7 +133,7 @@ pub(crate) fn recover(dir: &Path, held: LogPosition, expected: ExpectedLog) -> R
         }
     }
     let Found { mut spans, mut synced } = found;
-    spans.sort_by_key(|span| span.first);
+    spans.dyn_sort_by_key(|span| span.first);
     let mut behind = held;
     synced = synced.max(held);
     spans.retain(|span| {
@@ -205,7 +206,7 @@ pub(crate) fn salvage(
         }
     }
     let mut spans = found.spans;
-    spans.sort_by_key(|span| span.first);
+    spans.dyn_sort_by_key(|span| span.first);
     let is_gap = |[before, after]: &[Span; 2]| after.first.0 > before.last.0.saturating_add(1);
     if !is_held_certain && let Some(gap) = spans.array_windows().rposition(is_gap) {
         spans.drain(..=gap);

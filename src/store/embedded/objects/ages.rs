@@ -12,6 +12,7 @@ use crate::store::embedded::row_value;
 use crate::store::embedded::tree::layers::TreeView;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 /// A look-up costs about as much as to step over so many headers.
 const STEPS_PER_LOOK_UP: usize = 8;
@@ -34,7 +35,7 @@ impl Names {
     /// When a row cannot be read.
     pub(crate) fn last_writes(&self, view: &TreeView) -> Result<Vec<Option<Duration>>, StoreError> {
         let mut order: Vec<_> = self.0.iter().zip(0..).collect();
-        order.sort_unstable();
+        order.dyn_sort();
         let mut times = vec![None; order.len()];
         let mut rows = order.chunk_by(|(a, _), (b, _)| a == b).peekable();
         let mut note = |same: &[(&[u8], usize)], time| same.iter().for_each(|(_, at)| times[*at] = time);

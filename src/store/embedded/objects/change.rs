@@ -24,6 +24,7 @@ use crate::store::embedded::tree::batch::Batch;
 use crate::store::embedded::tree::changes::ROWS_ONE_BY_ONE_MAX;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 /// Turns a delta into changed rows of one object.
 pub(crate) struct ObjectChange<'a> {
@@ -263,7 +264,7 @@ impl<'a> ObjectChange<'a> {
         let siblings = &mut self.header.siblings;
         siblings.retain(|sibling| sibling.dot != cell.dot);
         let mut taken: Vec<u32> = siblings.iter().map(|sibling| sibling.slot).collect();
-        taken.sort_unstable();
+        taken.dyn_sort();
         // The slot is the first free number.
         let slot = (0..).zip(&taken).take_while(|(slot, taken)| slot == *taken).count() as u32;
         let Payload::Content(content) = &cell.payload else { return Ok(()) };

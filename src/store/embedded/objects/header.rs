@@ -16,6 +16,7 @@ use crate::store::embedded::row_value;
 use crate::store::embedded::tree::view::{Borrowed, Range, View, Visitor};
 use crate::store::encoding::payload::take_bool;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::CollectTree;
 
 /// The description of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +115,7 @@ impl Header {
     /// All actors that may have cells in the object.
     pub(crate) fn all_actors(&self) -> BTreeSet<ActorId> {
         let of_siblings = self.siblings.iter().map(|sibling| sibling.dot.actor);
-        self.actors.iter().map(|(actor, _)| *actor).chain(of_siblings).collect()
+        self.actors.iter().map(|(actor, _)| *actor).chain(of_siblings).collect_tree()
     }
 
     /// The dots of the root's live presence cells.

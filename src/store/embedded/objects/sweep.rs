@@ -21,6 +21,7 @@ use crate::store::embedded::tree::batch::Queued;
 use crate::store::embedded::tree::changes::ChangedRows;
 use crate::store::embedded::tree::view::{Range, View};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::CollectTree;
 
 /// The sweeps that have begun.
 pub(crate) struct Sweeper {
@@ -143,7 +144,8 @@ impl Step {
         is_written: impl Fn(&Bytes) -> bool,
     ) -> (ChangedRows, StepOutcome) {
         let Self { sweep, dead, finish } = self;
-        let mut changed: ChangedRows = dead.into_iter().filter(|row| !is_written(row)).map(|row| (row, None)).collect();
+        let mut changed: ChangedRows =
+            dead.into_iter().filter(|row| !is_written(row)).map(|row| (row, None)).collect_tree();
         let Some(Finish { header, floor_rows, queue_row }) = finish else {
             sweeper.go_on(sweep, false);
             return (changed, StepOutcome::GoesOn);

@@ -10,6 +10,7 @@ use super::cursors::Cursors;
 use super::memtable::{Memtable, SequenceNumber};
 use super::view::{Range, bound_key};
 use crate::support::receipt::watermark::LogPosition;
+use crate::support::sorting::DynSort;
 
 /// Values of up to so many bytes are copied, and larger ones are shared with the memtable.
 const COPIED_BYTES_MAX: usize = 1024;
@@ -65,7 +66,7 @@ impl KeptRows {
     /// The copy for the scans of one [group](Unread::group). Each adds the rows that are newer than the scan before it.
     pub(super) fn of(mut scans: Vec<&Unread>, all: KeptBytes) -> Self {
         let start = scans.iter().map(|scan| bound_key(&scan.range.start)).min().flatten();
-        scans.sort_by_key(|scan| scan.sequence);
+        scans.dyn_sort_by_key(|scan| scan.sequence);
         scans.dedup_by_key(|scan| scan.sequence);
         let (kept, mut position, mut copied) = (Memtable::default(), LogPosition::default(), None);
         for scan in scans {

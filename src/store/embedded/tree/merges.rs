@@ -20,6 +20,7 @@ use super::tables::{ALL_OLD_VERSIONS, LEVEL_RUNS_MAX, Tables};
 use super::view::Range;
 use super::writeback::PIECE_BYTES;
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 /// The size at which a merge begins a new table, in bytes. The sizes of the levels follow from it, and unit tests reach
 /// several levels with little data.
@@ -159,7 +160,7 @@ impl Tables {
     fn find_damage(&self) -> Option<StoreError> {
         let (set, ahead) = (self.current(), Range::all().after(&self.control.current().reached));
         let mut tables: Vec<_> = set.runs.iter().flat_map(|run| run.tables_of(&ahead).iter().enumerate()).collect();
-        tables.sort_by_key(|(distance, _)| *distance);
+        tables.dyn_sort_by_key(|(distance, _)| *distance);
         let is_damaged = |table: &&Table| {
             verify_file(&table.path, table.checksum().into_u128(), &|_| {}).is_err_and(|error| is_bad_file(&error))
         };

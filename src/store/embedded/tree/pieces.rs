@@ -21,6 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::view::{Range, bound_key};
 use crate::support::receipt::StoreError;
+use crate::support::sorting::DynSort;
 
 /// The size of a piece, and of the largest value that stays whole, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -143,7 +144,7 @@ pub(super) fn split(rows: impl Iterator<Item = Row>) -> Result<impl Iterator<Ite
         Some(row) => Some(row),
         None => {
             let pieces = pieces.get_or_insert_with(|| {
-                large.sort_by_key(|(head, ..)| head.id);
+                large.dyn_sort_by_key(|(head, ..)| head.id);
                 std::mem::take(&mut large).into_iter().flat_map(|(head, owner, value)| pieces_of(head, owner, value))
             });
             pieces.next().map(|(key, piece)| (key, Some(piece)))

@@ -15,6 +15,7 @@ use bytes::Buf;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::file_fault::{FaultKind, FileFault};
+use crate::support::sorting::DynSort;
 
 /// The directory for the files of tables, in the crate's own directory.
 pub(crate) const FILES_DIR: &str = "tables";
@@ -69,7 +70,7 @@ impl TableList {
     pub(super) fn newest(dir: &Path) -> Option<Self> {
         let version = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix('v')?.parse().ok();
         let mut versions: Vec<u64> = fs::read_dir(dir).ok()?.flatten().filter_map(version).collect();
-        versions.sort_unstable();
+        versions.dyn_sort();
         versions.into_iter().rev().find_map(|version| Self::of_version(dir, version, None).ok())
     }
 

@@ -181,6 +181,10 @@ impl Tables {
     /// When the rows may not be durable. If the disk is full, nothing has changed. After any other error, nothing more
     /// may be written to these tables.
     pub(crate) fn flush(&self, rows: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
+        self.flush_rows(&mut { rows })
+    }
+
+    fn flush_rows(&self, rows: &mut dyn Iterator<Item = (Bytes, Option<Bytes>)>) -> Result<(), StoreError> {
         let mut last_written = self.last_written.lock().unwrap_or_else(PoisonError::into_inner);
         if self.tree.l0_run_count() >= LEVEL_RUNS_MAX {
             return Err(StoreError::failed("too many tables are waiting for compaction"));
@@ -248,7 +252,7 @@ impl Tables {
         let lock = || self.unfinished.lock().unwrap_or_else(PoisonError::into_inner);
         let mut unfinished = lock();
         let (before, first_id) = (self.tree.current_version(), self.next_id());
-        unfinished.begin(first_id, before.iter_tables().map(|table| table.id()));
+        unfinished.begin(first_id, before.iter_tables().map(Table::id));
         // A version keeps the files of its tables.
         let version_before = before.id();
         drop((unfinished, before));
@@ -260,7 +264,7 @@ impl Tables {
         }
         let mut unfinished = lock();
         let version = self.tree.current_version();
-        for id in unfinished.end(first_id, self.next_id(), version.iter_tables().map(|table| table.id())) {
+        for id in unfinished.end(first_id, self.next_id(), version.iter_tables().map(Table::id)) {
             // Not every number has a file. One that stays is removed at the next start.
             let _ = std::fs::remove_file(self.dir.join(FILES_DIR).join(id.to_string()));
         }

@@ -19,6 +19,7 @@ use crate::domain::props::BucketProps;
 use crate::engine::EngineError;
 use crate::support::erlang::Term;
 use crate::support::erlang::print::binary;
+use crate::support::sorting::DynSort;
 
 /// The largest text with properties, in bytes.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -147,7 +148,7 @@ pub(super) fn of_bucket(bucket: &BucketName, ask: &Ask<'_>) -> Result<String, Re
     let mut members = members(&*ask.props(bucket)?, &bucket.bucket_type, &ask.api.service.node_name);
     let has_own = ask.api.engine.buckets().has_own_props(bucket);
     if has_own {
-        members.sort_by(|a, b| a.0.cmp(&b.0));
+        members.dyn_sort_by(|a, b| a.0.cmp(&b.0));
     }
     let is_sorted_in = bucket.is_default_type() && has_own;
     let place = if is_sorted_in { members.partition_point(|(name, _)| name.as_str() < "name") } else { 0 };
@@ -158,10 +159,10 @@ pub(super) fn of_bucket(bucket: &BucketName, ask: &Ask<'_>) -> Result<String, Re
 /// The properties in the order that Riak's checks leave behind (`riak-behaviour.md#bucket-properties`).
 fn members(props: &BucketProps, bucket_type: &[u8], node_name: &[u8]) -> Vec<(String, Value)> {
     let mut members: Vec<_> = props.properties().iter().map(|it| (it.name().to_owned(), property_json(it))).collect();
-    members.sort_by(|a, b| a.0.cmp(&b.0));
+    members.dyn_sort_by(|a, b| a.0.cmp(&b.0));
     if bucket_type != DEFAULT_TYPE {
         members.reverse();
-        members.sort_by_key(|(name, _)| ["datatype", "consistent", "write_once"].contains(&name.as_str()));
+        members.dyn_sort_by_key(|(name, _)| ["datatype", "consistent", "write_once"].contains(&name.as_str()));
         members.push(("active".to_owned(), true.into()));
         members.push(("claimant".to_owned(), String::from_utf8_lossy(node_name).into()));
     }

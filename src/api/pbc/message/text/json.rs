@@ -4,6 +4,7 @@ use prost_reflect::{DynamicMessage, Kind, UnknownField, Value};
 use serde_json::{Map, Value as Json, json};
 
 use super::AnyMessage;
+use crate::support::sorting::CollectTree;
 
 /// Words a field of bytes.
 type OfBytes = fn(&[u8]) -> Json;
@@ -18,7 +19,7 @@ fn message(message: &DynamicMessage, bytes: OfBytes) -> Json {
     let member = |(field, found): (prost_reflect::FieldDescriptor, _)| {
         (field.name().to_owned(), value(found, &field.kind(), bytes))
     };
-    let mut members: Map<String, Json> = message.fields().map(member).collect();
+    let mut members: Map<String, Json> = message.fields().map(member).collect_tree();
     let unknown: Vec<u32> = message.unknown_fields().map(UnknownField::number).collect();
     members.extend((!unknown.is_empty()).then(|| ("unknown_fields".to_owned(), unknown.into())));
     members.into()
