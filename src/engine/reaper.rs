@@ -1,7 +1,7 @@
 //! Removes tombstones after a delay.
 //!
 //! They wait in a queue in memory. Those of an earlier process, and those for which the queue had no room, are found by
-//! a search of the store.
+//! a search of the store. That search needs no extra rows, and also finds the tombstones of earlier releases.
 
 use std::collections::{BTreeMap, HashMap};
 use std::iter;

@@ -1,4 +1,4 @@
-//! Riak's HyperLogLogs (`riak-behaviour.md#raw-objects`).
+//! Riak's HyperLogLogs.
 
 use super::error::StateError;
 use super::terms::{Terms, malformed};

@@ -1,5 +1,23 @@
 //! Decodes an object as a plain get of Riak shows it. Its data type becomes cells, with the dots that Riak gave to its
-//! parts (`riak-behaviour.md#raw-objects`).
+//! parts.
+//!
+//! Riak KV 3.2 stores data types as follows:
+//!
+//! - A plain get of a data type returns its serialized state: the byte 69, a module name, a tag, a version, and an
+//!   optionally compressed Erlang term. A Riak 1.4 counter has no module name. The content type plays no part in
+//!   decoding.
+//! - A fetch merges all siblings that are valid states of the bucket's data type. It ignores all other siblings,
+//!   including corrupt ones.
+//! - A set or map contains a clock with one counter per actor, and clients receive this clock as the context. The
+//!   enclosing object has a separate vclock with the same actors. The vclock counts each actor's puts of the object.
+//! - Each set member stores the dots (actor and counter pairs) of the operations that added it.
+//! - Each map field stores one state per concurrent update. The field also stores a tombstone, which records which
+//!   updates had been seen when the field was removed. The field's value is the result of merging these states and the
+//!   tombstone.
+//! - The context of a removal can include updates that are not yet in the clock of the set or map. Riak then defers the
+//!   removal until a merge delivers the missing updates.
+//! - A 12-byte actor ID is specific to one key. After the key is deleted, the counters in the key's clock may restart
+//!   at 1.
 
 mod cells;
 mod error;

@@ -1,4 +1,4 @@
-//! Reads the states of sets and maps from their terms (`riak-behaviour.md#raw-objects`).
+//! Reads the states of sets and maps from their terms.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};

@@ -1,5 +1,5 @@
-//! The states of Riak's sets and maps, and Riak's merge of them (`riak-behaviour.md#raw-objects`). A state keeps no
-//! floors: what it has seen and no longer has, it has removed.
+//! The states of Riak's sets and maps, and Riak's merge of them. A state keeps no floors: what it has seen and no
+//! longer has, it has removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

@@ -1,5 +1,4 @@
-//! Finds the state of a data type in the bytes of a value, and merges those of siblings
-//! (`riak-behaviour.md#raw-objects`).
+//! Finds the state of a data type in the bytes of a value, and merges those of siblings.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,7 +5,7 @@
 //! to a table. So a write costs one append, which it shares with other writes. A row that changed a thousand times is
 //! written to a table once.
 //!
-//! `docs/internals/store.md` has a complete description.
+//! `docs/internals/store.md` describes the design.
 
 // The interface for the engine.
 mod memory;

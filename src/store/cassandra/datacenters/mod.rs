@@ -1,4 +1,4 @@
-//! Lets several datacenters accept writes independently (`docs/internals/datacenters-design.md`).
+//! Lets several datacenters accept writes independently (`cassandra-store.md#several-datacenters`).
 //!
 //! Cassandra replicates between datacenters asynchronously, and a new write can overtake an older one. The local
 //! replicas therefore cannot tell whether they have all of an object. This module provides that knowledge.

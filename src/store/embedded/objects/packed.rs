@@ -1,4 +1,6 @@
 //! The rows of a small object. They are all inside its header, so that the whole object is a single row in the store.
+//!
+//! Requests rely on the checksums of the log and the tables. Unlike `ombak check`, they do not verify the row order.
 
 // Bytes from the disk are decoded here. They must not cause a panic.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing))]

@@ -4,7 +4,7 @@
 //! durable when [`Tables::flush`] returns. Readers do not use the crate's lock, because it is held during syncs.
 //! Instead, they get a [`TableSet`] with the current tables after each change.
 //!
-//! `docs/internals/lsm-tree.md` lists what the store assumes of the crate beyond its documentation, and the test for each point.
+//! `store.md#assumptions-about-the-lsm-tree-crate` lists the undocumented behaviour that the store relies on.
 
 use std::collections::HashSet;
 use std::io;
