@@ -1,5 +1,5 @@
 //! Finds the client of a request that came through proxies, by the headers `Forwarded` and `X-Forwarded-For`
-//! (`access-control.md`).
+//! (`running.md#proxies-and-load-balancers`).
 //!
 //! Each proxy appends its own peer to what it has received. So the headers are read from the end, and nothing that a client
 //! writes can change how the later entries are read.

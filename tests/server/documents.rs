@@ -16,13 +16,12 @@ use std::path::{Path, PathBuf};
 use crate::examples::{Block, blocks, expect_output};
 use crate::support::{Server, ombak, text, unconfigured};
 
-/// Begins commands that are not run here. `tests/cassandra/faults.sh` runs those of `nodetool`, and `tests/suites/grpc/run.sh` those of
-/// `grpcurl`. `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release with PGO.
+/// Begins commands that are not run here. `tests/suites/grpc/run.sh` runs those of `grpcurl`.
+/// `.ci/run` builds, and runs the scripts, with arguments of its own. `tests/long.sh` builds a release with PGO.
 /// `pbc/published_layout.rs` runs the raw TCP example.
-const RUN_ELSEWHERE: [&str; 10] = [
+const RUN_ELSEWHERE: [&str; 9] = [
     "deploy/pgo/build.sh",
     "deploy/release.sh",
-    "nodetool ",
     "grpcurl ",
     "cargo ",
     ".ci/",
@@ -171,7 +170,7 @@ fn every_example_is_run_by_somebody() {
             let place = document.display();
             match language.as_str() {
                 "bash" | "python" | "toml" => {}
-                "haproxy" if document == Path::new("docs/operating/proxies.md") => {}
+                "haproxy" if document == Path::new("docs/operating/running.md") => {}
                 "sh" if text.starts_with("ombak ") => {}
                 "sh" => {
                     for line in text.lines().filter(|line| !line.starts_with(' ')) {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The part of haproxy.sh that reads docs/operating/proxies.md. MODE is HAProxy's mode for HTTPS.
+"""The part of haproxy.sh that reads docs/operating/running.md. MODE is HAProxy's mode for HTTPS.
 
 usage: haproxy.py DIR MODE                        prints the server's configuration
        haproxy.py DIR MODE PBC HTTP HTTPS GRPC    starts HAProxy before these ports, and logs in through it
@@ -23,7 +23,7 @@ results = []
 
 
 def blocks(language):
-    page = (Path(__file__).parents[3] / "docs/operating/proxies.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/operating/running.md").read_text()
     page = re.sub("/etc/(ombak|haproxy)", str(WORK), page).replace("10.0.0.10", PROXY).replace("10.0.0.11", "127.0.0.1")
     return re.findall(f"```{language}\n(.*?)```", page, re.DOTALL)
 

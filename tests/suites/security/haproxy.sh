@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# haproxy.sh : runs the configurations of docs/operating/proxies.md on loopback, and logs in through HAProxy. Only addresses and paths change.
+# haproxy.sh : runs the configurations of docs/operating/running.md on loopback, and logs in through HAProxy. Only addresses and paths change.
 #   OMBAK   the program (default: target/release/ombak)
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

@@ -1,4 +1,4 @@
-//! The decisions about roles and histories (`failover-design.md`). They depend only on the tree of histories and on the
+//! The decisions about roles and histories (`archive-format.md`). They depend only on the tree of histories and on the
 //! time that is passed in, and do no I/O. `failover` carries them out.
 
 pub(super) mod losses;

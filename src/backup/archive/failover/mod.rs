@@ -1,4 +1,4 @@
-//! Runs a server's role: as the [`primary`] of a history, or as its [`standby`] (`failover-design.md`).
+//! Runs a server's role: as the [`primary`] of a history, or as its [`standby`] (`archive-format.md#promotion`).
 //!
 //! The code here exchanges files with the archive and carries out what `decide` returns. It reaches the server's own
 //! store only through [`Local`], so that a simulator can run it.

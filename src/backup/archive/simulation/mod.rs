@@ -1,5 +1,14 @@
-//! Runs the failover roles of up to four servers in simulated time, under events and faults that a seed chooses
-//! (`failover-design.md#the-simulator`). `OMBAK_SEEDS=FROM..TO` selects other seeds. A single seed prints its trace.
+//! Runs the failover roles of up to four servers in simulated time, under events and faults that a seed chooses.
+//!
+//! The roles and the restore planner are real. The store, shipper and startup sequence are models. Retention, disk
+//! snapshots, empty starts, separate archives and 0.3.0 servers are not simulated.
+//!
+//! One schedule in four has only routine events, and must converge without any reported problem. The others overlap
+//! events and add faults. Once the faults end, there must be one primary or a reported conflict. The default restore
+//! must then equal the primary, and each standby must equal it or report divergence.
+//!
+//! `OMBAK_SEEDS=0..10000 cargo test --lib one_promotion_wins -- --nocapture` runs other seeds. A single seed prints its
+//! trace.
 
 mod bucket;
 mod cluster;
