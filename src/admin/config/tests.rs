@@ -216,7 +216,9 @@ fn unknown_keys_name_their_layer() {
 
 #[test]
 fn the_keys_of_riak_conf_are_documented_and_lead_to_known_keys() {
-    let rows = include_str!("../../../docs/reference/riak-conf.md").lines().filter(|line| line.starts_with("| `"));
+    let page = include_str!("../../../docs/reference/riak-admin.md");
+    let (_, table) = page.split_once("## Setting equivalents").unwrap();
+    let rows = table.lines().filter(|line| line.starts_with("| `"));
     let documented: Vec<_> = rows.filter_map(|row| row.split('`').nth(1).zip(row.split('`').nth(3))).collect();
     assert_eq!(documented, riak::keys::RIAK_KEYS.iter().map(|(riak, ours, _)| (*riak, *ours)).collect::<Vec<_>>());
     for (riak, ours) in documented {
