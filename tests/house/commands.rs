@@ -1,13 +1,16 @@
-//! Generates `commands.md` from the definitions of the commands, and checks that the page is up to date.
+//! Generates the tables of `commands.md` from the definitions of the commands.
 
 use clap::{Arg, ArgAction, Command, CommandFactory, Subcommand};
 use ombak::cli::Cli;
 use ombak::maintenance::MaintenanceCommand;
 
-use super::source::read;
+use super::generated::{Row, check_page};
 
-const PAGE: &str = "docs/reference/commands.md";
-const REGENERATE: &str = "UPDATE_DOCS=1 cargo test --test house commands";
+/// Groups of options that the page describes once. If a command has a group's first option, a link replaces the group.
+const SHARED_OPTIONS: [(&str, &[&str]); 2] = [
+    ("[connection](#connection-options)", &["host", "timeout", "starttls"]),
+    ("[TLS](#tls-and-login-options)", &["tls", "tls-ca", "tls-cert", "tls-key", "user", "password-file"]),
+];
 
 fn program() -> Command {
     let mut program = ombak::program::definition().disable_help_subcommand(true);
@@ -21,96 +24,63 @@ fn descendants(command: &Command) -> Vec<&Command> {
     shown.flat_map(|command| [vec![command], descendants(command)].concat()).collect()
 }
 
-fn row(argument: &Arg) -> String {
-    let mut help = argument.get_long_help().or(argument.get_help()).map(ToString::to_string).unwrap_or_default();
-    if argument.get_action().takes_values() {
-        for default in argument.get_default_values() {
-            help += &format!(" [default: {}]", default.display());
-        }
-        let values = argument.get_possible_values();
-        for (index, value) in values.iter().enumerate() {
-            let name = value.get_name();
-            help += &match value.get_help() {
-                Some(meaning) => format!("<br>`{name}`: {meaning}"),
-                None => format!("{} `{name}`", if index == 0 { ". One of" } else { "," }),
-            };
-        }
-    }
-    if let Some(variable) = argument.get_env() {
-        help += &format!(" [environment: `{}`]", variable.display());
-    }
-    let [name, help] = [argument.to_string(), help].map(|cell| cell.replace('|', "\\|").replace('\n', " "));
-    format!("| `{name}` | {help} |\n")
+fn options(command: &Command) -> Vec<&Arg> {
+    let shown = command.get_arguments().filter(|option| !option.is_positional() && !option.is_hide_set());
+    shown.filter(|option| !matches!(option.get_action(), ArgAction::Help)).collect()
 }
 
-fn rows(command: &Command) -> Vec<String> {
-    let arguments = command.get_positionals().chain(command.get_arguments().filter(|one| !one.is_positional()));
-    let is_shown = |one: &&Arg| !one.is_hide_set() && !matches!(one.get_action(), ArgAction::Help);
-    arguments.filter(is_shown).map(row).collect()
+fn is_one_of(option: &Arg, names: &[&str]) -> bool {
+    names.iter().any(|&name| option.get_long() == Some(name))
 }
 
-fn table(rows: &[String]) -> String {
-    if rows.is_empty() { String::new() } else { format!("\n| argument | meaning |\n|---|---|\n{}", rows.concat()) }
-}
-
-/// Paragraphs with a layout become indented blocks. Fenced ones would be run as examples.
-fn notes(command: &Command) -> String {
-    let Some(text) = command.get_after_long_help().or(command.get_after_help()) else { return String::new() };
-    let paragraph = |text: &str| {
-        let indent = if text.contains("\n  ") { "    " } else { "" };
-        text.lines().fold("\n".to_owned(), |all, line| all + indent + line + "\n")
-    };
-    text.to_string().split("\n\n").map(paragraph).collect()
-}
-
-fn page() -> String {
-    let program = program();
-    let global = rows(&program);
-    // These two commands share only the options of their connections.
-    let [mut connection, bench] = ["get", "bench"].map(|name| rows(program.find_subcommand(name).unwrap()));
-    connection.retain(|row| bench.contains(row) && !global.contains(row));
-    let is_security =
-        |row: &String| ["--tls", "--user", "--password"].iter().any(|flag| row.starts_with(&format!("| `{flag}")));
-    let (security, connection): (Vec<_>, Vec<_>) = connection.into_iter().partition(is_security);
-    let shared = [("Connection options", connection), ("TLS and login options", security)];
-
-    let mut page = format!("# Commands\n\nThis page is generated from the help texts: `{REGENERATE}`.\n\n");
-    page += "| command | purpose |\n|---|---|\n";
-    for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
-        page += &format!("| [{0}](#ombak-{0}) | {1} |\n", command.get_name(), command.get_about().unwrap());
-    }
-    page += &format!("\n## Global options\n{}{}", table(&global), notes(&program));
-    for (heading, rows) in &shared {
-        page += &format!("\n## {heading}\n{}", table(rows));
-    }
-    for command in descendants(&program) {
-        let name = command.get_bin_name().unwrap();
-        let about = command.get_long_about().or(command.get_about()).unwrap();
-        page += &format!("\n{} {name}\n\n", "#".repeat(name.split(' ').count()));
-        if !command.has_subcommands() {
-            page += &format!("`{}`\n\n", command.clone().render_usage().to_string().trim_start_matches("Usage: "));
+fn option_row(option: &Arg) -> Row {
+    let mut meaning = option.get_long_help().or(option.get_help()).unwrap().to_string();
+    if option.get_action().takes_values() {
+        for default in option.get_default_values() {
+            meaning += &format!(" [default: {}]", default.display());
         }
-        page += &format!("{about}\n");
-        let mut own = rows(command);
-        own.retain(|row| !global.contains(row));
-        for (heading, rows) in &shared {
-            if rows.iter().any(|row| own.contains(row)) {
-                own.retain(|row| !rows.contains(row));
-                own.push(format!("| … | [{heading}](#{}) |\n", heading.to_lowercase().replace(' ', "-")));
-            }
-        }
-        page += &(table(&own) + &notes(command));
     }
-    page
+    let syntax = format!("`{option}`");
+    Row::new(&option.to_string(), ["option", "meaning"], [syntax.as_str(), meaning.as_str()])
+}
+
+fn option_list(command: &Command) -> String {
+    let mut own = options(command);
+    own.retain(|option| !option.is_global_set());
+    let mut links = Vec::new();
+    for (link, names) in SHARED_OPTIONS {
+        if own.iter().any(|option| option.get_long() == Some(names[0])) {
+            own.retain(|option| !is_one_of(option, names));
+            links.push(link.to_owned());
+        }
+    }
+    own.iter().map(|option| format!("`{option}`")).chain(links).collect::<Vec<_>>().join(", ")
+}
+
+fn command_row(command: &Command) -> Row {
+    let usage = command.clone().render_usage().to_string().replace(" [OPTIONS]", "");
+    let usage = usage.trim_start_matches("Usage: ombak ");
+    let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
+    let cells = [format!("`{usage}`"), about.replace("\n\n", "<br>"), option_list(command)];
+    Row::new(usage, ["command", "purpose", "options"], cells.each_ref().map(String::as_str))
+}
+
+/// The JSON syntax of updates, which the guides link to.
+fn update_operations(program: &Command) -> Row {
+    let update = program.find_subcommand("update").unwrap();
+    let help = update.get_after_long_help().or(update.get_after_help()).unwrap().to_string();
+    Row::preformatted("operations", help.split("\n\n").next().unwrap())
 }
 
 #[test]
 fn the_reference_is_up_to_date() {
-    let page = page();
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(PAGE, &page).unwrap();
-    }
-    assert!(read(PAGE) == page, "{PAGE} is outdated: run `{REGENERATE}`");
+    let program = program();
+    let mut shared = options(program.find_subcommand("get").unwrap());
+    shared.retain(|option| SHARED_OPTIONS.iter().any(|&(_, names)| is_one_of(option, names)));
+    let mut rows: Vec<Row> = options(&program).into_iter().chain(shared).map(option_row).collect();
+    rows.extend(descendants(&program).into_iter().filter(|command| !command.has_subcommands()).map(command_row));
+    rows.push(update_operations(&program));
+    check_page("docs/reference/commands.md", &rows);
 }
 
 /// A program that was written against 0.2.0 joins the public enums, which have no help of their own.

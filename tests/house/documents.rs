@@ -38,45 +38,6 @@ fn from_root(dir: &Path, link: &str) -> String {
 }
 
 #[test]
-fn every_configuration_key_is_documented_with_its_default_and_its_meaning() {
-    let shown = ombak::config::Settings::load(&ombak::config::Sources::default()).unwrap().to_toml();
-    let mut defaults = BTreeMap::new();
-    let mut section = String::new();
-    for line in shown.lines().filter(|line| !line.starts_with('#')) {
-        if let Some(name) = line.strip_prefix('[') {
-            section = name.replace(']', "_");
-        } else if let Some((key, value)) = line.split_once(" = ") {
-            defaults.insert(format!("{section}{key}"), value);
-        }
-    }
-    let document = read("docs/reference/configuration.md");
-    let rows: BTreeSet<&str> = document.lines().filter(|line| line.starts_with("| `")).collect();
-    let expected =
-        ombak::config::Settings::key_docs().map(|(key, doc)| format!("| `{key}` | `{}` | {doc} |", defaults[key]));
-    let expected: Vec<String> = expected.collect();
-    assert_eq!(rows, expected.iter().map(String::as_str).collect());
-}
-
-#[test]
-fn every_metric_is_documented_with_its_type_and_its_meaning() {
-    let document = read("docs/reference/metrics.md");
-    let is_row = |line: &&str| line.starts_with("| `ombak_") || line.starts_with("| `process_");
-    let rows: BTreeSet<&str> = document.lines().filter(is_row).collect();
-    let source = read("src/support/telemetry/metrics.rs");
-    let row = |metric: &&ombak::telemetry::metrics::Metric| {
-        let labels: Vec<_> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
-        // `Metric::description` is private, so read it from the table in the source.
-        let definition = source.lines().find(|line| line.contains(&format!("\"{}\"", metric.name))).unwrap();
-        let description = definition.split_once(" => \"").map_or(metric.what, |(_, text)| text.trim_end_matches("\";"));
-        let cells = [metric.metric_type.name(), metric.unit(), &labels.join(", "), description];
-        format!("| `{}` | {} |", metric.name, cells.join(" | ")).replace("|  |", "| |").replace("|  |", "| |")
-    };
-    let expected: Vec<String> = ombak::telemetry::metrics::ALL.iter().map(row).collect();
-    assert_eq!(rows, expected.iter().map(String::as_str).collect());
-    assert!(expected.len() >= 60);
-}
-
-#[test]
 fn links_lead_somewhere() {
     let documents = documents();
     for (name, text) in &documents {

@@ -5,6 +5,8 @@ mod circles;
 mod commands;
 mod documents;
 mod folders;
+mod generated;
+mod reference;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
