@@ -1,7 +1,8 @@
 //! Ombak is a CRDT server that existing Riak clients connect to unchanged.
 //!
-//! To run one in the tests of your program, use [`server::TestServer`]. The other public items are those of earlier
-//! releases. They keep working, and get no additions (`docs/reference/compatibility.md`).
+//! To run one in the tests of your program, use [`server::TestServer`]. The public items of earlier releases keep
+//! working. Most newer features are not exposed, apart from their configuration keys
+//! (`docs/operating/upgrading.md#rust-api`).
 //!
 //! The source folders are listed from the top layer down. A folder imports only the folders listed below it.
 //!

@@ -5,7 +5,7 @@
 macro_rules! aliases {
     ($($old:ident = $($new:ident)::+;)+) => {$(
         #[doc(hidden)]
-        #[deprecated(since = "0.2.0", note = "this type has moved: see docs/reference/rust-api.md")]
+        #[deprecated(since = "0.2.0", note = "this type has moved: see docs/operating/upgrading.md#rust-api")]
         pub type $old = $crate::$($new)::+;
     )+};
 }

@@ -116,7 +116,7 @@ fn fault(kind: Kind, count: usize, read: &Call, write: Option<&Call>, removal: O
             Some(Fault::Lost)
         }
         0 => None,
-        // An index may name a key too many after a failed put: see docs/reference/cassandra-behaviour.md.
+        // An index may name a key too many after a failed put: see `cassandra.md#guarantees`.
         1 if !write.may_show_in(read) && kind != Kind::Index => Some(Fault::RefusedButThere),
         1 => removal.is_some_and(|removal| removal.is_done_before(read)).then_some(Fault::RemovedButThere),
         _ => Some(Fault::Doubled),

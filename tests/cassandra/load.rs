@@ -15,7 +15,7 @@ use crate::history::{Act, Call, Kind, Mark, Outcome, Place};
 use crate::marks::{Objects, Shape, found};
 use crate::support::{PATIENCE, frame, text, wait_until};
 
-/// After these errors a write may have been made. All others say that it was not: see docs/reference/cassandra-behaviour.md.
+/// After these errors a write may have been made. All others say that it was not: see `cassandra.md#errors`.
 const UNKNOWN: [&str; 4] = ["timeout", "overload", "{w_val_unsatisfied", "{dw_val_unsatisfied"];
 /// Clients that do not hurry begin their steps together, once in this time. So they meet at the same objects.
 const BEAT: Duration = Duration::from_millis(400);

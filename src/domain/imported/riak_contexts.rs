@@ -1,4 +1,4 @@
-//! What the contexts and vclocks that Riak has handed out cover of an imported object (`riak-import.md#contexts`).
+//! What the contexts and vclocks that Riak has handed out cover of an imported object (`migrating.md#contexts`).
 
 use std::collections::HashMap;
 

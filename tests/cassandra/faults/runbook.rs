@@ -1,4 +1,4 @@
-//! What docs/operating/cassandra-operations.md tells an operator to do with nodes, once and under load. No request may fail.
+//! Runs each procedure of `cassandra.md#maintain-the-nodes` once, under load. No request may fail.
 
 use rustix::process::Signal;
 

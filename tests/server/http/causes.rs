@@ -1,5 +1,5 @@
 //! The metrics show why writes are slow. Each test makes one cause, and checks that only the metrics of this cause
-//! rise. `docs/reference/request-logs.md` has the table of causes.
+//! rise. `docs/operating/monitoring.md#diagnose-slow-writes` has the table of causes.
 
 use std::collections::BTreeMap;
 use std::process::Command;

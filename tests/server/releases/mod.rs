@@ -1,5 +1,5 @@
 //! The keys, commands, flags, routes, metrics, output and stored data of earlier releases keep working
-//! (`docs/reference/compatibility.md`). `record.py` adds the names of a release.
+//! (`docs/operating/upgrading.md#compatibility`). `record.py` adds the names of a release.
 
 // These two shift the clock with `LD_PRELOAD`.
 #[cfg(target_os = "linux")]

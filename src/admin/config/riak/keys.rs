@@ -32,7 +32,8 @@ pub(in crate::admin::config) enum Rule {
 const SYNCED: Rule = Rule::Keep("each write is synced to disk before it is acknowledged");
 const ATOMIC: Rule = Rule::Keep("a conditional put checks its condition and writes atomically");
 
-/// Riak's key, Ombak's, and the rule. `NAME` stands for any last part. A test compares this with `riak-conf.md`.
+/// Riak's key, Ombak's, and the rule. `NAME` stands for any last part. A test compares this with
+/// `riak-admin.md#setting-equivalents`.
 pub(in crate::admin::config) const RIAK_KEYS: &[(&str, &str, Rule)] = &[
     ("nodename", "node_name", Rule::Same),
     ("platform_data_dir", "data_dir", Rule::Beside),

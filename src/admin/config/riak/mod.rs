@@ -1,4 +1,4 @@
-//! Riak's configuration file, `riak.conf` (`docs/reference/riak-conf.md`).
+//! Riak's configuration file, `riak.conf` (`docs/reference/riak-admin.md#converting-riakconf`).
 
 mod convert;
 mod file;

@@ -1,4 +1,4 @@
-//! Whole objects as JSON Lines (`docs/reference/json-lines.md`).
+//! Whole objects as JSON Lines (`docs/operating/export.md#format`).
 
 mod counts;
 mod export;

@@ -17,7 +17,7 @@ const FILTERS_MAX: usize = 32;
 const MULTIPLYING_FILTERS_MAX: usize = 2;
 
 /// Filters that do nothing here: their word lists are only samples in Riak, they only make queries faster, or they refine
-/// a language (`docs/reference/search.md#differences-from-solr`).
+/// a language (`docs/coding/search.md#differences-from-solr`).
 const IDLE_FILTERS: &str = "Standard Synonym KeywordMarker StemmerOverride RemoveDuplicatesToken ReversedWildcard \
     GermanNormalization HindiNormalization IndicNormalization SoraniNormalization BulgarianStem GalicianStem \
     LatvianStem SoraniStem JapaneseBaseForm JapaneseKatakanaStem JapanesePartOfSpeechStop";
