@@ -1,5 +1,8 @@
 //! What the store's shortcuts into `lsm-tree` gain over the crate's documented calls: `cargo bench --bench shortcuts`.
 //! Both ways take turns, and each figure is the median of the rounds.
+//!
+//! Without the copied table list, lookups take 1.2 times as long, and without the internal flush, 1.4 times. Without
+//! incremental syncs of new tables, the slowest log sync takes 18 times as long.
 
 use std::fs::File;
 use std::hint::black_box;
