@@ -15,7 +15,6 @@ use super::datatype::{FieldOperation, MapOperation, Operation, SetOperation};
 use super::dot::Time;
 use super::key::ObjectName;
 use super::precondition::{Preconditions, Tags};
-use crate::support::sorting::DynSort;
 
 pub(crate) const KEY_BYTES_MAX: usize = 255;
 
@@ -123,7 +122,7 @@ impl Fingerprint {
     /// The same for items that clients keep in hash tables.
     fn unordered<T: Ord>(&mut self, items: &[T], add: impl for<'a> Fn(&'a mut Self, &T) -> &'a mut Self) -> &mut Self {
         let mut items: Vec<_> = items.iter().collect();
-        items.dyn_sort();
+        items.sort();
         self.list(&items, |hash, item| add(hash, item))
     }
 
@@ -191,7 +190,7 @@ impl Fingerprint {
     fn map(&mut self, map: &MapOperation) -> &mut Self {
         // Only the order of one field's updates matters.
         let mut updates: Vec<_> = map.updates.iter().map(|update| (update.field(), &update.operation)).collect();
-        updates.dyn_sort_by(|a, b| a.0.cmp(&b.0));
+        updates.sort_by(|a, b| a.0.cmp(&b.0));
         self.unordered(&map.adds, Self::field).unordered(&map.removes, Self::field);
         self.list(&updates, |hash, (field, operation)| {
             hash.field(field);

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use super::latin_1;
-use crate::support::sorting::DynSort;
 
 #[doc(hidden)]
 pub use super::old_names::index::*;
@@ -218,11 +217,11 @@ pub fn normalize(entries: Vec<(Bytes, Option<Bytes>)>) -> Result<Vec<(Bytes, Byt
         }
     }
     if !failures.is_empty() {
-        failures.dyn_sort();
+        failures.sort();
         failures.dedup();
         return Err(IndexError(failures));
     }
-    kept.dyn_sort();
+    kept.sort();
     kept.dedup();
     Ok(kept.into_iter().map(|entry| (entry.index, entry.term.as_bytes().clone())).collect())
 }

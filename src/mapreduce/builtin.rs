@@ -10,7 +10,6 @@ use super::job::LinkMatch;
 use crate::domain::content::Content;
 use crate::support::erlang::Term;
 use crate::support::erlang::print::QUOTED_BYTES_MAX;
-use crate::support::sorting::DynSort;
 
 /// The name of Riak's module.
 pub(super) const MODULE: &str = "riak_kv_mapreduce";
@@ -168,7 +167,7 @@ fn follow(links: &LinkMatch, object: &Mapped) -> Vec<Term> {
         .filter(|(_, link)| wanted(&links.bucket, &link.bucket) && wanted(&links.tag, &link.tag))
         .map(|(value, link)| (Term::List(vec![part(&link.bucket), part(&link.key), part(&link.tag)]), value))
         .collect();
-    found.dyn_sort_by(|(a, _), (b, _)| a.compare_exactly(b));
+    found.sort_by(|(a, _), (b, _)| a.compare_exactly(b));
     let mut last: Option<(Term, usize)> = None;
     found.retain(|(link, value)| {
         let is_merged = last.as_ref().is_some_and(|(other, of)| other == link && of != value);
@@ -203,7 +202,7 @@ impl ReduceFunction {
                 named.map(|named| named.into_iter().rev().collect())
             }
             Self::SetUnion => {
-                inputs.dyn_sort_by(Term::compare_exactly);
+                inputs.sort_by(Term::compare_exactly);
                 inputs.dedup();
                 Ok(inputs)
             }
@@ -213,7 +212,7 @@ impl ReduceFunction {
             }
             Self::PropertyListSum => property_list_sum(inputs),
             Self::Sort => {
-                inputs.dyn_sort_by(Term::compare);
+                inputs.sort_by(Term::compare);
                 Ok(inputs)
             }
             Self::CountInputs => {
@@ -285,7 +284,7 @@ fn property_list_sum(inputs: Vec<Term>) -> Result<Vec<Term>, Fault> {
             None => return Err(Fault::error(Term::atom("function_clause"), (MODULE, "reduce_plist_sum"), vec![pair])),
         }
     }
-    named.dyn_sort_by(|(a, _), (b, _)| a.compare_exactly(b));
+    named.sort_by(|(a, _), (b, _)| a.compare_exactly(b));
     let mut sums: Vec<(Term, Term)> = Vec::new();
     for (name, number) in named {
         match sums.last_mut() {

@@ -8,7 +8,6 @@ use super::packed;
 use super::problem::add_reason;
 use super::schema::{Field, Kind, Schema};
 use crate::domain::dot::Time;
-use crate::support::sorting::DynSort;
 
 /// Lucene's limit.
 pub(crate) const TERM_BYTES_MAX: usize = 32_766;
@@ -225,7 +224,7 @@ impl Builder {
             }
         }
         let mut fields: Vec<_> = self.fields.into_iter().collect();
-        fields.dyn_sort_by_key(|(_, values)| values.rank);
+        fields.sort_unstable_by_key(|(_, values)| values.rank);
         let mut document =
             Document { memory_bytes: self.memory.bytes, omissions: self.omissions, ..Document::default() };
         for (name, values) in fields {

@@ -26,12 +26,13 @@ use super::database::{
     Answer, Bookmark, ClockReading, Column, Consistency, Database, DatabaseError, Mutation, Page, Part, Partition,
     Query, Row, Slot, Table, Topology,
 };
-use super::driver::admin_statements::{self, NO_VALUES, Values};
+use super::driver::admin_statements;
 use super::driver::connection::Connection;
 use super::driver::errors::{Witness, strange, told};
 use super::driver::slow_nodes::only;
 use super::driver::spurious_wakeups::without_yields;
 use super::driver::transactions::{self, Decisions, at_level, is_applied};
+use super::driver::values::{NO_VALUES, Values};
 use super::long_names::{NAME_BYTES_KEPT, cut};
 use super::remote_writers::RemoteWriters;
 use super::statements::{Statement, Value};

@@ -7,11 +7,10 @@ use scylla::client::session::Session;
 use thiserror::Error;
 
 use super::database::DatabaseError;
-use super::driver::admin_statements::{
-    self, LeaseRow, NO_VALUES, ask, idempotent, microseconds_since_1970, release, rows,
-};
+use super::driver::admin_statements::{self, LeaseRow, ask, idempotent, microseconds_since_1970, release, rows};
 use super::driver::connection::{ClusterOptions, Connection, Datacenters, SessionError, connect, connect_locally};
 use super::driver::errors::{strange, told};
+use super::driver::values::NO_VALUES;
 use super::remote_writers::{self, is_held};
 use super::schema::{self, FoundColumn, FoundTable, MISSING, Release, SCHEMA_VERSION, Schema};
 use super::session::CassandraSession;

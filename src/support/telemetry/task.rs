@@ -50,6 +50,10 @@ fn downcast<T: 'static>(output: AnyOutput) -> T {
 pub(crate) struct JoinHandle<T>(task::JoinHandle<AnyOutput>, PhantomData<fn() -> T>);
 
 impl<T> JoinHandle<T> {
+    pub(crate) fn abort(&self) {
+        self.0.abort();
+    }
+
     pub(crate) fn is_finished(&self) -> bool {
         self.0.is_finished()
     }
@@ -74,7 +78,7 @@ impl<T> AbortOnDropHandle<T> {
     }
 
     pub(crate) fn abort(&self) {
-        self.0.0.abort();
+        self.0.abort();
     }
 }
 

@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::bucket::Writes;
@@ -13,6 +12,7 @@ use super::ledger::Ledger;
 use super::world::{Shared, World};
 use crate::backup::archive::record::Record;
 use crate::backup::archive::time::Moment;
+use crate::support::telemetry::task::JoinHandle;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {

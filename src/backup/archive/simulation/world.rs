@@ -7,11 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::bucket::Bucket;
-use crate::support::telemetry::task;
+use crate::support::telemetry::task::{self, JoinHandle};
 
 pub(super) type Counts = BTreeMap<&'static str, u64>;
 

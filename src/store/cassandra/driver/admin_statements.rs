@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::connection::SessionError;
 use super::errors::{Witness, strange};
+use super::values::Values;
 use crate::store::cassandra::database::DatabaseError;
 use crate::store::cassandra::requests::repeated;
 use crate::store::cassandra::schema::Release;
@@ -24,10 +25,6 @@ const TIME: Duration = Duration::from_secs(30);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long a read waits for other datacenters.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The values of a statement. The driver's request code is large, and would be compiled again for each type of values.
-pub(in crate::store::cassandra) type Values<'a> = &'a (dyn SerializeRow + Sync);
-pub(in crate::store::cassandra) const NO_VALUES: Values<'static> = &();
 
 /// A statement that may go to two nodes at once.
 pub(in crate::store::cassandra) fn idempotent(text: &str) -> Statement {

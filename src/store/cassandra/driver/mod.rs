@@ -6,3 +6,4 @@ pub(super) mod errors;
 pub(super) mod slow_nodes;
 pub(super) mod spurious_wakeups;
 pub(super) mod transactions;
+pub(super) mod values;

@@ -16,7 +16,7 @@ use scylla::routing::Shard;
 use scylla::statement::{Consistency, Statement};
 use tokio::time::sleep;
 
-use super::admin_statements::NO_VALUES;
+use super::values::NO_VALUES;
 use crate::support::join::join_all;
 
 /// The pause between two rounds of probes.
