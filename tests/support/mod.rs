@@ -48,6 +48,8 @@ pub fn ombak() -> Command {
     let mut command = unconfigured(std::path::absolute(program).unwrap());
     // There is no `ombak.toml` in this directory.
     command.current_dir("/");
+    // Tests need none of the system's CA certificates, and parsing them is slow.
+    command.env("SSL_CERT_FILE", "/dev/null");
     command
 }
 

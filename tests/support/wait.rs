@@ -43,12 +43,14 @@ impl<T, E: Display> Check for Result<T, E> {
 pub fn wait_until<C: Check>(what: &str, mut condition: impl FnMut() -> C) -> C::Value {
     let began = Instant::now();
     loop {
+        let checked = Instant::now();
         match condition().into_result() {
             Ok(value) => return value,
             Err(state) => assert!(began.elapsed() < PATIENCE, "timed out waiting until {what}\n{state}"),
         }
-        // Many conditions start a process, so a long wait polls less often.
-        std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(2), Duration::from_millis(100)));
+        // A long wait polls less often. So does a slow condition, which usually starts a process.
+        let pause_max = (checked.elapsed() * 4).clamp(Duration::from_millis(100), Duration::from_millis(400));
+        std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(2), pause_max));
     }
 }
 

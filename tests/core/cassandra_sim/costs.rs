@@ -72,6 +72,7 @@ async fn an_update_of_a_set_costs_the_same_at_any_size() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 async fn a_set_is_read_from_which_very_many_members_were_removed() {
     const REMOVED: usize = 120_000;
     let (world, server) = start().await;

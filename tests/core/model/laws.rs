@@ -47,7 +47,7 @@ fn is_blind(operation: &Operation, with_context: bool) -> bool {
 /// The variable `PROPTEST_CASES` sets another number of histories. A failure stores its seed in
 /// `tests/proptest-regressions`, and the next run begins with it.
 fn config() -> ProptestConfig {
-    ProptestConfig { cases: crate::sized(300, 1_000), max_shrink_iters: 16_000, ..ProptestConfig::default() }
+    ProptestConfig { cases: crate::sized(150, 1_000), max_shrink_iters: 16_000, ..ProptestConfig::default() }
 }
 
 proptest! {

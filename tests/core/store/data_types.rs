@@ -211,7 +211,7 @@ fn play(history: &[Step], events: Vec<Event>) {
 
 proptest! {
     // After a failure the seed is printed, and kept in `tests/proptest-regressions`.
-    #![proptest_config(ProptestConfig { cases: crate::sized(16, 48), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::sized(8, 48), ..ProptestConfig::default() })]
 
     #[test]
     fn histories_of_data_types_in_every_layout(history in history_of_one(), events in vec(event(), 20)) {

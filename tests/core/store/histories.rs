@@ -419,7 +419,7 @@ fn small(rows_swept_per_step_max: usize) -> RowLimits {
 }
 
 proptest! {
-    #![proptest_config(config(crate::sized(8, 24)))]
+    #![proptest_config(config(crate::sized(4, 24)))]
 
     #[test]
     fn histories_that_change_over_from_packed_to_spread(history in history(1, 8, 60)) {

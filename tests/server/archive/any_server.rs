@@ -45,7 +45,7 @@ fn a_dead_disk_leaves_a_prefix_of_the_writes() {
     let (site, interval_ms) = (Site::at_any_server(), if is_timed { 1000 } else { 50 });
     let (interval, interval_text) = (Duration::from_millis(interval_ms), interval_ms.to_string());
     let (mut least, mut most) = (0, 0);
-    let rounds = setting("OMBAK_ARCHIVE_KILL_ROUNDS", if is_timed { 20 } else { sized(6, 20) }) as usize;
+    let rounds = setting("OMBAK_ARCHIVE_KILL_ROUNDS", if is_timed { 20 } else { sized(2, 20) }) as usize;
     for round in 0.. {
         let durability = ["fsync", "relaxed:1000"][round % 2];
         let mut server =
@@ -85,7 +85,7 @@ fn each_earlier_moment_comes_back_across_bases_and_restarts() {
     let before = now();
     let (mut server, mut moments) = (site.primary("data", &env), Vec::new());
     wait_until_shipped(&server);
-    for step in 0..20 {
+    for step in 0..sized(13, 20) {
         let sent = now();
         make(&server, 17 * step..17 * (step + 1));
         moments.push(now());

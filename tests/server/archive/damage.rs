@@ -10,7 +10,7 @@ use super::Site;
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{expect_refusal, restore, succeeded};
-use crate::support::{Server, serve, text, wait_until};
+use crate::support::{Server, serve, sized, text, wait_until};
 
 #[test]
 fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
@@ -68,7 +68,7 @@ fn each_piece_that_is_missing_or_damaged_is_named_and_never_skipped() {
 #[test]
 fn whichever_piece_is_damaged_verify_prints_just_the_moments_that_can_be_restored() {
     let site = Site::in_directory();
-    for (bases, step) in [(1, 0), (1, 1), (2, 2), (3, 3)] {
+    for (bases, step) in [(1, 0), (1, 1), (2, 2), (3, 3)].into_iter().take(sized(3, 4)) {
         let interval = if bases > 1 { "1s" } else { "1d" };
         let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", interval)]);
         wait_until_shipped(&server);

@@ -192,6 +192,7 @@ fn uploads_that_hang_hold_up_no_write_and_the_backlog_is_bounded() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn a_large_value_is_in_memory_in_pieces_for_a_segment_and_twice_for_a_base() {
     let (site, value) = (Site::new(), noise(0, 96 << 20));
     let env =

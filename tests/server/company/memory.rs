@@ -64,6 +64,7 @@ fn many_readers_of_large_objects_wait_for_their_memory() {
 }
 
 #[test]
+#[ignore = "stress test, run by `.ci/run nightly`"]
 fn pages_with_values_read_ahead_only_within_the_budget() {
     let server = Server::start_with(&[("OMBAK_BUFFERED_BYTES_MAX", "16MiB"), ("OMBAK_FRAME_SIZE_BYTES_MAX", "4MiB")]);
     let members: Vec<_> = (0..5).map(|member| member.to_string().repeat(11_000)).collect();

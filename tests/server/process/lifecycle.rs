@@ -272,3 +272,10 @@ fn a_listener_to_which_nobody_comes_keeps_no_connection_from_another() {
     child.kill().unwrap();
     child.wait().unwrap();
 }
+
+#[test]
+fn only_an_unoptimized_server_says_that_it_is_slow() {
+    let notices =
+        Server::start().logged("it is slow. For production and benchmarks, use `cargo run --release -- serve`");
+    assert_eq!(notices.len(), usize::from(cfg!(debug_assertions)));
+}

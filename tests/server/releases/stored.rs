@@ -4,6 +4,7 @@ use std::fs;
 
 use super::released::{RELEASES, RELEASES_SINCE_0_3_0, Target, fixture, make_original, start, unpack, unzipped};
 use crate::dumps::{embedded, succeeded};
+use crate::support::sized;
 
 /// The log tells of a new actor with these words.
 const IS_COPY: &str = "is a copy";
@@ -33,7 +34,7 @@ fn a_released_data_directory_is_upgraded_in_its_place() {
 
 #[test]
 fn a_copy_of_a_released_data_directory_is_whole_after_a_compaction_and_a_crash() {
-    RELEASES.into_iter().for_each(|release| check_data_directory(release, true));
+    RELEASES.into_iter().rev().take(sized(1, RELEASES.len())).for_each(|release| check_data_directory(release, true));
 }
 
 #[test]
