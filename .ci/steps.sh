@@ -100,7 +100,6 @@ case $1 in
     api)
         cargo clippy --locked --package ombak-api --package ombak-load --examples -- -D warnings
         .ci/api/check.sh ;;
-    # `cargo build` would compile the dependencies again, with other features.
     # BUILT names the targets of the steps that follow. Together they use all cores.
     build) read -ra targets <<<"$BUILT"; cargo test --locked --no-run --test house "${targets[@]}" ;;
     cargo-test) TEST_RUNNER=.ci/unprivileged.sh cargo_test ;;
@@ -145,7 +144,7 @@ case $1 in
     group-faults) cargo_test --test group -- --skip members_of_an_earlier_release ;;
     # One round of some faults. tests/long.sh plays all of them.
     faults) tests/cassandra/faults.sh planted a_node_is_killed off_by_200_ms ;;
-    # tests/long.sh makes the optimised builds for these two.
+    # tests/long.sh makes separate builds for these two.
     first-start) tests/first_start.sh ;;
     fuzz) FUZZ_DEBUG=1 tests/fuzz/run.sh 10 ;;
     # These three check only that the benches run. The speed does not matter.
@@ -195,13 +194,13 @@ case $1 in
     node-*) client_suite node.sh "${1#node-}" ;;
     cassandra-servers)
         # These tests often wait for deadlines.
-        cargo_test --test cassandra -- --test-threads 8 --skip releases::a_released_standby
+        cargo_test --test cassandra -- --test-threads 8 --skip releases::a_released_standby --skip releases::released_datacenters
         cargo_test --test server -- migration::any_store::passes::{a_pass_replaces,large_objects} ;;
     # tests/long.sh has the large values and the copies too.
     cassandra-whole)
         OMBAK_WHOLE_ACTIVITIES=small-objects,sets,expiry,http,v1,listings,index-queries,parts,watches,monitors,properties,consistent,batches,retries,changes,search,administration,backup,stop \
             whole 25 promises ;;
-    # One of these tests starts a second node, with a shifted clock.
+    # Two of these tests start their own nodes, with shifted clocks.
     cassandra-releases) cargo_test --test cassandra releases:: ;;
     cassandra-eventsource) tests/suites/console/run.sh eventsource ;;
     cassandra-login) tests/cassandra/login.sh ;;

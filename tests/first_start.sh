@@ -11,13 +11,13 @@ server=
 trap '[ -z "$server" ] || signal KILL || true; rm -rf "$work"' EXIT
 
 # Signals the server itself. `cargo run` usually becomes the server, but where `cargo` is a script, the server is its child.
-signal() { pkill "-$1" -f "^$CARGO_TARGET_DIR/release/ombak serve" || kill "-$1" "$server"; }
+signal() { pkill "-$1" -f "^$CARGO_TARGET_DIR/debug/ombak serve" || kill "-$1" "$server"; }
 
 git clone -q "$root" "$work/ombak"
 cd "$work/ombak"
 command=$(awk '/^```sh$/ { take = 1; next } /^```$/ { if (take) exit } take' README.md)
 if [ -n "${OMBAK:-}" ]; then
-    command="$OMBAK ${command#cargo run --release -- }"
+    command="$OMBAK ${command#cargo run -- }"
     unset OMBAK
 fi
 echo "$command"

@@ -9,9 +9,6 @@ on:
   workflow_dispatch:
 permissions:
   contents: read
-env:
-  CARGO_INCREMENTAL: "0"
-  CARGO_PROFILE_DEV_DEBUG: "false"
 
 jobs:
   lane:

@@ -7,7 +7,7 @@ set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 need_tools cargo git jq
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target/install}")
-export CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
+export CARGO_TARGET_DIR
 # Outside the repository, rustup would choose its default.
 RUSTUP_TOOLCHAIN=$(rustup show active-toolchain | cut -d' ' -f1)
 export RUSTUP_TOOLCHAIN
