@@ -13,8 +13,6 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use crate::support::sorting::DynSort;
-
 /// The size of a piece, in bytes.
 pub(crate) const PIECE_BYTES: usize = 2 * 1024 * 1024;
 const ASIDE_PIECE_BYTES: usize = 4 * PIECE_BYTES;
@@ -57,7 +55,7 @@ impl Syncs {
         let Some(entries) = fs::read_dir(&self.dir).ok().filter(|_| !state.is_paused) else { return };
         let number = |name: std::ffi::OsString| name.to_str()?.parse::<u64>().ok();
         let mut numbers: Vec<_> = entries.filter_map(|entry| number(entry.ok()?.file_name())).collect();
-        numbers.dyn_sort();
+        numbers.sort_unstable();
         for number in numbers.into_iter().rev().take(WRITTEN_AT_ONCE) {
             if let Ok(Err(error)) = File::open(self.dir.join(number.to_string())).map(|table| table.sync_data()) {
                 state.failures += 1;
