@@ -50,7 +50,8 @@ pub fn wait_until<C: Check>(what: &str, mut condition: impl FnMut() -> C) -> C::
         }
         // A long wait polls less often. So does a slow condition, which usually starts a process.
         let pause_max = (checked.elapsed() * 4).clamp(Duration::from_millis(100), Duration::from_millis(400));
-        std::thread::sleep((began.elapsed() / 4).clamp(Duration::from_millis(2), pause_max));
+        let pause = (began.elapsed() / 4).max(checked.elapsed() * 2);
+        std::thread::sleep(pause.clamp(Duration::from_millis(2), pause_max));
     }
 }
 

@@ -82,12 +82,12 @@ fn a_dead_disk_leaves_a_prefix_of_the_writes() {
 #[test]
 fn each_earlier_moment_comes_back_across_bases_and_restarts() {
     let (site, env) = (Site::at_any_server(), [("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000")]);
-    let before = now();
+    let (before, writes) = (now(), sized(7, 17));
     let (mut server, mut moments) = (site.primary("data", &env), Vec::new());
     wait_until_shipped(&server);
     for step in 0..sized(13, 20) {
         let sent = now();
-        make(&server, 17 * step..17 * (step + 1));
+        make(&server, writes * step..writes * (step + 1));
         moments.push(now());
         match step % 7 {
             2 => {
@@ -106,7 +106,7 @@ fn each_earlier_moment_comes_back_across_bases_and_restarts() {
     let [history] = &site.histories()[..] else { panic!("a restart has begun a history") };
     assert!(history["bases"].as_array().unwrap().len() > 2 && history["restorable"][1].is_null(), "{history}");
     for (step, moment) in (1..).zip(&moments) {
-        assert_eq!(site.restored(&["--at", moment]), State::after(17 * step), "{moment}");
+        assert_eq!(site.restored(&["--at", moment]), State::after(writes * step), "{moment}");
     }
     assert!(succeeded(site.archive(&["verify"])).ends_with("The archive is sound\n"));
     expect_refusal(site.restore("early", &["--at", &before]), "reaches back only to");
@@ -183,7 +183,7 @@ fn a_standby_follows_segments_of_several_pieces() {
     // A standby warns if it has to wait for the first base.
     wait_until_shipped(&primary);
     let mut standby = site.standby("standby", &[]);
-    for (seed, size_bytes) in [(1, 10 << 20), (2, 100), (3, 35 << 20)] {
+    for (seed, size_bytes) in [(1, 10 << 20), (2, 100), (3, sized(21, 35) << 20)] {
         let value = noise(seed, size_bytes);
         put_bytes(&primary, ("default", "b", "k"), value.clone());
         wait_until("the standby has the value", || {

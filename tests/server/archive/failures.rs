@@ -8,10 +8,10 @@ use ombak::message::Reply;
 use super::Site;
 use super::s3::{Fault, KEY_ID, SECRET};
 use crate::archives::*;
-use crate::company::{noise, put_bytes};
+use crate::company::{noise, noise_text, put_bytes};
 use crate::dumps::{done, expect_refusal, succeeded};
 use crate::requests::{counter, get, put, update};
-use crate::support::{Server, after_shell, http_get, serve, text, wait_until};
+use crate::support::{Server, after_shell, http_get, serve, sized, text, wait_until};
 
 fn wait_for_problem(server: &Server, problem: &str) {
     let has_it = |line: &str| line.starts_with("archive: PROBLEM: ") && line.contains(problem);
@@ -46,7 +46,7 @@ fn a_restore_that_has_begun_outlasts_the_retention() {
 
 #[test]
 fn a_restored_or_copied_directory_is_archived_in_a_history_of_its_own() {
-    let site = Site::new();
+    let site = Site::in_any_storage();
     let original = site.primary("data", &[]);
     make(&original, 0..30);
     wait_until_shipped(&original);
@@ -70,7 +70,7 @@ fn a_restored_or_copied_directory_is_archived_in_a_history_of_its_own() {
 
 #[test]
 fn a_clone_that_passes_for_its_original_does_not_spoil_its_history() {
-    let site = Site::new();
+    let site = Site::in_any_storage();
     let original = site.primary("data", &[]);
     make(&original, 0..30);
     wait_until_shipped(&original);
@@ -138,7 +138,7 @@ fn writes_wait_for_an_absent_archive_over_flushes_crashes_and_imports() {
 
 #[test]
 fn writes_without_the_archive_are_a_gap_that_is_reported() {
-    let site = Site::new();
+    let site = Site::in_any_storage();
     let server = site.primary("data", &[]);
     make(&server, 0..30);
     stop(server);
@@ -227,7 +227,12 @@ fn a_large_value_is_in_memory_in_pieces_for_a_segment_and_twice_for_a_base() {
 #[test]
 fn an_idle_server_uploads_nothing_and_a_busy_one_once_in_an_interval() {
     let site = Site::new();
-    let server = site.primary("data", &[("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000"), ("OMBAK_DELETE_MODE", "keep")]);
+    let env = [
+        ("OMBAK_ARCHIVE_INTERVAL_MS", "50"),
+        ("OMBAK_ARCHIVE_BASE_INTERVAL_MS", "1000"),
+        ("OMBAK_DELETE_MODE", "keep"),
+    ];
+    let server = site.primary("data", &env);
     wait_until_shipped(&server);
     let began = std::time::Instant::now();
     make(&server, 0..300);
@@ -316,7 +321,7 @@ fn a_base_alone_has_the_writes_up_to_its_time() {
             done(&mut connection, &update("counters", "n", counter(1)));
             acknowledged.push(now());
         }
-        site.s3.requests(&["PUT", "/bases/"]).len() > 4
+        site.s3.requests(&["PUT", "/bases/"]).len() > sized(2, 4)
     });
     stop(server);
     let times = site.times_of_bases();
@@ -329,7 +334,7 @@ fn a_base_alone_has_the_writes_up_to_its_time() {
 
 #[test]
 fn the_idle_time_before_the_last_base_before_a_gap_can_be_restored() {
-    let site = Site::new();
+    let site = Site::in_any_storage();
     let server = site.primary("data", &[]);
     wait_until_shipped(&server);
     make(&server, 0..1);
@@ -373,7 +378,7 @@ fn a_store_that_has_failed_ships_its_last_writes_at_its_stop() {
     make(&server, 0..10);
     let limit = Rlimit { current: Some(1 << 20), maximum: None };
     prlimit(Pid::from_raw(server.pid().try_into().unwrap()), Resource::Fsize, limit).unwrap();
-    let large: String = std::iter::repeat_with(fastrand::alphanumeric).take(2 << 20).collect();
+    let large = noise_text(0, 2 << 20);
     assert!(matches!(server.connect().ask(&put("default", "large", "k", &large)), Reply::Error(_)));
     server.signal("TERM");
     assert!(server.wait().success() && server.warnings().iter().any(|line| line.contains("the disk is full")));

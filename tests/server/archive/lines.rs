@@ -30,7 +30,7 @@ pub(super) fn ignore_warnings<const N: usize>(servers: [Server; N]) {
 
 #[test]
 fn standbys_and_restores_follow_a_failover_and_a_failback() {
-    let site = Site::new();
+    let site = Site::in_any_storage();
     let mut first = site.primary("first", &[]);
     let [second, third] = ["second", "third"].map(|name| site.archiving_standby(name));
     make(&first, 0..10);

@@ -31,7 +31,7 @@ use tempfile::TempDir;
 use self::s3::{BUCKET, KEY_ID, S3, SECRET};
 use crate::archives::{State, files, history_of, stop};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{Env, Server, serve, text, wait_until};
+use crate::support::{Env, Server, serve, sized, text, wait_until};
 
 /// An archive, and a place for data directories.
 struct Site {
@@ -47,8 +47,9 @@ impl Site {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let s3 = S3::start(&dir.path().join("s3"));
-        let env =
-            [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET), ("OMBAK_ARCHIVE_INTERVAL_MS", "50")];
+        // Idle servers poll the archive at this interval, which takes much of the CPU time of these tests.
+        let interval = ("OMBAK_ARCHIVE_INTERVAL_MS", sized("125", "50"));
+        let env = [("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET), interval];
         let env = env.into_iter().chain([("OMBAK_ARCHIVE_S3_ENDPOINT", &s3.endpoint[..])]);
         let (env, pieces) =
             (env.map(|(name, value)| (name, value.to_owned())).collect(), dir.path().join("s3/backups/a/b"));
@@ -59,6 +60,11 @@ impl Site {
         let site = Self::new();
         let pieces = site.path("an archive");
         Self { url: format!("file://{}", pieces.display()), pieces, ..site }
+    }
+
+    /// For tests that work with either storage. Only the nightly run uses S3, which takes more CPU time.
+    fn in_any_storage() -> Self {
+        sized::<fn() -> Self>(Self::in_directory, Self::new)()
     }
 
     fn at_any_server() -> Self {

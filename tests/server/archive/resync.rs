@@ -5,6 +5,7 @@ use serde_json::Value as Json;
 
 use super::Site;
 use crate::archives::{files, stop, wait_until_shipped};
+use crate::company::noise_text;
 use crate::dumps::{done, members};
 use crate::gaps::*;
 use crate::requests::{allow_siblings, delete, in_register, map, put, set, update, update_with};
@@ -149,8 +150,8 @@ fn a_damaged_base_removes_nothing_beyond_the_damage() {
     let primary = with_gap(&site, ("primary", primary), &[], |server| {
         done(&mut server.connect(), &put("default", "b", "earlier", "v"));
         // The second part of the base begins inside this set.
-        for _ in 0..120 {
-            let member: String = std::iter::repeat_with(fastrand::alphanumeric).take(100_000).collect();
+        for seed in 0..120 {
+            let member = noise_text(seed, 100_000);
             done(&mut server.connect(), &update("sets", "cut", set(&[&member], &[])));
         }
     });

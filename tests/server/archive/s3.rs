@@ -12,7 +12,7 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use s3s::access::S3Access;
 use s3s::auth::SimpleAuth;
-use s3s::dto::PutObjectInput;
+use s3s::dto::{ListObjectsV2Input, PutObjectInput};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{S3Request, S3Result};
 use tokio::net::TcpListener;
@@ -68,15 +68,22 @@ struct State {
     requests: Mutex<Vec<(String, Instant)>>,
 }
 
-/// Implements [`Fault::IgnoresConditions`]. The header can be dropped only after the signature check.
-struct ConditionFilter;
+/// Changes requests after their signature has been checked.
+struct RequestFilter;
 
 #[async_trait::async_trait]
-impl S3Access for ConditionFilter {
+impl S3Access for RequestFilter {
     async fn put_object(&self, request: &mut S3Request<PutObjectInput>) -> S3Result<()> {
         if request.extensions.get() == Some(&Fault::IgnoresConditions) {
             request.input.if_none_match = None;
         }
+        Ok(())
+    }
+
+    /// Without a delimiter, s3s-fs walks the whole bucket for any prefix. No key contains this delimiter, so the same
+    /// objects are listed.
+    async fn list_objects_v2(&self, request: &mut S3Request<ListObjectsV2Input>) -> S3Result<()> {
+        request.input.delimiter.get_or_insert_with(|| "|".to_owned());
         Ok(())
     }
 }
@@ -87,7 +94,7 @@ impl S3 {
         std::fs::create_dir_all(root.join(BUCKET)).unwrap();
         let mut service = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root).unwrap());
         service.set_auth(SimpleAuth::from_single(KEY_ID, SECRET));
-        service.set_access(ConditionFilter);
+        service.set_access(RequestFilter);
         Self::serve(Bucket { service: service.build(), creating: Arc::default() })
     }
 
@@ -172,7 +179,12 @@ async fn answer(
         _ => false,
     };
     match execution.await {
-        Ok(Ok(response)) if !is_lost(&response) => Ok(response),
+        Ok(Ok(response)) if !is_lost(&response) => {
+            // s3s-fs streams files in chunks of 4 KiB, which are slow to send and receive one by one.
+            let (head, body) = response.into_parts();
+            let Ok(body) = body.collect().await else { return error(500, "InternalError") };
+            Ok(Response::from_parts(head, body.to_bytes().into()))
+        }
         _ => error(500, "SlowDown"),
     }
 }

@@ -8,7 +8,7 @@ use crate::archives::*;
 use crate::company::{noise, put_bytes};
 use crate::dumps::{contents, done, expect_contents, expect_refusal, fill, members, succeeded};
 use crate::requests::{set, update, update_with};
-use crate::support::{Server, http_get, serve, text, wait_until};
+use crate::support::{Server, http_get, serve, sized, text, wait_until};
 use crate::{grpc_client, v1};
 
 const STANDBY: &str = "this server is a standby, and takes no writes until `ombak promote`";
@@ -46,7 +46,8 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     assert!(standby.printed(&["status"]).contains("with a lag of ") && site.histories().len() == 1);
     expect_refusal(primary.ombak(&["promote"]), "this server is not a standby");
 
-    for round in 0..4 {
+    let rounds = sized(2, 4);
+    for round in 0..rounds {
         make(&primary, 50 * round..50 * round + 25);
         standby.kill();
         make(&primary, 50 * round + 25..50 * (round + 1));
@@ -55,7 +56,9 @@ fn a_standby_follows_over_restarts_and_takes_over_without_a_loss() {
     let (history, held) = (history_of(&primary), members(&primary, "small").1);
     let mut connection = primary.connect();
     let writer = std::thread::spawn(move || {
-        (200..).find(|number| matches!(connection.ask(&write(*number)), ombak::message::Reply::Error(_))).unwrap()
+        (50 * rounds..)
+            .find(|number| matches!(connection.ask(&write(*number)), ombak::message::Reply::Error(_)))
+            .unwrap()
     });
     let mut waiting = standby.connect();
     // The last writes arrive late.
@@ -197,10 +200,11 @@ fn a_standby_that_applies_its_segments_again_ends_with_the_same_data() {
     let primary = site.primary("primary", &[("OMBAK_ARCHIVE_INTERVAL_MS", "1h")]);
     wait_until_shipped(&primary);
     ["standby", "twin"].into_iter().for_each(|name| stop(site.standby(name, &[])));
-    make(&primary, 0..3000);
+    let count = sized(1000, 3000);
+    make(&primary, 0..count);
     stop(primary);
     // The twin shows how long this machine takes to apply the one segment. The standby is killed within that time.
-    let (expected, began) = (State::after(3000), Instant::now());
+    let (expected, began) = (State::after(count), Instant::now());
     let twin = site.standby("twin", &[]);
     wait_until("the twin has applied the segment", || State::of(&twin) == expected);
     let duration = began.elapsed();

@@ -33,6 +33,11 @@ pub fn noise(seed: u64, size_bytes: usize) -> Vec<u8> {
     bytes
 }
 
+/// Text that cannot be compressed to less than three quarters of its size, which must be a multiple of four.
+pub fn noise_text(seed: u64, size_bytes: usize) -> String {
+    base64::Engine::encode(&base64::prelude::BASE64_STANDARD, noise(seed, size_bytes / 4 * 3))
+}
+
 #[track_caller]
 fn put_content(server: &Server, (bucket_type, bucket, key): (&str, &str, &str), content: RpbContent) {
     let [r#type, bucket, key] = [bucket_type, bucket, key].map(|name| Some(name.to_owned().into()));
