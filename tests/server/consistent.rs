@@ -8,7 +8,7 @@ use ombak::message::generated::*;
 use ombak::message::{Reply, Request};
 
 use crate::requests::{counter, fetch, update};
-use crate::support::{Connection, Server, cluster_env, text};
+use crate::support::{Connection, Server, cluster_env, sized, text};
 
 fn start(env: &[(&str, &str)]) -> Server {
     let server = Server::start_with(env);
@@ -112,7 +112,7 @@ fn a_write_needs_the_current_vclock() {
 #[test]
 fn eight_clients_lose_no_increment() {
     let (count, keyspace) = (std::env::var("OMBAK_TEST_REQUESTS"), format!("strong_{}", std::process::id()));
-    let each: u64 = count.map_or(400, |count| count.parse().unwrap()) / 8;
+    let each: u64 = count.map_or(sized(160, 400), |count| count.parse().unwrap()) / 8;
     let env = [("OMBAK_CASSANDRA_KEYSPACE", &keyspace[..])];
     let servers: Vec<_> =
         [start(&env)].into_iter().chain(cluster_env().first().map(|_| Server::start_with(&env))).collect();

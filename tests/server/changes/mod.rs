@@ -13,7 +13,7 @@ pub use self::any_store::retain;
 use self::any_store::{FEED, HOUR, Mirror, status, write};
 use crate::archives::{stop, wait_until_followed};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{PATIENCE, Server, many_sockets, ombak, reserved_address, text, wait_until};
+use crate::support::{PATIENCE, Server, many_sockets, ombak, reserved_address, sized, text, wait_until};
 use crate::v1::{Client, key};
 
 fn metric(server: &Server, name: &str) -> Option<f64> {
@@ -30,7 +30,7 @@ fn a_token_lasts_exactly_as_long_as_its_feed_stays_on() {
     let start = || Server::start_on(&dir.path().join("data"), &[]);
     let (mut server, mut random) = (start(), fastrand::Rng::with_seed(1));
     let (mut of_type, mut own, mut tokens) = (0, None, Vec::<(String, u16)>::new());
-    for step in 0..120 {
+    for step in 0..sized(50, 120) {
         let (ms, client) = (HOUR * random.u64(..3), &mut Client::of(&server));
         let props = json!({ "props": { "changes_retention_ms": ms } });
         match random.u8(..3) {

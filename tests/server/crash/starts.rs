@@ -11,7 +11,7 @@ use ombak::message::Reply;
 
 use crate::crash::mixed::seeded;
 use crate::requests::*;
-use crate::support::{Connection, Env, Server, serve, setting, text};
+use crate::support::{Connection, Env, Server, serve, setting, sized, text};
 
 /// The assumed duration of a start, before one was measured.
 const FIRST_GUESS: Duration = Duration::from_millis(200);
@@ -79,7 +79,7 @@ fn takes_a_write(data: &Path, starts: &mut Starts, check: impl Fn(&mut Connectio
 
 #[test]
 fn a_directory_whose_first_start_was_killed_is_started_on() {
-    let rounds = setting("OMBAK_CRASH_FIRST_START_ROUNDS", 5);
+    let rounds = setting("OMBAK_CRASH_FIRST_START_ROUNDS", sized(3, 5));
     let (mut random, mut starts) = (seeded(), Starts::default());
     let dir = tempfile::tempdir().unwrap();
     drop(starts.start(&dir.path().join("unkilled"), &[]));
@@ -132,7 +132,7 @@ fn check_fixture(connection: &mut Connection) {
 
 /// Kills servers that start on a directory of an earlier format.
 fn is_taken_over(archive: &str) {
-    let rounds = setting("OMBAK_CRASH_TAKE_OVER_ROUNDS", 5);
+    let rounds = setting("OMBAK_CRASH_TAKE_OVER_ROUNDS", sized(2, 5));
     let (mut random, mut starts) = (seeded(), Starts::default());
     let dir = tempfile::tempdir().unwrap();
     let unkilled = dir.path().join("unkilled");

@@ -84,7 +84,7 @@ fn commands_that_do_less_than_they_seem_are_named_by_the_start_and_the_check() {
         (format!("{user}\nenable"), "", Some("No user would be able to log in. The server needs a certificate")),
     ] {
         folder.write("commands", &commands);
-        let config = format!("{tls}security_file = 'commands'");
+        let config = format!("{tls}security_file = 'commands'\npassword_hash = 'argon2id'");
         let mut server = folder.serve(&config);
         for warnings in [server.warnings(), folder.warnings(&config)] {
             assert_eq!(warnings.len(), expected.iter().len(), "{commands}: {warnings:?}");

@@ -204,8 +204,9 @@ async fn protocols_may_be_listed() {
 /// Makes a certificate for 127.0.0.1, and an authority for it. Returns false if there is no openssl.
 pub fn certificates(dir: &std::path::Path) -> bool {
     let script = "
-        openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -days 2 -subj /CN=ca &&
-        openssl req -newkey rsa:2048 -nodes -keyout key.pem -out request.pem -subj /CN=localhost &&
+        key='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
+        openssl req -x509 $key -keyout ca.key -out ca.pem -days 2 -subj /CN=ca &&
+        openssl req $key -keyout key.pem -out request.pem -subj /CN=localhost &&
         printf 'subjectAltName=DNS:localhost,IP:127.0.0.1' >names &&
         openssl x509 -req -in request.pem -CA ca.pem -CAkey ca.key -CAcreateserial -days 2 -extfile names -out cert.pem";
     let output = Command::new("sh").args(["-c", script]).current_dir(dir).output().unwrap();
@@ -252,6 +253,7 @@ async fn a_standby_behind_tls_and_a_login_is_fed() {
         ("OMBAK_TLS_KEY_FILE", key.as_str()),
         ("OMBAK_TLS_REQUIRED", "true"),
         ("OMBAK_HTTP_LISTEN", "off"),
+        ("OMBAK_PASSWORD_HASH", "argon2id"),
     ];
     let standby = Server::start_with(&env);
     std::fs::write(&password, "secret\n").unwrap();

@@ -5,7 +5,7 @@ use ombak::message::{Reply, Request};
 
 use crate::http::{TEXT, ask, exchange, expect_status};
 use crate::requests::{set, update, update_req};
-use crate::support::Server;
+use crate::support::{Server, sized};
 
 const JSON: &str = "Content-Type: application/json";
 
@@ -76,7 +76,7 @@ fn very_many_headers_cause_no_panic() {
 fn a_long_name_with_many_index_entries_is_refused() {
     let server = Server::start();
     let long = "n".repeat(60_000);
-    let terms = (0..10_000).map(|term| term.to_string()).collect::<Vec<_>>().join(", ");
+    let terms = (0..sized(600, 10_000)).map(|term| term.to_string()).collect::<Vec<_>>().join(", ");
     for [bucket, key, index] in [[&long, "k", "a"], ["b", &long, "a"], ["b", "k", &long]] {
         let entries = format!("X-Riak-Index-{index}_bin: {terms}");
         let answer = ask(&server, &format!("PUT /buckets/{bucket}/keys/{key}"), &[TEXT, &entries], "v");

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::dumps::{backup, embedded, restored};
 use crate::requests::{counter, idempotency_key, update};
-use crate::support::{PATIENCE, Server, cluster_env, error_frame, wait_until};
+use crate::support::{PATIENCE, Server, cluster_env, error_frame, sized, wait_until};
 use crate::v1::{Client, key};
 
 pub fn status(server: &Server, method: &str, path: &str, idempotency_key: &str, body: &str) -> u16 {
@@ -259,7 +259,7 @@ fn relay(client: TcpStream, servers: &Mutex<Vec<Option<SocketAddr>>>) {
 /// Over Cassandra there are two servers. `OMBAK_TEST_REQUESTS` is the number of increments.
 #[test]
 fn sixteen_clients_that_retry_count_exactly_through_lost_answers_and_kills() {
-    let (servers_count, usual) = if cluster_env().is_empty() { (1, 3000) } else { (2, 400) };
+    let (servers_count, usual) = if cluster_env().is_empty() { (1, sized(1000, 3000)) } else { (2, 400) };
     let total: u64 = std::env::var("OMBAK_TEST_REQUESTS").map_or(usual, |count| count.parse().unwrap());
     let (dir, keyspace) = (tempfile::tempdir().unwrap(), format!("once_{}", std::process::id()));
     let start =

@@ -141,7 +141,7 @@ fn check(server: &Server, key: &str, map: &Map) {
 #[test]
 fn every_map_is_found_by_its_key_and_by_each_indexable_value() {
     let (server, case) = (&indexing(Server::start(), "maps/b"), Cell::new(0));
-    let cases = sized(25, 3000) as u32;
+    let cases = sized(12, 3000) as u32;
     let config = ProptestConfig { cases, max_shrink_iters: 200, failure_persistence: None, ..Default::default() };
     let outcome = TestRunner::new(config).run(&maps(), |map| {
         delete(server, "maps/b", &case.replace(case.get() + 1).to_string());

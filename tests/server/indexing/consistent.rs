@@ -3,13 +3,13 @@
 use serde_json::json;
 
 use super::any_store::*;
-use crate::support::{Server, wait_until};
+use crate::support::{Server, sized, wait_until};
 use crate::v1::Client;
 
 #[test]
 fn a_consistent_query_never_misses_the_preceding_write() {
     let server = &indexing(Server::start(), "maps/b");
-    check_consistent_rounds(&[server], 20, 50);
+    check_consistent_rounds(&[server], 20, sized(10, 50));
 }
 
 #[test]

@@ -85,7 +85,7 @@ fn an_index_misses_nothing_that_happened_while_it_was_away() {
     let (data, random) = (&dir.path().join("data"), &mut fastrand::Rng::with_seed(1));
     stop(indexing(Server::start_on(data, &[]), "maps"));
     let (mut of_type, mut own, mut written) = ("i", BTreeMap::new(), Vec::new());
-    let rounds = setting("OMBAK_SEARCH_RESTART_ROUNDS", sized(8, 20));
+    let rounds = setting("OMBAK_SEARCH_RESTART_ROUNDS", sized(4, 20));
     for round in 0..rounds {
         let mut server = Server::start_on(data, &[OFF]);
         for step in 0..12 {

@@ -58,6 +58,7 @@ fn secured(dir: &Path) -> Server {
         ("OMBAK_SECURITY_FILE", commands.to_str().unwrap().to_owned()),
         ("OMBAK_TLS_REQUIRED", "true".to_owned()),
         ("OMBAK_HTTP_LISTEN", "off".to_owned()),
+        ("OMBAK_PASSWORD_HASH", "argon2id".to_owned()),
     ];
     Server::start_on(&dir.join("data"), &env.each_ref().map(|(name, value)| (*name, value.as_str())))
 }

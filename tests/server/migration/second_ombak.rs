@@ -15,7 +15,7 @@ use super::any_store::source::read_frame;
 use super::any_store::{INCOMPLETE, Running, import, imported, spawn_import};
 use crate::export::any_store::{exported, imported as load};
 use crate::requests::delete;
-use crate::support::{PATIENCE, Server, frame, text};
+use crate::support::{PATIENCE, Server, frame, sized, text};
 
 const TYPES: &str = "--type default --type mult --type counters --type sets --type gsets --type maps";
 const GET_REPLY: u8 = 10;
@@ -89,7 +89,8 @@ fn gate(source: SocketAddr, left: Arc<AtomicI64>, reached: mpsc::Sender<()>) -> 
 
 #[test]
 fn an_import_that_is_killed_ten_times_ends_equal() {
-    let objects: usize = std::env::var("OMBAK_TEST_OBJECTS").map_or(3000, |objects| objects.parse().unwrap());
+    let objects: usize =
+        std::env::var("OMBAK_TEST_OBJECTS").map_or(sized(960, 3000), |objects| objects.parse().unwrap());
     let source = source_with((0..objects).map(|number| line(KINDS[number % 8], &format!("k{number}"), number / 8)));
     let dir = tempfile::tempdir().unwrap();
     let mut target = Server::start_on(&dir.path().join("data"), &[]);

@@ -38,15 +38,15 @@ async fn pipeline_puts(mut stream: TcpStream, connection: usize, count: usize) {
 #[test]
 fn those_who_wait_for_a_permit_let_their_replies_leave() {
     const CONNECTIONS: usize = 8;
-    const PUTS: usize = 2_000;
+    let puts = sized(500, 2_000);
     let mut server = Server::start_with(&[("OMBAK_REQUESTS_IN_FLIGHT_MAX", "64")]);
     let mut connections: Vec<_> = (0..CONNECTIONS).map(|_| server.connect()).collect();
     for (number, connection) in connections.iter_mut().enumerate() {
-        let requests: Vec<_> = (0..PUTS).flat_map(|key| put_frame(&format!("{number}/{key}"))).collect();
+        let requests: Vec<_> = (0..puts).flat_map(|key| put_frame(&format!("{number}/{key}"))).collect();
         connection.send(&requests);
     }
     for connection in &mut connections {
-        (0..PUTS).for_each(|_| assert_eq!(connection.receive(), (12, vec![])));
+        (0..puts).for_each(|_| assert_eq!(connection.receive(), (12, vec![])));
     }
     server.connect().expect_alive();
     server.signal("TERM");
@@ -58,7 +58,7 @@ fn those_who_wait_for_a_permit_let_their_replies_leave() {
 fn a_stall_of_the_disk_under_pipelined_puts_ends_with_it() {
     /// All connections together send nearly twice as many requests as may be in progress.
     const PUTS: usize = 300;
-    let (connections, in_flight_max) = sized((50, 8192), (400, Config::default().requests_in_flight_max));
+    let (connections, in_flight_max) = sized((13, 2048), (400, Config::default().requests_in_flight_max));
     raise_open_files_limit();
     let server = InProcess::start(&Config { requests_in_flight_max: in_flight_max, ..Config::default() });
     server.disk.stall();

@@ -5,7 +5,7 @@ use super::deployment::{Deployment, ShiftedClock, expect_replaced};
 use super::released::{RELEASES_SINCE_0_3_0, RELEASES_SINCE_0_4_0, fixture, unzipped};
 use crate::archives::{history_of, stop, wait_until_shipped};
 use crate::dumps::{embedded, succeeded};
-use crate::support::{text, wait_until};
+use crate::support::{sized, text, wait_until};
 use crate::v1::Client;
 
 fn deployments(snapshot: &str, clock: Option<&ShiftedClock>) -> impl Iterator<Item = Deployment> {
@@ -38,7 +38,7 @@ fn check_histories(deployment: &Deployment, clock: &ShiftedClock, histories: [St
 #[test]
 fn a_released_primary_and_its_standby_keep_tokens_indexes_and_idempotency_keys_through_a_promotion() {
     let Some(clock) = ShiftedClock::new() else { return };
-    for deployment in deployments("following", Some(&clock)) {
+    for deployment in deployments("following", Some(&clock)).skip(sized(RELEASES_SINCE_0_3_0.len() - 1, 0)) {
         let promoted = deployment.fail_over(&deployment.archiving());
         wait_until_shipped(&promoted);
         // The first history now has segments from both the release and this program.

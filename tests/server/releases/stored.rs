@@ -39,7 +39,8 @@ fn a_copy_of_a_released_data_directory_is_whole_after_a_compaction_and_a_crash()
 
 #[test]
 fn a_released_dump_is_restored() {
-    for release in RELEASES {
+    // Other tests restore smaller dumps of the later releases.
+    for release in RELEASES.into_iter().take(sized(1, RELEASES.len())) {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         succeeded(embedded(&data).args(["restore", "--from"]).arg(fixture(release, "backup.dump")).output().unwrap());
@@ -49,7 +50,7 @@ fn a_released_dump_is_restored() {
 
 #[test]
 fn a_released_export_is_imported() {
-    for release in RELEASES {
+    for release in RELEASES.into_iter().take(sized(1, RELEASES.len())) {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("export.jsonl"), unzipped(release, "export.jsonl.gz")).unwrap();
         Target::of(&start(&dir.path().join("data"), &[])).play(release, "export.steps.gz");

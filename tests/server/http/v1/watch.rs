@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use serde_json::{Value as Json, json};
 
+use crate::company::noise_text;
 use crate::http::{TEXT, ask, expect_status};
 use crate::support::{Server, ombak, reserved_address};
 use crate::v1::{Client, Watcher, key};
@@ -74,7 +75,7 @@ fn a_write_that_does_not_reach_the_disk_is_not_told() {
     let server = Server::start_on_small_disk(&dir.path().join("data"), 9 * 1024 * 1024);
     let mut watcher = Watcher::of(&server, &key("default", "k"));
     watcher.state();
-    let noise: String = std::iter::repeat_with(fastrand::alphanumeric).take(12 * 1024 * 1024).collect();
+    let noise = noise_text(0, 12 * 1024 * 1024);
     expect_status(503, &ask(&server, "PUT /buckets/b/keys/k", &[TEXT], &noise));
     let (name, problem) = watcher.event().unwrap();
     assert_eq!((&name[..], &problem["status"], watcher.event()), ("error", &json!(503), None));
