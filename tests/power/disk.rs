@@ -472,7 +472,7 @@ fn write(path: &Path, content: &[u8]) {
     let file = File::create(path).unwrap();
     file.set_len(content.len() as u64).unwrap();
     for (piece, offset) in content.chunks(64 * 1024).zip((0..).step_by(64 * 1024)) {
-        if piece.iter().any(|&byte| byte != 0) {
+        if piece != vec![0; piece.len()] {
             file.write_all_at(piece, offset).unwrap();
         }
     }

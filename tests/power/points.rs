@@ -200,7 +200,7 @@ fn describe(journal: &Journal) -> String {
 #[test]
 fn a_power_failure_at_any_time_takes_nothing_that_was_acknowledged() {
     let seed = setting("OMBAK_POWER_SEED", 15);
-    let points = setting("OMBAK_POWER_POINTS", sized(48, 200));
+    let points = setting("OMBAK_POWER_POINTS", sized(20, 200));
     let dir = tempfile::tempdir().unwrap();
     let library = build_library(dir.path());
     let run = match std::env::var_os("OMBAK_POWER_RUN") {

@@ -60,7 +60,7 @@ async fn an_update_of_a_set_costs_the_same_at_any_size() {
     let context = world.fetch(&server).await.unwrap();
     let small = costs(&world, &server, &context).await;
     assert_eq!((small[0].requests, small[0].rows_read), (1, 0), "{small:?}");
-    add(&world, &server, 1_000, crate::sized(100_000, 1_000_000)).await;
+    add(&world, &server, 1_000, crate::sized(20_000, 1_000_000)).await;
     let large = costs(&world, &server, &context).await;
     for (small, large) in small.iter().zip(&large) {
         let counts = |traffic: &Traffic| [traffic.requests, traffic.rows_read, traffic.changes];

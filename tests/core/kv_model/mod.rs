@@ -316,7 +316,7 @@ fn seeds(first: u64, count: u64) -> Vec<u64> {
 
 #[tokio::test(start_paused = true)]
 async fn histories_in_memory() {
-    for seed in seeds(0, crate::sized(25, 200)) {
+    for seed in seeds(0, crate::sized(10, 200)) {
         run(seed, 600, Reaping::WhenTold, &mut Memory::start(Reaping::WhenTold).await).await;
     }
 }
@@ -333,6 +333,6 @@ async fn histories_on_disk() {
 async fn histories_through_the_wire() {
     for seed in seeds(2000, 2) {
         let reaping = if seed.is_multiple_of(2) { Reaping::Never } else { Reaping::AtOnce };
-        run(seed, 800, reaping, &mut Wire::start(reaping).await).await;
+        run(seed, crate::sized(400, 800), reaping, &mut Wire::start(reaping).await).await;
     }
 }

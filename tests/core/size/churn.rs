@@ -17,7 +17,11 @@ const MEMBERS: u64 = 1_000;
 #[test]
 fn members_that_come_and_go_leave_neither_rows_nor_files() {
     let dir = tempfile::tempdir().unwrap();
+    // The number of writes, the memory for unflushed rows and the limits on files shrink together.
+    let divisor = crate::sized(4, 1);
+    let unflushed_bytes = 64 * 1024 * 1024 / divisor;
     let bench = Workbench::open(EmbeddedOptions {
+        unflushed_size_bytes_max: unflushed_bytes as usize,
         durability: Durability::NoneForBenches,
         rows: RowLimits::default(),
         ..options(dir.path())
@@ -25,7 +29,7 @@ fn members_that_come_and_go_leave_neither_rows_nor_files() {
     let name = object("sets", "k");
     bench.grow_set(&name, MEMBERS);
     let rows = bench.store.row_count().unwrap();
-    for pair in 0..PAIRS {
+    for pair in 0..PAIRS / divisor {
         let member = number(pair % MEMBERS);
         bench.update(&name, remove([member.clone()].into_iter()));
         bench.update(&name, add([member].into_iter()));
@@ -37,8 +41,8 @@ fn members_that_come_and_go_leave_neither_rows_nor_files() {
     // By now the store has flushed its rows, and has kept only the live ones. The files of the log do not count.
     let (tables, logs) = (disk(dir.path(), false), disk(dir.path(), true));
     assert!(tables > 0, "no table was written");
-    assert!(tables < 2 * 1024 * 1024, "{tables} bytes in tables");
-    assert!(logs <= 2 * 64 * 1024 * 1024, "{logs} bytes in the log");
+    assert!(tables < 2 * 1024 * 1024 / divisor, "{tables} bytes in tables");
+    assert!(logs <= 2 * unflushed_bytes, "{logs} bytes in the log");
 }
 
 /// How many bytes the files below a directory take. Counts either the files of the log or all others.

@@ -11,12 +11,14 @@ use ombak::store::embedded::RowCounts;
 use crate::workbench::*;
 
 /// The smallest size is above the limit for one row. `benches/data_types.rs` goes up to a million.
-const SIZES: [u64; 3] = [1_000, 10_000, 100_000];
+fn sizes() -> [u64; 3] {
+    crate::sized([1_000, 3_000, 10_000], [1_000, 10_000, 100_000])
+}
 
 /// The cost of an operation. It must be the same at each size.
 #[track_caller]
 fn same_at_every_size<T: PartialEq + Debug>(mut at: impl FnMut(u64) -> T) -> T {
-    let [first, rest @ ..] = SIZES.map(|size| (size, at(size)));
+    let [first, rest @ ..] = sizes().map(|size| (size, at(size)));
     for (size, found) in rest {
         assert_eq!(found, first.1, "{size} against {}", first.0);
     }
@@ -32,7 +34,7 @@ fn one_member_of_a_set_costs_the_same_at_every_size() {
     let dir = tempfile::tempdir().unwrap();
     let bench = Workbench::open(options(dir.path()));
     let name = |size: u64| object("sets", format!("{size:010}"));
-    SIZES.iter().for_each(|&size| bench.grow_set(&name(size), size));
+    sizes().iter().for_each(|&size| bench.grow_set(&name(size), size));
 
     let added =
         same_at_every_size(|size| bench.cost(|run| bench.update(&name(size), add([number(size + run)].into_iter()))));
@@ -69,7 +71,7 @@ fn one_counter_of_a_map_costs_the_same_at_every_size() {
     let dir = tempfile::tempdir().unwrap();
     let bench = Workbench::open(options(dir.path()));
     let name = |size: u64| object("maps", format!("{size:010}"));
-    SIZES.iter().for_each(|&size| bench.grow_map(&name(size), size));
+    sizes().iter().for_each(|&size| bench.grow_map(&name(size), size));
 
     let middle = |size: u64| number(size / 2);
     let incremented =

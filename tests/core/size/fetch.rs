@@ -13,8 +13,6 @@ use crate::requests::*;
 use crate::support::{Connection, Server};
 use crate::workbench::{self, Workbench, number, object};
 
-const MEMBERS: u64 = 200_000;
-
 fn grow(connection: &mut Connection, members: u64) {
     for first in (0..members).step_by(10_000) {
         let members: Vec<_> = (first..members.min(first + 10_000)).map(|number| format!("{number:08}")).collect();
@@ -34,16 +32,18 @@ fn fetched(connection: &mut Connection, request: &Request) -> DtFetchResp {
 fn a_large_set_is_fetched_whole_and_in_order() {
     let server = Server::start();
     let mut connection = server.connect();
-    grow(&mut connection, MEMBERS);
+    let count = crate::sized(50_000, 200_000);
+    grow(&mut connection, count);
     let reply = fetched(&mut connection, &fetch("sets", "k"));
     let members = reply.value.unwrap().set_value;
-    assert_eq!(members.len() as u64, MEMBERS);
+    assert_eq!(members.len() as u64, count);
     assert!(members.iter().zip(0..).all(|(member, number)| *member == format!("{number:08}")));
     // The context came with the set.
-    let removed = update_with("sets", "k", set(&[], &["00000000", "00199999"]), &reply.context.unwrap());
+    let removed =
+        update_with("sets", "k", set(&[], &["00000000", &format!("{:08}", count - 1)]), &reply.context.unwrap());
     assert!(matches!(connection.ask(&removed), Reply::DtUpdate(_)));
     let members = fetched(&mut connection, &fetch("sets", "k")).value.unwrap().set_value;
-    assert_eq!((members.len() as u64, &members[0][..]), (MEMBERS - 2, &b"00000001"[..]));
+    assert_eq!((members.len() as u64, &members[0][..]), (count - 2, &b"00000001"[..]));
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl Disk for CountingDisk {
 
     fn write_at(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         // New files are filled with zeros.
-        if bytes.iter().any(|&byte| byte != 0) {
+        if bytes != vec![0; bytes.len()] {
             self.0.fetch_add(bytes.len() as u64, Ordering::SeqCst);
         }
         SystemDisk.write_at(file, bytes, offset)
@@ -219,7 +219,7 @@ fn members_are_added_and_removed_under_long_names() {
 #[test]
 fn long_members_are_added_and_removed() {
     let mut bench = bench();
-    for (key, count, fill) in [("few", 10, 500_000), ("many", 2_000, 9_000)] {
+    for (key, count, fill) in [("few", 10, 500_000), ("many", crate::sized(500, 2_000), 9_000)] {
         let members: Vec<_> = (0..count).map(|number| format!("{number:06}{}", "m".repeat(fill))).collect();
         bench.check(&requests::update("sets", key, add(&members)), members.len() + 1);
         let context = bench.context("sets", key, 0);

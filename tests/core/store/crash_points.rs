@@ -16,10 +16,6 @@ use ombak::store::embedded::{EmbeddedOptions, RowLimits};
 
 use super::support::*;
 
-/// The bytes from one cut to the next. Most batches are longer, so that some cuts fall into a batch and some between
-/// two.
-const STRIDE_BYTES: u64 = 101;
-
 /// The history of one object. It turns from packed to spread. It loses a field, which is swept in many steps, and grows
 /// during that. Then it is removed, and begins anew.
 #[derive(Default)]
@@ -106,7 +102,8 @@ async fn a_crash_at_any_write_leaves_every_object_whole() {
     assert!(store.counts().deleted > 60, "nothing was swept");
 
     let last = end_of(&log);
-    let mut cuts: Vec<u64> = (ends[0]..=last).step_by(STRIDE_BYTES as usize).collect();
+    // At full size, most batches are longer than the distance between two cuts.
+    let mut cuts: Vec<u64> = (ends[0]..=last).step_by(crate::sized(401, 101)).collect();
     cuts.extend(ends.iter().flat_map(|&end| [end, end + 1]));
     cuts.push(last);
     let nothing = LiveCells::default();

@@ -210,7 +210,7 @@ async fn reads_beside_a_write_see_all_of_it_or_nothing() {
         let (store, name, path) = (store.clone(), name.clone(), path.clone());
         async move {
             let mut seen = dot;
-            for _ in 0..400 {
+            for _ in 0..crate::sized(120, 400) {
                 let cells = read(store.as_ref(), &name, &[Selection::Subtree(path.clone())]).await;
                 assert_eq!(cells.all().len(), 301);
                 assert!(cells.all().iter().all(|cell| cell.dot == cells.all()[0].dot));

@@ -448,7 +448,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(config(crate::sized(4, 12)))]
+    #![proptest_config(config(crate::sized(2, 12)))]
 
     // A sweep row by row is not finished before the next write.
     #[test]

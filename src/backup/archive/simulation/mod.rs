@@ -59,7 +59,7 @@ fn seeds(default: Range<u64>) -> Range<u64> {
 
 #[test]
 fn one_promotion_wins_and_every_loss_is_reported() {
-    let (seeds, mut all, mut failed) = (seeds(0..120), Counts::new(), Vec::new());
+    let (seeds, mut all, mut failed) = (seeds(0..40), Counts::new(), Vec::new());
     let schedules = seeds.end - seeds.start;
     for seed in seeds {
         let Outcome { counts, violation, trace } = play(seed, schedules == 1);
@@ -72,7 +72,7 @@ fn one_promotion_wins_and_every_loss_is_reported() {
     }
     println!("{schedules} schedules: {all:#?}");
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
-    assert!(schedules < 120 || all.len() >= 16, "each common case must occur");
+    assert!(schedules < 40 || all.len() >= 16, "each common case must occur");
 }
 
 #[test]

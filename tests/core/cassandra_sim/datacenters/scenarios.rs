@@ -121,7 +121,8 @@ async fn a_datacenter_that_has_missed_the_journal_compares_all_objects_and_inval
     add(&east, Maps, "e", 1).await;
     add(&west, Maps, "w", 2).await;
     tokio::join!(stop(east), stop(west));
-    sleep(MINUTE * 60 * 24 * 8).await;
+    // A sleep would run every tick of the timers that the stopped servers have left behind.
+    tokio::time::advance(MINUTE * 60 * 24 * 8).await;
     assert_eq!(journal_entries(&network, EAST), 5, "three writes and two removed index entries");
     let (east, west) = tokio::join!(start(&network, EAST), start(&network, WEST));
     sleep(NOTICED_AFTER).await;
