@@ -17,7 +17,7 @@ const LONG_NAMES_WEIGHT: usize = 8;
 
 /// The bytes of a name in a store, which escapes zeros.
 fn stored_bytes(name: &[u8]) -> usize {
-    name.iter().map(|&byte| 1 + usize::from(byte == 0)).sum()
+    name.len() + memchr::memchr_iter(0, name).count()
 }
 
 /// The amount of metadata of one or more values.

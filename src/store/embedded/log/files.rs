@@ -115,7 +115,7 @@ impl LogFiles {
         let header = FileHeader { log: *name, block_bytes: self.block_bytes, version: FrameVersion::Current };
         let mut piece = header.encode();
         piece.put_u64(*size_bytes);
-        piece.resize(PIECE_BYTES, 0);
+        piece.append(&mut vec![0; PIECE_BYTES - piece.len()]);
         let mut aligned = Aligned::default();
         let mut offset = 0;
         while offset < *size_bytes {

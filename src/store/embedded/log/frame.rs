@@ -25,6 +25,7 @@
 use bytes::{Buf, BufMut};
 use crc32fast::Hasher;
 
+use super::block::BLOCK_BYTES_MAX;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
 
@@ -181,7 +182,10 @@ impl FrameBuilder {
         let size = (end - HEADER_BYTES) as u32;
         let mut entries = hasher(log);
         entries.update(&self.bytes[HEADER_BYTES..end]);
-        self.bytes.resize(end.next_multiple_of(block_bytes), 0);
+        // `resize` would write one byte at a time in an unoptimized build.
+        static PADDING: [u8; BLOCK_BYTES_MAX] = [0; _];
+        self.bytes.truncate(end);
+        self.bytes.extend_from_slice(&PADDING[..end.next_multiple_of(block_bytes) - end]);
         let mut header = &mut self.bytes[..HEADER_BYTES];
         header.put_u32(MAGIC);
         header.put_u32(0);

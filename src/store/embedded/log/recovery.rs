@@ -13,7 +13,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{io, mem, vec};
+use std::{io, vec};
 
 use bytes::{Buf, Bytes};
 use thiserror::Error;
@@ -444,8 +444,7 @@ impl Window {
         let wanted = wanted.min(piece_bytes(self.size_bytes.saturating_sub(offset)));
         let is_there = offset >= self.start && offset + wanted as u64 <= self.start + self.buffer.len() as u64;
         if !is_there {
-            let mut buffer = mem::take(&mut self.buffer);
-            buffer.resize(piece_bytes(self.size_bytes.saturating_sub(offset)), 0);
+            let mut buffer = vec![0; piece_bytes(self.size_bytes.saturating_sub(offset))];
             self.file.read_exact_at(&mut buffer, offset)?;
             (self.buffer, self.start) = (buffer, offset);
         }
