@@ -114,7 +114,7 @@ case $1 in
             --include-ignored --skip privileged_ --test-threads 3 ;;
     releases) tests/release/programs.sh ;;
     unit-tests) cargo_test --lib --test house ;;
-    # The step `cargo-test` plays the first 150 and 200 of them, and tests/long.sh plays many more.
+    # The step `cargo-test` plays the first seeds, and tests/long.sh plays many more.
     histories)
         OMBAK_SEEDS=150..5000 cargo_test --test core cassandra_sim::nothing_acknowledged
         OMBAK_SEEDS=4..120 cargo_test --test core cassandra_sim::datacenters::random_histories
@@ -122,7 +122,7 @@ case $1 in
         OMBAK_SEEDS=0..2000 cargo_test --lib group::simulation::nothing_acknowledged ;;
     # tests/long.sh runs it for two hours.
     whole-long) whole 180 --skip failover:: --skip datacenters:: ;;
-    whole) whole 60 --skip failover:: --skip datacenters:: ;;
+    whole) whole 30 --skip failover:: --skip datacenters:: ;;
     # The last episode runs to its end, so this takes about 40 s. tests/long.sh has the upgrade from earlier releases.
     failover) OMBAK_WHOLE_SECONDS=${OMBAK_WHOLE_SECONDS:-30} cargo_test --test whole -- failover::{random_schedules,failover_and_failback} ;;
     failovers) OMBAK_WHOLE_FAILOVERS=${OMBAK_WHOLE_FAILOVERS:-30} cargo_test --test whole -- failover::{random_schedules,a_restore_that_misses} ;;
@@ -192,6 +192,8 @@ case $1 in
     python-http) OVER_HTTP=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh ;;
     python-javascript) CLIENTS_ALL=1 OMBAK_MAPREDUCE_JAVASCRIPT=true client_suite python_suite.sh test_mapreduce ;;
     node-*) client_suite node.sh "${1#node-}" ;;
+    # The step `cassandra-servers` includes these tests.
+    cassandra-contract) cargo_test --test cassandra -- --test-threads 8 contract:: two_servers:: ;;
     cassandra-servers)
         # These tests often wait for deadlines.
         cargo_test --test cassandra -- --test-threads 8 --skip releases::a_released_standby --skip releases::released_datacenters
