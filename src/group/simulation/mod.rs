@@ -120,7 +120,7 @@ fn seeds(default: Range<u64>) -> Range<u64> {
 
 #[test]
 fn nothing_acknowledged_is_lost_and_the_group_becomes_whole() {
-    let (seeds, mut all) = (seeds(0..60), Counts::new());
+    let (seeds, mut all) = (seeds(0..200), Counts::new());
     for seed in seeds.clone() {
         for (what, count) in play(seed).unwrap_or_else(|fault| panic!("seed {seed}: {fault}")) {
             *all.entry(what).or_default() += count;
