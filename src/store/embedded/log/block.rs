@@ -7,12 +7,10 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Dev, major, minor};
 
-use super::frame::BLOCK_BYTES_MIN;
+use super::frame::{BLOCK_BYTES_MAX, BLOCK_BYTES_MIN};
 
 /// The size if the device reports none. Few disks have larger blocks.
 pub(crate) const BLOCK_BYTES_DEFAULT: usize = 4096;
-/// The greatest size that is used.
-pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 /// The size to use if the device reports `device_bytes`.
 pub(crate) fn size_bytes(device_bytes: Option<usize>) -> usize {

@@ -25,12 +25,13 @@
 use bytes::{Buf, BufMut};
 use crc32fast::Hasher;
 
-use super::block::BLOCK_BYTES_MAX;
 use crate::support::receipt::StoreError;
 use crate::support::receipt::watermark::LogPosition;
 
 /// The smallest block. Files of the first version use it.
 pub(crate) const BLOCK_BYTES_MIN: usize = 512;
+/// The largest block size that is used.
+pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 /// The size of a frame's header, in bytes. It is smaller in the first version.
 pub(crate) const HEADER_BYTES: usize = 4 + 4 + 4 + 8 + 8 + 4 + 4;
