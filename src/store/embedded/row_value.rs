@@ -152,7 +152,7 @@ pub(super) fn cell_bytes(cell: &Cell) -> usize {
 }
 
 /// Writes it into so many bytes.
-#[inline]
+#[inline(always)]
 pub(super) fn write_cell(mut out: &mut [u8], cell: &Cell) {
     out.put_u8(VERSION);
     put_time_and_payload(&mut out, cell);

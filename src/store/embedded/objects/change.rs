@@ -118,9 +118,14 @@ impl<'a> ObjectChange<'a> {
     /// # Errors
     /// When a necessary row cannot be read. The batch must not be used then.
     pub(crate) fn apply(mut self, delta: &Delta) -> Result<(), StoreError> {
-        if is_many(delta) {
-            self.batch.expect_many();
-        }
+        // A packed object writes no rows of its own, so its delta is examined only if the object becomes spread.
+        let mut unexamined = Some(delta);
+        let mut prepare_batch = |change: &mut Self| {
+            if unexamined.take_if(|_| change.header.packed.is_none()).is_some_and(is_many) {
+                change.batch.expect_many();
+            }
+        };
+        prepare_batch(&mut self);
         for floor in &delta.floors {
             self.raise(floor)?;
         }
@@ -134,6 +139,7 @@ impl<'a> ObjectChange<'a> {
                 self.put(cell, &mut keys)?;
             }
             self.spread_when_large()?;
+            prepare_batch(&mut self);
         }
         self.write_index()?;
         self.spread_when_large()?;
