@@ -11,6 +11,7 @@ use super::endpoints::READ;
 use super::parameters::with_pluses;
 use super::values::Values;
 use crate::api::http::problem::{Code, Problem};
+use crate::api::http::request::Head;
 use crate::api::http::response::{self, Response};
 use crate::api::json::value::bytes;
 use crate::api::riak::{LIST_BUCKETS_TIMEOUT_DEFAULT, LIST_KEYS_TIMEOUT_DEFAULT, Switch, continuation};
@@ -25,6 +26,8 @@ use crate::support::sorting::DynSort;
 /// A page ends with the objects or index entries that reach this size.
 pub(super) const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const POSTINGS_TOGETHER: usize = 128;
+/// The longest URL that hyper accepts.
+const URL_BYTES_MAX: usize = 65_534;
 
 pub(super) fn types(call: &Call<'_, '_>) -> Result<Response, Problem> {
     let (buckets, parameters) = (call.engine.buckets(), &call.parameters);
@@ -65,23 +68,19 @@ fn excluded_buckets(catalog: &Catalog, bucket_type: &[u8]) -> Option<Json> {
 pub(super) async fn buckets(call: Call<'_, '_>) -> Result<Response, Problem> {
     call.api.shared.service.check(Switch::StreamListBuckets)?;
     let (bucket_type, request) = (call.name.bucket.bucket_type.clone(), request(&call, LIST_BUCKETS_TIMEOUT_DEFAULT));
-    let mut buckets = call.engine.bucket_page(bucket_type, request, call.receipt).await?;
-    let following = buckets.split_off(buckets.len().min(call.parameters.limit));
+    let buckets = call.engine.bucket_page(bucket_type, request, call.receipt).await?;
     // Stores order long names of buckets in their own ways, so these cannot be shortened.
-    let next = following.first().and(buckets.last()).map(|last| bytes(last));
-    Ok(answer(&json!({ "buckets": list(&buckets), "next": next })))
+    let token = |count: usize| buckets.get(count).and(buckets[..count].last()).cloned();
+    let (count, next) = page_end(call.exchange.head, buckets.len().min(call.parameters.limit), token)?;
+    Ok(answer(&json!({ "buckets": list(&buckets[..count]), "next": next.as_deref().map(bytes) })))
 }
 
 pub(super) async fn keys(mut call: Call<'_, '_>) -> Result<Response, Problem> {
     call.api.shared.service.check(Switch::StreamListKeys)?;
     let request = request(&call, LIST_KEYS_TIMEOUT_DEFAULT);
     let keys = call.engine.key_page(call.name.bucket.clone(), request, call.receipt).await?;
-    page(
-        &mut call,
-        &keys,
-        |count| json!({ "keys": list(&keys[..count]), "next": next(&keys[..count], keys.get(count)) }),
-    )
-    .await
+    let token = |count: usize| next(&keys[..count], keys.get(count));
+    page(&mut call, &keys, token, |count, next| json!({ "keys": list(&keys[..count]), "next": next })).await
 }
 
 pub(super) async fn index(mut call: Call<'_, '_>) -> Result<Response, Problem> {
@@ -120,27 +119,39 @@ pub(super) async fn index(mut call: Call<'_, '_>) -> Result<Response, Problem> {
         }
     }
     let keys: Vec<_> = found.iter().map(|posting| posting.key.clone()).collect();
-    let names = |count: usize| {
+    let token = |count: usize| found.get(count).and(found[..count].last()).map(continuation::encode);
+    let names = |count: usize, next: Option<Json>| {
         let terms: Json = found[..count].iter().map(|posting| bytes(term_of(posting))).collect();
-        let next = found.get(count).and(found[..count].last()).map(|last| bytes(&continuation::encode(last)));
         json!({ "keys": list(&keys[..count]), "terms": terms, "next": next })
     };
-    page(&mut call, &keys, names).await
+    page(&mut call, &keys, token, names).await
 }
 
 fn term_of(posting: &Posting) -> &[u8] {
     posting.term.as_ref().map_or(&[], |term| term.as_bytes())
 }
 
-/// A page of the first keys, with their objects if the client asks for them. `names` makes its other members for so many keys.
-async fn page(call: &mut Call<'_, '_>, keys: &[Bytes], names: impl FnOnce(usize) -> Json) -> Result<Response, Problem> {
+/// A page of the first keys, with their objects if the client asks for them. `token` is passed to [`page_end`]. `names`
+/// builds the rest of the response from the number of keys and the token.
+async fn page(
+    call: &mut Call<'_, '_>,
+    keys: &[Bytes],
+    token: impl Fn(usize) -> Option<Bytes>,
+    names: impl FnOnce(usize, Option<Json>) -> Json,
+) -> Result<Response, Problem> {
     let keys = &keys[..keys.len().min(call.parameters.limit)];
     if !call.parameters.values {
-        return Ok(answer(&names(keys.len())));
+        let (count, next) = page_end(call.exchange.head, keys.len(), token)?;
+        return Ok(answer(&names(count, next.as_deref().map(bytes))));
     }
     require(&call.access, READ, call.name)?;
-    let Values { mut json, count, .. } = Values::read(call, keys, PAGE_BYTES_MAX).await?;
-    json.extend(format!(",{}\n", &names(count).to_string()[1..]).bytes());
+    let Values { mut json, count, items, .. } = Values::read(call, keys, PAGE_BYTES_MAX).await?;
+    let (count, next) = page_end(call.exchange.head, count, token)?;
+    if let Some((last, _)) = items[..count].last() {
+        json.truncate(last.end);
+        json.push(b']');
+    }
+    json.extend(format!(",{}\n", &names(count, next.as_deref().map(bytes)).to_string()[1..]).bytes());
     Ok(response::json(StatusCode::OK, json))
 }
 
@@ -155,6 +166,27 @@ fn list(names: &[Bytes]) -> Json {
 }
 
 /// The place after which the next page begins.
-pub(super) fn next(page: &[Bytes], following: Option<&Bytes>) -> Option<Json> {
-    Some(bytes(&separator(page.last()?, following?)))
+pub(super) fn next(page: &[Bytes], following: Option<&Bytes>) -> Option<Bytes> {
+    Some(separator(page.last()?, following?))
+}
+
+/// Returns the item count and token of the longest page whose token fits in the URL of the next request. `token` returns
+/// the token for a page with the given number of items, or `None` if that page is the last.
+pub(super) fn page_end(
+    head: &Head,
+    count_max: usize,
+    token: impl Fn(usize) -> Option<Bytes>,
+) -> Result<(usize, Option<Bytes>), Problem> {
+    let parameters = head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.starts_with("after="));
+    let url_bytes = head.uri.path().len() + parameters.map(|pair| pair.len() + 1).sum::<usize>() + "&after=".len();
+    let encoded_bytes = |byte: &u8| if byte.is_ascii_alphanumeric() || b"-._".contains(byte) { 1_usize } else { 3 };
+    let fits = |next: &Bytes| url_bytes + next.iter().map(encoded_bytes).sum::<usize>() <= URL_BYTES_MAX;
+    let mut ends = (count_max.min(1)..=count_max).rev().map(|count| (count, token(count)));
+    ends.find(|(_, next)| next.as_ref().is_none_or(fits)).ok_or_else(|| {
+        Problem::new(
+            Code::TOO_LARGE,
+            "the names on this page are too long for a `next` token that fits in a URL: request a longer page, with a \
+             higher `limit` and without `values`",
+        )
+    })
 }

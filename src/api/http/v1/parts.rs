@@ -1,10 +1,11 @@
 //! Parts of a data type: a field, a member, a page, a count.
 
+use bytes::Bytes;
 use hyper::StatusCode;
 use serde_json::json;
 
 use super::call::{Call, answer};
-use super::lists::next;
+use super::lists::{next, page_end};
 use crate::api::http::problem::{Code, Problem};
 use crate::api::http::response::{self, Response};
 use crate::api::json::text::{enclosed, push_bytes, push_list, push_text};
@@ -15,7 +16,7 @@ use crate::domain::context::ObjectIdentity;
 use crate::domain::datatype::FieldValue;
 use crate::domain::datatype::value::Kind;
 use crate::domain::key::ObjectName;
-use crate::domain::part::{PartContext, is_collection};
+use crate::domain::part::{PartContext, Shown, is_collection};
 use crate::engine::PageRequest;
 
 pub(super) async fn value(call: Call<'_, '_>) -> Result<Response, Problem> {
@@ -33,12 +34,20 @@ pub(super) async fn value(call: Call<'_, '_>) -> Result<Response, Problem> {
 
 pub(super) async fn fields(call: Call<'_, '_>) -> Result<Response, Problem> {
     let request = page_request(&call, call.parameters.after_field.clone());
-    let (page, context) = call.engine.part_fields(call.name, call.parameters.path, request, call.receipt).await?;
+    let (page, mut context) = call.engine.part_fields(call.name, call.parameters.path, request, call.receipt).await?;
+    let token = |count: usize| {
+        let last = page.fields.get(count).and(page.fields[..count].last()).map(|(name, _)| name);
+        last.or(page.next_after.as_ref()).map(|name| Bytes::from(field::text(name, Dialect::Web)))
+    };
+    let (count, next) = page_end(call.exchange.head, page.fields.len(), token)?;
+    if let (Shown::Fields(span), Some((omitted, _))) = (&mut context.shown, page.fields.get(count)) {
+        span.until = Some(omitted.clone());
+    }
     let mut json = b"{\"fields\":".to_vec();
-    push_list(&mut json, &page.fields, |json, (name, value)| push_field(json, name, value));
+    push_list(&mut json, &page.fields[..count], |json, (name, value)| push_field(json, name, value));
     json.extend(b",\"next\":");
-    match &page.next_after {
-        Some(last) => push_text(&mut json, &field::text(last, Dialect::Web)),
+    match &next {
+        Some(next) => push_text(&mut json, next),
         None => json.extend(b"null"),
     }
     Ok(with_context(json, call.name, &context))
@@ -62,10 +71,15 @@ fn push_field(json: &mut Vec<u8>, name: &FieldName, value: &FieldValue) {
 
 pub(super) async fn members(call: Call<'_, '_>) -> Result<Response, Problem> {
     let request = page_request(&call, call.parameters.after.clone());
-    let (page, context) = call.engine.part_members(call.name, call.parameters.path, request, call.receipt).await?;
+    let (page, mut context) = call.engine.part_members(call.name, call.parameters.path, request, call.receipt).await?;
+    let token = |count: usize| next(&page.members[..count], page.members.get(count).or(page.next.as_ref()));
+    let (count, next) = page_end(call.exchange.head, page.members.len(), token)?;
+    if let (Shown::Members(span), Some(omitted)) = (&mut context.shown, page.members.get(count)) {
+        span.until = Some(omitted.clone());
+    }
     let mut json = b"{\"members\":".to_vec();
-    push_list(&mut json, page.members.iter().map(|member| &member[..]), push_bytes);
-    json.extend(format!(",\"next\":{}", next(&page.members, page.next.as_ref()).unwrap_or_default()).bytes());
+    push_list(&mut json, page.members[..count].iter().map(|member| &member[..]), push_bytes);
+    json.extend(format!(",\"next\":{}", next.as_deref().map(bytes).unwrap_or_default()).bytes());
     Ok(with_context(json, call.name, &context))
 }
 

@@ -157,6 +157,36 @@ fn pages_of_members_go_on_after_one_that_no_url_can_have() {
 }
 
 #[test]
+fn a_page_ends_early_if_its_token_would_not_fit_in_a_url() {
+    let server = Server::start();
+    let (mut client, set, map) = (Client::of(&server), key("sets", "k"), key("maps", "k"));
+    // Percent-encoding triples the length.
+    let long = ":".repeat(22_000);
+    let names = ["a".to_owned(), format!("b{long}1"), format!("b{long}2")];
+    for name in &names {
+        client.write("POST", &set, json!({ "add": name }));
+        client.write("POST", &map, json!({ "update": { format!("{name}_counter"): 1 } }));
+        client.write("POST", &key("counters", name), json!(1));
+        client.write("POST", &format!("/v1/types/gsets/buckets/{name}/keys/k"), json!({ "add": "x" }));
+    }
+    for (path, list) in [
+        (format!("{set}/members?limit=2"), "members"),
+        (format!("{map}/fields?limit=2"), "fields"),
+        ("/v1/types/gsets/buckets?limit=2".to_owned(), "buckets"),
+        ("/v1/types/counters/buckets/b/keys?limit=2".to_owned(), "keys"),
+        ("/v1/types/counters/buckets/b/keys?limit=2&values=true".to_owned(), "objects"),
+    ] {
+        assert_eq!(all_pages(&mut client, &path, list).len(), 3, "{path}");
+    }
+    for (object, list, suffix) in [(&set, "members", ""), (&map, "fields", "_counter")] {
+        let page = client.get(&format!("{object}/{list}?limit=2"));
+        let removal = json!({ "remove": [format!("{}{suffix}", names[1])], "context": page["context"] });
+        assert_eq!(client.refused("POST", object, removal), "409 out_of_scope");
+        assert_eq!(client.refused("GET", &format!("{object}/{list}?limit=1&after=a{suffix}"), ""), "422 too_large");
+    }
+}
+
+#[test]
 fn pages_of_fields_pass_over_what_is_inside_and_what_was_removed() {
     let server = Server::start();
     let mut client = Client::of(&server);
