@@ -1,6 +1,7 @@
 //! `ombak archive`: inspects an archive. These commands need no server.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value as Json, json};
@@ -71,6 +72,9 @@ impl ArchiveCommand {
             for survey in &mut surveys {
                 verify(survey, block_bytes_max(&settings.config), || bar.inc(1)).await.map_err(failed)?;
             }
+        }
+        if args.history.is_none() {
+            Survey::check_deletion(&mut surveys, Duration::from_millis(settings.extra.archive_retention_ms));
         }
         let is_sound = surveys.iter().all(|survey| survey.faults.is_empty());
         let mut text = surveys.iter().fold(String::new(), |mut text, survey| {
