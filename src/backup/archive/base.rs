@@ -30,6 +30,9 @@ pub(super) struct Manifest {
     pub(super) origin: String,
     /// Whether the server has found that the log before this base lacks writes.
     pub(super) follows_gap: bool,
+    /// The log after the first position, up to and including the second, was uploaded to another archive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) archived_elsewhere: Option<(u64, u64)>,
     pub(super) size_bytes: u64,
     /// The CRC-32 of each part.
     parts: Vec<u32>,
@@ -87,7 +90,14 @@ impl Manifest {
             Ok(())
         };
         let (size_bytes, ()) = tokio::try_join!(compression, upload)?;
-        Ok(Self { format: FORMAT, origin: String::new(), follows_gap: false, size_bytes, parts })
+        Ok(Self {
+            format: FORMAT,
+            origin: String::new(),
+            follows_gap: false,
+            archived_elsewhere: None,
+            size_bytes,
+            parts,
+        })
     }
 
     pub(super) async fn get(history: &History, base: Point) -> Result<Self, ArchiveError> {

@@ -9,6 +9,7 @@ use super::time::Moment;
 
 /// A directory that has archived nothing over more starts than this begins a new history.
 const RUNS_MAX: usize = 1000;
+const DESTINATIONS_MAX: usize = 8;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Lineage {
@@ -28,13 +29,16 @@ pub(super) struct Lineage {
     pub(super) archive: Option<String>,
     /// The URL of the archive, and the time of the last base backup that was seen there.
     pub(super) last_base: Option<(String, Moment)>,
+    /// The latest archive URLs in order of use, each with the position after which the log was uploaded there.
+    #[serde(default)]
+    destinations: Vec<(String, u64)>,
 }
 
 impl Lineage {
     pub(super) fn new(actor: u64, history: u64, now: Moment, source: Source) -> Self {
-        let (record, promotion, withdrawn, archive, last_base) = Default::default();
+        let (record, promotion, withdrawn, archive, last_base, destinations) = Default::default();
         let (runs, source) = (vec![(now.0, 0)], Some(source));
-        Self { actor, history, runs, source, record, promotion, withdrawn, archive, last_base }
+        Self { actor, history, runs, source, record, promotion, withdrawn, archive, last_base, destinations }
     }
 
     /// Begins the run of this process in a store with this actor. A copy gets `new_history`.
@@ -64,6 +68,21 @@ impl Lineage {
 
     pub(super) fn known_archive(&self) -> Option<&str> {
         self.archive.as_deref().or(self.last_base.as_ref().map(|(url, _)| url.as_str()))
+    }
+
+    /// Records that the log after `position` goes to this archive.
+    pub(super) fn note_destination(&mut self, url: &str, position: u64) {
+        if self.destinations.last().is_none_or(|(last, _)| last != url) {
+            self.destinations.push((url.to_owned(), position));
+            self.destinations.drain(..self.destinations.len().saturating_sub(DESTINATIONS_MAX));
+        }
+    }
+
+    /// The positions at which the server last left its present archive and returned to it.
+    pub(super) fn archived_elsewhere(&self) -> Option<(u64, u64)> {
+        let ((url, returned), earlier) = self.destinations.split_last()?;
+        let (_, left) = earlier.get(earlier.iter().rposition(|(other, _)| other == url)? + 1)?;
+        Some((*left, *returned))
     }
 
     pub(super) fn run(&self) -> u64 {

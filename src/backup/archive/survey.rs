@@ -139,9 +139,17 @@ impl Survey {
 
     fn add_span(&mut self, base: Point, chain: Chain, next: Option<Point>, end: u64) {
         self.spans.push((base.time, chain.tip.time));
-        let follows_gap = self.bases.iter().any(|(base, manifest)| Some(*base) == next && manifest.follows_gap);
+        let manifest = self.bases.iter().find(|(base, _)| Some(*base) == next).map(|(_, manifest)| manifest);
+        let follows_gap = manifest.is_some_and(|it| it.follows_gap);
+        let elsewhere = manifest.and_then(|it| it.archived_elsewhere);
         match chain.interruption(next.map(|next| (next.position, follows_gap))).or(chain.gap_before(end)) {
             Some(Interruption::Gap(time)) if next.is_some() => self.gaps.push(time),
+            // After a crash, this archive may also have the first writes that went to the other one.
+            Some(Interruption::Missing { first, last, after })
+                if elsewhere.is_some_and(|(left, returned)| first > left && last == returned) =>
+            {
+                self.gaps.push(after);
+            }
             Some(gap @ Interruption::Gap(_)) => {
                 self.faults.push(format!("{gap}, and no base backup follows the gap yet"))
             }

@@ -3,7 +3,7 @@
 use super::{Site, wait_for_status};
 use crate::archives::*;
 use crate::company::{noise, put_bytes};
-use crate::dumps::expect_refusal;
+use crate::dumps::{expect_refusal, succeeded};
 use crate::support::wait_until;
 
 impl Site {
@@ -42,15 +42,30 @@ fn a_missing_mount_is_an_outage_and_leaves_no_gap() {
 }
 
 #[test]
-fn a_new_archive_url_is_created_and_is_not_a_gap() {
+fn a_new_archive_url_is_created_and_leaves_a_gap_only_in_the_old_archive() {
     let site = Site::in_directory();
     let server = site.primary("data", &[]);
+    wait_until_shipped(&server);
     make(&server, 0..10);
+    let (url, log) = (site.url.clone(), site.pieces.join(history_of(&server)).join("log"));
     stop(server);
+    let last_segment = files(&log).pop().unwrap();
     let site = Site { url: format!("{}-moved", site.url), ..site };
     let server = site.primary("data", &[]);
     wait_until_shipped(&server);
     assert_eq!((metric(&server, "gaps_total"), site.restored(&[])), (Some(0.0), State::after(10)));
+    make(&server, 10..20);
+    stop(server);
+    let site = Site { url, ..site };
+    let mut server = site.primary("data", &[]);
+    make(&server, 20..30);
+    wait_until("the old archive has a new base backup", || site.times_of_bases().len() == 2);
+    server.warnings();
+    stop(server);
+    assert!(succeeded(site.archive(&["verify"])).contains("has a gap after"));
+    // A lost segment next to the gap is still damage.
+    std::fs::remove_file(last_segment).unwrap();
+    assert_eq!(site.archive(&["verify"]).status.code(), Some(3));
 }
 
 #[test]

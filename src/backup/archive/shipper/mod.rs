@@ -76,8 +76,9 @@ impl Shipper {
     /// Returns only if another directory turns out to write this history.
     pub(super) async fn run(&self, history: &History, lineage: &Lineage, budget: &MemoryBudget) {
         let _reset = ResetOnDrop(self);
+        let shipped = self.backlog.state().shipped.unwrap_or(0);
         // The next start must recognise the segments of this run.
-        self.repeat(Job::Base, || async { self.remember(|_| ()) }).await;
+        self.repeat(Job::Base, || async { self.remember(|it| it.note_destination(&self.options.url, shipped)) }).await;
         tracing::info!(
             target: "ombak::archive::shipper",
             url = self.options.url, history = %history.name(),

@@ -203,6 +203,7 @@ impl Shipper {
         let mut manifest =
             Manifest::of_upload(history, base, backup, |bytes| self.progress().uploaded_bytes += bytes).await?;
         (manifest.origin, manifest.follows_gap) = (self.options.origin.clone(), follows_gap);
+        manifest.archived_elsewhere = self.lineage.get().filter(|_| follows_gap).and_then(|it| it.archived_elsewhere());
         // So whoever sees a base, and no log up to it, knows that writes are missing.
         self.ship_through(position).await;
         let start = lineage.record.as_ref().and_then(|record| record.start);
