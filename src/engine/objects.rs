@@ -1,6 +1,5 @@
-//! Plain objects: get, put, delete.
+//! Reads plain objects. [`put`](super::put) and [`delete`](super::delete) write them.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,26 +7,20 @@ use bytes::Bytes;
 use md5::{Digest, Md5};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::idempotency::Once;
-use super::import::riak_contexts::Use;
-use super::large::{LARGE_BYTES_MIN, LARGE_ELEMENTS_MIN};
-use super::reads::{send_value, unhurried};
-use super::{
-    DeleteRequest, Engine, EngineError, Guarantees, PutRequest, ReadOptions, WriteOptions, check_hooks, consistent,
-};
+use super::reads::send_value;
+use super::{Engine, EngineError, ReadOptions, consistent};
 use crate::domain::content::Content;
 use crate::domain::context::{CausalContext, ObjectIdentity};
 use crate::domain::datatype::DataType;
 use crate::domain::datatype::value::ValueSink;
 use crate::domain::dot::{ActorId, Dot};
 use crate::domain::key::{BucketName, ObjectName};
-use crate::domain::metadata::{MetadataLimits, MetadataSize};
-use crate::domain::object::{self, Delete, ObjectError, Put, PutCondition, Written};
-use crate::domain::precondition::{Unmet, Version};
+use crate::domain::metadata::MetadataLimits;
+use crate::domain::object::{self, Written};
+use crate::domain::precondition::Version;
 use crate::domain::props::BucketProps;
-use crate::domain::quorum::Quorum;
-use crate::domain::selection::{LiveCells, Selection};
-use crate::domain::{base62, index, object_size};
+use crate::domain::selection::LiveCells;
+use crate::domain::{base62, object_size};
 use crate::store::{Demand, Seen};
 use crate::support::budget::Allowance;
 use crate::support::receipt::Receipt;
@@ -168,286 +161,6 @@ impl Engine {
         self.view(name, &props, self.inner.unexpired(&props, seen), sink, demand, receipt).await
     }
 
-    /// Stores a value. If the request asks for it, returns the object afterwards, and the sink gets the value of data
-    /// type content.
-    ///
-    /// # Errors
-    /// When the request is refused, or the store fails. After [`EngineError::ValueTooLarge`] the value is stored all
-    /// the same.
-    pub async fn put(
-        &self,
-        name: &ObjectName,
-        request: PutRequest,
-        sink: Option<&mut (dyn ValueSink + Send)>,
-        receipt: &mut Receipt,
-    ) -> Result<Option<ObjectView>, EngineError> {
-        self.put_with(name, request, &Guarantees::default(), sink, receipt)
-            .await?
-            .map_err(|_| ObjectError::Modified.into())
-    }
-
-    /// [`put`](Self::put) with guarantees. If a precondition is unmet, nothing is written.
-    pub(crate) async fn put_with(
-        &self,
-        name: &ObjectName,
-        mut request: PutRequest,
-        guarantees: &Guarantees,
-        sink: Option<&mut (dyn ValueSink + Send)>,
-        receipt: &mut Receipt,
-    ) -> Result<Result<Option<ObjectView>, Unmet>, EngineError> {
-        let _counted = tally::begin(Operation::Put);
-        let inner = &self.inner;
-        let props = self.plain_props(&name.bucket)?;
-        if props.is_consistent() {
-            consistent::put(&mut request);
-        }
-        let PutRequest { mut content, indexes, mut context, condition, options, return_view } = request;
-        let replaces_all = guarantees.infers_context && context.is_none() && guarantees.preconditions.name_a_state();
-        let condition = if replaces_all { PutCondition::default() } else { condition };
-        let mut once = match guarantees.keyed(name, |hash| hash.put(&content, &indexes).optional(&context)) {
-            Some(keyed) => Box::pin(inner.once(keyed, (&props, guarantees), options.timeout, receipt)).await?,
-            None => Once::Unkeyed,
-        };
-        if once.is_repeated() {
-            let view = if return_view { Some(Box::pin(self.look(name, sink, receipt)).await?) } else { None };
-            return Ok(Ok(view.filter(|view| !view.is_deleted())));
-        }
-        inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
-        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
-        // Riak first checks the condition, with a separate read (`riak-behaviour.md#put`). So if this read fails, the
-        // client gets its error, even if the put has another fault too. For `if_none_match`, a failed read means that
-        // there is no object.
-        let read = ReadOptions { n_val: options.n_val, ..ReadOptions::default() }.check(&props);
-        if condition.if_not_modified && !condition.if_none_match {
-            read?;
-        }
-        let context = context.unwrap_or_default();
-        let context = match self.check_put(name, &props, &mut content, indexes, &context, options) {
-            Ok(context) => context,
-            Err(refusal) => {
-                if read.is_ok() && !props.is_consistent() {
-                    // This needs no permit, because nothing will be written.
-                    self.check_condition(name, &props, &context, condition, receipt).await?;
-                }
-                return Err(refusal);
-            }
-        };
-        let is_conditional = condition.if_none_match || condition.if_not_modified || guarantees.is_conditional();
-        let demand = Demand { is_conditional, ..inner.demand(options.level(inner, &props), options.timeout) };
-        let patience = demand.timeout;
-        let metadata = MetadataSize::of(name, &content, &content.indexes);
-        let size_bytes = object_size::content_bytes(&content).saturating_add(metadata.names_bytes);
-        let is_large =
-            content.value.len().max(metadata.names_bytes) > LARGE_BYTES_MIN || metadata.elements > LARGE_ELEMENTS_MIN;
-
-        let large = inner.large.permit(is_large, metadata.names_bytes, patience).await?;
-        let permit = inner.permit(name, &props, size_bytes, demand).await?;
-        let may_be_late = props.is_consistent() && !guarantees.is_conditional();
-        if may_be_late && Box::pin(self.is_late(name, &props, (condition, &context), receipt)).await? {
-            return Ok(Err(Unmet::Stale));
-        }
-        let deleted = content.deleted;
-        let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
-        let mut unmet = None;
-        let resolve = |seen: LiveCells| {
-            let is_stale = || props.is_consistent() && condition.check(&context, &seen, &props).is_err();
-            unmet = self.unmet(name, &props, &seen, guarantees, false)?.or_else(|| is_stale().then_some(Unmet::Stale));
-            if unmet.is_some() {
-                return Ok(None);
-            }
-            let dot = inner.clock.draw()?;
-            content.modified = inner.clock.wall();
-            let context = if replaces_all { object::context_of(&seen) } else { context };
-            let put = Put { content, context, condition };
-            let written = put.resolve(&seen, dot, &props, inner.options.object_limits)?;
-            if metadata.elements > 0 && written.siblings > 1 {
-                // One read or delete handles the metadata of all siblings.
-                let kept = written.kept(&seen).map(|kept| MetadataSize::of(name, kept, &kept.indexes));
-                self.metadata_limits().check(kept.fold(metadata, |sum, size| sum + size))?;
-            }
-            self.note_size(name, &written);
-            count_entries(&written);
-            Ok(Some(written.delta))
-        };
-        let race = self.race(name, &props);
-        let written =
-            large.run(pin!(inner.overwrite(name, Selection::values(), demand, once.attempt(), receipt, resolve))).await;
-        drop(once);
-        if let Some(race) = race {
-            Box::pin(race.end(written.as_ref().copied(), demand)).await;
-        }
-        written.map_err(|error| options.failure(&props, error))?;
-        if unmet.is_some() || (!return_view && !deleted) {
-            return Ok(unmet.map_or(Ok(None), Err));
-        }
-        if !return_view || props.is_write_once() {
-            let seen = inner.store.inspect(name, demand, receipt).await?.values;
-            self.notice_tombstones(name, &seen.cells);
-            return Ok(Ok(None));
-        }
-        inner.hurry(receipt);
-        let seen = inner.read_values(name, demand, receipt).await;
-        drop(permit);
-        let seen = match unhurried(seen, demand, receipt)? {
-            Some(seen) => seen,
-            None => inner.read_values(name, demand, receipt).await?,
-        };
-        self.notice_tombstones(name, &seen.cells);
-        self.view(name, &props, seen, sink, demand, receipt).await.map(|view| Ok(Some(view)))
-    }
-
-    /// Makes the checks of a put that need no look at the object. Puts the index entries in order, and returns the
-    /// context.
-    pub(super) fn check_put(
-        &self,
-        name: &ObjectName,
-        props: &BucketProps,
-        content: &mut Content,
-        indexes: Vec<(Bytes, Option<Bytes>)>,
-        context: &[u8],
-        options: WriteOptions,
-    ) -> Result<CausalContext, EngineError> {
-        self.inner.check_name(name)?;
-        // Buckets that are written once ignore this option (`riak-behaviour.md#special-buckets`).
-        let n_val = options.n_val.filter(|_| !props.is_write_once());
-        WriteOptions { n_val, ..options }.check(props)?;
-        check_hooks(props)?;
-        self.metadata_limits().check(MetadataSize::of(name, content, &indexes))?;
-        content.indexes_unchecked = props.is_write_once();
-        content.indexes = if content.indexes_unchecked {
-            // Riak stores the word for a missing value here, as it does in metadata.
-            let given = |(name, value): (Bytes, Option<Bytes>)| (name, value.unwrap_or("undefined".into()));
-            indexes.into_iter().map(given).collect()
-        } else {
-            index::normalize(indexes)?
-        };
-        self.inner.context(name, context)
-    }
-
-    /// Checks a put's condition against the object as it is now. A malformed context is an error only if the condition
-    /// needs the context.
-    async fn check_condition(
-        &self,
-        name: &ObjectName,
-        props: &BucketProps,
-        context: &[u8],
-        condition: PutCondition,
-        receipt: &mut Receipt,
-    ) -> Result<(), EngineError> {
-        let demand = self.inner.majority_of(props);
-        let seen = self.inner.store.inspect(name, demand, receipt).await?.values;
-        let seen = self.inner.unexpired(props, seen).cells;
-        match self.inner.context(name, context) {
-            Ok(context) => Ok(condition.check(&context, &seen, props)?),
-            Err(undecodable) => match condition.check(&CausalContext::new(), &seen, props) {
-                Err(ObjectError::Modified) => Err(undecodable),
-                checked => Ok(checked?),
-            },
-        }
-    }
-
-    /// Removes an object. If it does not exist, this is not an error.
-    ///
-    /// # Errors
-    /// When the request is refused, or the store fails.
-    pub async fn delete(
-        &self,
-        name: &ObjectName,
-        request: DeleteRequest,
-        receipt: &mut Receipt,
-    ) -> Result<(), EngineError> {
-        self.delete_with(name, request, &Guarantees::default(), receipt)
-            .await?
-            .map_err(|_| ObjectError::Modified.into())
-    }
-
-    /// [`delete`](Self::delete) with guarantees. If it has conditions, the object must exist.
-    pub(crate) async fn delete_with(
-        &self,
-        name: &ObjectName,
-        mut request: DeleteRequest,
-        guarantees: &Guarantees,
-        receipt: &mut Receipt,
-    ) -> Result<Result<(), Unmet>, EngineError> {
-        let _counted = tally::begin(Operation::Put);
-        let inner = &self.inner;
-        let props = self.plain_props(&name.bucket)?;
-        let condition = props.is_consistent().then(|| consistent::delete(&mut request));
-        let DeleteRequest { mut context, rw, mut read, mut write } = request;
-        let mut once = match guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&context)) {
-            Some(keyed) => Box::pin(inner.once(keyed, (&props, guarantees), write.timeout, receipt)).await?,
-            None => Once::Unkeyed,
-        };
-        if once.is_repeated() {
-            return Ok(Ok(()));
-        }
-        inner.adopt(name, &mut context, Use::Vclock, receipt).await?;
-        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
-        let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
-        if read.r.is_none() && write.w.is_none() {
-            // Once the client gives r or w, rw no longer counts for the read.
-            read.r = Some(rw);
-        }
-        write.w = write.w.or(Some(rw));
-        if context.is_none() {
-            read.check(&props)?;
-        }
-        let context = match context {
-            Some(bytes) => Some(inner.context(name, &bytes)?),
-            None => None,
-        };
-        if name.key.len() > inner.options.key_size_bytes_max {
-            // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
-            let bytes_max = inner.options.key_size_bytes_max;
-            return if context.is_some() { Err(EngineError::KeyTooLarge { bytes_max }) } else { Ok(Ok(())) };
-        }
-        inner.check_lookup(&name.bucket, name.key.len())?;
-        // What is removed depends on what was read, so both must meet.
-        let demand = inner.demand(write.level(inner, &props).at_least_majority(), write.timeout);
-        let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
-
-        let _permit = inner.permit(name, &props, 0, demand).await?;
-        let _sync = inner.sync_on_write(&props, guarantees.sync_on_write, receipt);
-        let mut unmet = None;
-        let resolve = |seen: LiveCells| {
-            let is_stale =
-                condition.zip(context.as_ref()).is_some_and(|(it, held)| it.check(held, &seen, &props).is_err());
-            unmet = self.unmet(name, &props, &seen, guarantees, true)?.or(is_stale.then_some(Unmet::Stale));
-            if unmet.is_some() {
-                return Ok(None);
-            }
-            if context.is_none() {
-                read.check_confirmed(&props, &seen)?;
-            }
-            let delete = Delete { context, deleted_at: inner.clock.wall() };
-            let Some(tombstone) = delete.tombstone(&seen, &props) else {
-                // The tombstone may hide the loser of a race, or a sibling from a time with `allow_mult`.
-                return inner.without_losers(&seen, &props);
-            };
-            // Riak checks the write only when there is something to write.
-            write.check(&props)?;
-            check_hooks(&props)?;
-            let dot = inner.clock.draw()?;
-            let written = tombstone.resolve(&seen, dot, &props, inner.options.object_limits)?;
-            count_entries(&written);
-            Ok(Some(written.delta))
-        };
-        let race = self.race(name, &props);
-        let written = inner.overwrite(name, Selection::values(), demand, once.attempt(), receipt, resolve).await;
-        if let Some(race) = race {
-            Box::pin(race.end(written.as_ref().copied(), demand)).await;
-        }
-        if !written.map_err(|error| write.failure(&props, error))? {
-            if matches!(unmet, None | Some(Unmet::Missing(_))) {
-                inner.use_key(&mut once, receipt).await?;
-            }
-            return Ok(unmet.map_or(Ok(()), Err));
-        }
-        let seen = inner.store.inspect(name, demand, receipt).await?.values;
-        self.notice_tombstones(name, &seen.cells);
-        Ok(Ok(()))
-    }
-
     /// The properties of a bucket, for requests of plain objects.
     ///
     /// # Errors
@@ -460,28 +173,9 @@ impl Engine {
         Ok(props)
     }
 
-    /// Counts the size of an object that is written. Logs a warning if an object becomes so large that reads are slow.
-    fn note_size(&self, name: &ObjectName, written: &Written) {
-        let Written { siblings, size_bytes, .. } = *written;
-        tally::note_object(true, siblings, size_bytes);
-        let warnings = self.inner.options.object_warnings;
-        if siblings > warnings.siblings_max || size_bytes > warnings.object_size_bytes_max {
-            tally::note(Event::LargeObject, 1);
-            let key = String::from_utf8_lossy(&name.key);
-            let bucket = String::from_utf8_lossy(&name.bucket.bucket);
-            tracing::warn!(
-                bucket = &*bucket,
-                key = &*key,
-                siblings,
-                size_bytes,
-                "an object is large or has many siblings, which slows down reads"
-            );
-        }
-    }
-
     /// Makes the view of an object for a client from the cells that were read. If a sink is given, it gets the value of
     /// data type content.
-    async fn view(
+    pub(super) async fn view(
         &self,
         name: &ObjectName,
         props: &BucketProps,
@@ -526,7 +220,7 @@ impl Engine {
     }
 
     /// Has tombstones removed later, if an object holds nothing else that matters.
-    fn notice_tombstones(&self, name: &ObjectName, seen: &LiveCells) {
+    pub(super) fn notice_tombstones(&self, name: &ObjectName, seen: &LiveCells) {
         let Some(reaper) = &self.reaper else { return };
         if object::is_tombstone(seen) || (!self.inner.store.has_eager_tombstones() && object::has_idle_tombstones(seen))
         {
@@ -560,7 +254,7 @@ pub(crate) fn name_to_write(bucket: BucketName, key: Option<Bytes>) -> Result<Ob
 }
 
 /// Counts what a write changes in indexes.
-fn count_entries(written: &Written) {
+pub(super) fn count_entries(written: &Written) {
     let Written { entries_added, entries_removed, .. } = *written;
     tally::note(Event::IndexWrite, usize::from(entries_added > 0));
     tally::note(Event::EntryAdded, entries_added);
@@ -575,9 +269,12 @@ mod tests {
     use super::*;
     use crate::domain::dot::Time;
     use crate::domain::key::BucketName;
+    use crate::domain::object::{ObjectError, PutCondition};
     use crate::domain::props::{Property, PropsChange};
+    use crate::domain::quorum::Quorum;
     use crate::domain::quorum::QuorumError;
     use crate::engine::EngineOptions;
+    use crate::engine::{DeleteRequest, PutRequest, WriteOptions};
     use crate::store::memory::MemoryStore;
 
     #[test]

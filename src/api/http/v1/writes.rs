@@ -89,7 +89,7 @@ impl Write {
             Self::Put => {
                 let request = decode_aside(body.len(), || read_put(&parser, body))?;
                 let has_context = request.context.is_some();
-                match engine.put_with(name, request, guarantees, None, receipt).await? {
+                match engine.put_with(name, request, guarantees, None, receipt).await?.into_result() {
                     Err(Unmet::Stale) if !has_context => return Err(Problem::new(Code::CONFLICT, CONTEXT_REQUIRED)),
                     made => made.map(drop),
                 }
@@ -114,7 +114,7 @@ impl Write {
             }
             Self::Delete(context) => {
                 let request = decode_aside(body.len(), || read_delete(&parser, body, context))?;
-                engine.delete_with(name, request, guarantees, receipt).await?
+                engine.delete_with(name, request, guarantees, receipt).await?.into_result().map(drop)
             }
         };
         match made {

@@ -36,6 +36,11 @@ pub(in crate::api::pbc::service) async fn delete(
             timeout: timeout(request.timeout),
         },
     };
-    service.engine.delete_with(&name, delete, &Guarantees::default(), receipt).await?.map_err(|_| Refusal::Stale)?;
+    service
+        .engine
+        .delete_with(&name, delete, &Guarantees::default(), receipt)
+        .await?
+        .into_result()
+        .map_err(|_| Refusal::Stale)?;
     Ok(Reply::Delete)
 }

@@ -53,7 +53,7 @@ pub(in crate::api::pbc::service) async fn put(
         EngineError::UpdateLimit(limit) => Refusal::Metadata(limit),
         other => other.into(),
     })?;
-    let Some(view) = view.map_err(|_| Refusal::Stale)? else {
+    let Some(view) = view.into_result().map_err(|_| Refusal::Stale)? else {
         return Ok(Reply::Put(RpbPutResp { key: generated, ..RpbPutResp::default() }));
     };
     let written = view.siblings.iter().map(|(dot, _)| *dot).max_by_key(|dot| dot.time);

@@ -1,0 +1,165 @@
+//! Deletes an object. [`Engine::delete_with`] lists the steps in order.
+
+use super::idempotency::Once;
+use super::import::riak_contexts::Use;
+use super::objects::count_entries;
+use super::put::WriteOutcome;
+use super::{DeleteRequest, Engine, EngineError, Guarantees, ReadOptions, WriteOptions, check_hooks, consistent};
+use crate::domain::context::CausalContext;
+use crate::domain::delta::Delta;
+use crate::domain::key::ObjectName;
+use crate::domain::object::{Delete, ObjectError, PutCondition};
+use crate::domain::precondition::Unmet;
+use crate::domain::props::BucketProps;
+use crate::domain::quorum::Quorum;
+use crate::domain::selection::{LiveCells, Selection};
+use crate::store::Demand;
+use crate::support::receipt::Receipt;
+use crate::support::telemetry::operation::Operation;
+use crate::support::telemetry::tally;
+
+impl Engine {
+    /// Deletes an object, if the preconditions in `guarantees` hold. If there are conditions, the object must exist.
+    pub(crate) async fn delete_with(
+        &self,
+        name: &ObjectName,
+        mut request: DeleteRequest,
+        guarantees: &Guarantees,
+        receipt: &mut Receipt,
+    ) -> Result<WriteOutcome, EngineError> {
+        let _timer = tally::begin(Operation::Put);
+        let (inner, props) = (&self.inner, &*self.plain_props(&name.bucket)?);
+        let condition = props.is_consistent().then(|| consistent::delete(&mut request));
+
+        let mut reservation = match guarantees.keyed(name, |hash| hash.bytes(b"delete").optional(&request.context)) {
+            Some(keyed) => Box::pin(inner.once(keyed, (props, guarantees), request.write.timeout, receipt)).await?,
+            None => Once::Unkeyed,
+        };
+        if reservation.is_repeated() {
+            return Ok(WriteOutcome::Applied);
+        }
+        inner.adopt(name, &mut request.context, Use::Vclock, receipt).await?;
+        let guarantees = &*self.adopted(name, guarantees, receipt).await?;
+        let Some(delete) = ValidDelete::validate(self, name, props, request, condition, guarantees)? else {
+            return Ok(WriteOutcome::Applied);
+        };
+
+        let _permit = inner.permit(name, props, 0, delete.demand).await?;
+        let _sync_on_return = inner.sync_on_write(props, guarantees.sync_on_write, receipt);
+        Ok(delete.write(&mut reservation, receipt).await?.map_or(WriteOutcome::Applied, WriteOutcome::Unmet))
+    }
+
+    /// Removes an object. If it does not exist, this is not an error.
+    ///
+    /// # Errors
+    /// When the request is refused, or the store fails.
+    pub async fn delete(
+        &self,
+        name: &ObjectName,
+        request: DeleteRequest,
+        receipt: &mut Receipt,
+    ) -> Result<(), EngineError> {
+        self.delete_with(name, request, &Guarantees::default(), receipt)
+            .await?
+            .into_result()
+            .map(drop)
+            .map_err(|_| ObjectError::Modified.into())
+    }
+}
+
+/// The state that the steps of one delete share.
+struct ValidDelete<'a> {
+    engine: &'a Engine,
+    name: &'a ObjectName,
+    props: &'a BucketProps,
+    context: Option<CausalContext>,
+    /// Only a strongly consistent type has one.
+    condition: Option<PutCondition>,
+    read: ReadOptions,
+    write: WriteOptions,
+    guarantees: &'a Guarantees,
+    demand: Demand,
+}
+
+impl<'a> ValidDelete<'a> {
+    /// Runs the checks that do not need the stored object. `None` if the key is too long to exist.
+    fn validate(
+        engine: &'a Engine,
+        name: &'a ObjectName,
+        props: &'a BucketProps,
+        request: DeleteRequest,
+        condition: Option<PutCondition>,
+        guarantees: &'a Guarantees,
+    ) -> Result<Option<Self>, EngineError> {
+        let inner = &engine.inner;
+        let DeleteRequest { context, rw, mut read, mut write } = request;
+        let rw = rw.filter(|rw| *rw != Quorum::DEFAULT).unwrap_or(Quorum(props.rw));
+        if read.r.is_none() && write.w.is_none() {
+            // Once the client gives r or w, rw no longer counts for the read.
+            read.r = Some(rw);
+        }
+        write.w = write.w.or(Some(rw));
+        if context.is_none() {
+            read.check(props)?;
+        }
+        let context = match context {
+            Some(bytes) => Some(inner.context(name, &bytes)?),
+            None => None,
+        };
+        if name.key.len() > inner.options.key_size_bytes_max {
+            // No such key can exist. With a context, Riak tries to store a tombstone and never answers.
+            let bytes_max = inner.options.key_size_bytes_max;
+            return if context.is_some() { Err(EngineError::KeyTooLarge { bytes_max }) } else { Ok(None) };
+        }
+        inner.check_lookup(&name.bucket, name.key.len())?;
+        // What is removed depends on what was read, so both must meet.
+        let demand = inner.demand(write.level(inner, props).at_least_majority(), write.timeout);
+        let demand = Demand { is_conditional: guarantees.is_conditional() || condition.is_some(), ..demand };
+
+        Ok(Some(Self { engine, name, props, context, condition, read, write, guarantees, demand }))
+    }
+
+    /// Commits the tombstone together with the idempotency key, or returns the precondition that failed.
+    async fn write(&self, reservation: &mut Once<'_>, receipt: &mut Receipt) -> Result<Option<Unmet>, EngineError> {
+        let Self { engine, name, props, demand, .. } = *self;
+        let mut unmet = None;
+        let resolve = |seen: LiveCells| {
+            let is_stale = self
+                .condition
+                .zip(self.context.as_ref())
+                .is_some_and(|(it, held)| it.check(held, &seen, props).is_err());
+            unmet = engine.unmet(name, props, &seen, self.guarantees, true)?.or(is_stale.then_some(Unmet::Stale));
+            if unmet.is_some() { Ok(None) } else { self.resolve(&seen) }
+        };
+        let (inner, race) = (&engine.inner, engine.race(name, props));
+        let written = inner.overwrite(name, Selection::values(), demand, reservation.attempt(), receipt, resolve).await;
+        if let Some(race) = race {
+            Box::pin(race.end(written.as_ref().copied(), demand)).await;
+        }
+        if written.map_err(|error| self.write.failure(props, error))? {
+            engine.notice_tombstones(name, &inner.store.inspect(name, demand, receipt).await?.values.cells);
+        } else if matches!(unmet, None | Some(Unmet::Missing(_))) {
+            inner.use_key(reservation, receipt).await?;
+        }
+        Ok(unmet)
+    }
+
+    /// Computes the delta from the cells that were read. `None` if there is nothing to delete.
+    fn resolve(&self, seen: &LiveCells) -> Result<Option<Delta>, EngineError> {
+        let (inner, props) = (&self.engine.inner, self.props);
+        if self.context.is_none() {
+            self.read.check_confirmed(props, seen)?;
+        }
+        let delete = Delete { context: self.context.clone(), deleted_at: inner.clock.wall() };
+        let Some(tombstone) = delete.tombstone(seen, props) else {
+            // The tombstone may hide the loser of a race, or a sibling from a time with `allow_mult`.
+            return inner.without_losers(seen, props);
+        };
+        // Riak checks the write only when there is something to write.
+        self.write.check(props)?;
+        check_hooks(props)?;
+        let written = tombstone.resolve(seen, inner.clock.draw()?, props, inner.options.object_limits)?;
+        count_entries(&written);
+        Ok(Some(written.delta))
+    }
+}
