@@ -10,7 +10,7 @@ use crate::engine::atomix::{MapError, Maps};
 
 /// The map and partition that a request addresses.
 pub(super) struct Target {
-    /// Without a header this is the default map, whose four names are empty. Servers with `grpc_partition_auto` have
+    /// A missing or empty header means the default map, whose names are empty. Servers with `grpc_partition_auto` have
     /// always stored such requests there, so the names must not change.
     pub(super) map: MapName,
     /// `None` if the server picks the partition of each key.
@@ -19,9 +19,9 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn of(header: Option<RequestHeader>, partition_auto: bool) -> Self {
-        let has_header = header.is_some();
         let (number, map) = header::parse(header);
-        let is_automatic = !has_header || (number == 0 && partition_auto);
+        let is_default_map = map.parts().iter().all(|part| part.is_empty());
+        let is_automatic = number == 0 && (is_default_map || partition_auto);
         Self { map, partition: (!is_automatic).then_some(number) }
     }
 

@@ -19,7 +19,11 @@ async fn requests_without_a_header_share_the_default_map_with_the_command_line()
         assert_eq!(server.ombak(&[&["map"], wrong, &["--default-map"]].concat()).status.code(), Some(2), "{wrong:?}");
     }
     // Earlier releases with grpc_partition_auto stored requests without a header under the empty names.
-    for header in [None, Some(RequestHeader { partition: home("foo"), ..RequestHeader::default() })] {
+    for header in [
+        None,
+        Some(RequestHeader::default()),
+        Some(RequestHeader { partition: home("foo"), ..RequestHeader::default() }),
+    ] {
         let found = client.get(GetRequest { header, key: "foo".into() }).await.unwrap();
         assert_eq!(found.into_inner().value, value("baz", 2));
     }

@@ -79,10 +79,12 @@ fn a_zero_length_frame_ends_the_connection_after_what_was_owed() {
 fn an_oversized_frame_is_named_and_ends_the_connection() {
     let server = Server::start();
     // These are one more than the default limit of 128 MiB, Riak's own limit, and the largest length.
-    for length in [128 * 1024 * 1024 + 1, 0x7fff_fffc, u32::MAX] {
+    let own = "the frame has 134217729 bytes, but frame_size_bytes_max limits frames to 134217728 bytes";
+    let riak = "Invalid message packet, reason: invalid";
+    for (length, text) in [(128 * 1024 * 1024 + 1, own), (0x7fff_fffc, riak), (u32::MAX, riak)] {
         let mut connection = server.connect();
         connection.send(&[&length.to_be_bytes()[..], &[11]].concat());
-        assert_eq!(connection.receive(), error_frame("Invalid message packet, reason: invalid"));
+        assert_eq!(connection.receive(), error_frame(text));
         connection.expect_end();
     }
     server.connect().expect_alive();

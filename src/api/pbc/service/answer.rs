@@ -109,3 +109,12 @@ pub(crate) fn stream_failure(text: Bytes) -> Bytes {
 pub fn frame_too_large() -> Reply {
     error::reply(&Refusal::FrameTooLarge)
 }
+
+/// The same for a frame that exceeds the configured limit. Riak's text is used only for lengths that Riak refuses too.
+pub(crate) fn frame_over_limit(length_bytes: usize, max_bytes: usize) -> Reply {
+    const RIAK_REFUSED_BYTES_MIN: usize = 0x7fff_fffc;
+    if length_bytes >= RIAK_REFUSED_BYTES_MIN {
+        return frame_too_large();
+    }
+    error::reply(&Refusal::FrameOverLimit { length_bytes, max_bytes })
+}

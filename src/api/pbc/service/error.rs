@@ -47,7 +47,8 @@ pub(super) fn text(refusal: &Refusal) -> String {
         Refusal::MapOperation(MapOpError::Malformed(defect)) => crashed(defect),
         Refusal::MapOperation(error) => error.to_string(),
         Refusal::FrameTooLarge => "Invalid message packet, reason: invalid".into(),
-        Refusal::TooManyElements { .. }
+        Refusal::FrameOverLimit { .. }
+        | Refusal::TooManyElements { .. }
         | Refusal::Busy(_)
         | Refusal::Metadata(_)
         | Refusal::ClientIdTooLarge { .. } => refusal.to_string(),

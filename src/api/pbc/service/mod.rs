@@ -22,8 +22,8 @@ mod search;
 mod state;
 mod stream;
 
-pub(crate) use self::answer::stream_failure;
 pub use self::answer::{Answer, frame_too_large, request_info, settled};
+pub(crate) use self::answer::{frame_over_limit, stream_failure};
 pub use self::state::{ClientState, Service};
 pub use self::stream::Replies;
 pub use crate::api::riak::ServiceOptions;

@@ -29,6 +29,8 @@ pub(super) enum Refusal {
     /// The frame is too large, so it was not read.
     #[error("the frame is too large")]
     FrameTooLarge,
+    #[error("the frame has {length_bytes} bytes, but frame_size_bytes_max limits frames to {max_bytes} bytes")]
+    FrameOverLimit { length_bytes: usize, max_bytes: usize },
     /// The repeated fields of the message have too many elements, so it was not decoded.
     #[error("the repeated fields of a request are limited to {max} elements")]
     TooManyElements { max: usize },

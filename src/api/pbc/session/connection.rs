@@ -24,7 +24,7 @@ use crate::api::pbc::frame::{self, Frame, FrameCodec, FrameError};
 use crate::api::pbc::message::Reply;
 use crate::api::pbc::message::code::{Code, Direction};
 use crate::api::pbc::service::{
-    Answer, ClientState, Replies, Service, frame_too_large, request_info, settled, stream_failure,
+    Answer, ClientState, Replies, Service, frame_over_limit, frame_too_large, request_info, settled, stream_failure,
 };
 use crate::support::budget::Reservation;
 use crate::support::door::{Budget, Door, SMALL_BYTES_MAX, Share, Stream};
@@ -231,8 +231,14 @@ impl<S: Stream> Connection<S> {
                 Err(FrameError::Io(error)) => return Err(error),
                 Err(error) => {
                     self.state.note_bad_frame(&error.to_string());
-                    if matches!(error, FrameError::TooLarge { .. }) {
-                        self.push(&frame_too_large())?;
+                    if let FrameError::TooLarge { length_bytes, max_bytes } = error {
+                        // Before a login, a smaller limit applies than the configured one.
+                        let is_configured = max_bytes == self.options.frame_size_bytes_max;
+                        self.push(&if is_configured {
+                            frame_over_limit(length_bytes, max_bytes)
+                        } else {
+                            frame_too_large()
+                        })?;
                     }
                     return Ok(End::Refused);
                 }
