@@ -55,7 +55,8 @@ impl Puts {
 
     /// Inserts cells without values.
     pub(super) fn mark(&mut self, keys: impl ExactSizeIterator<Item = CellKey>) {
-        if keys.len() < MANY_MEMBERS_MIN {
+        // `append` rebuilds the whole map, which pays only if the map grows by a large part.
+        if keys.len() < MANY_MEMBERS_MIN.max(self.in_order.len()) {
             return keys.for_each(|key| self.insert(key, Payload::Mark));
         }
         // A map that is built at once takes two thirds of the memory that it takes when members are inserted in order.
